@@ -329,6 +329,7 @@ pub struct NodeArguments {
 }
 
 fn main() -> ExitCode {
+    ::disk::memory::keep_huge_pages();
     let outcome = match Arguments::parse().command {
         Command::Disk(arguments) => disk::run(&arguments),
         Command::Backlog(arguments) => backlog::run(&arguments),

@@ -42,6 +42,7 @@ const NODE_LOG: &str = "info";
 const COMMAND_LOG: &str = "warn";
 
 fn main() -> ExitCode {
+    disk::memory::keep_huge_pages();
     let arguments = Arguments::parse();
     let log = arguments.log.as_deref().unwrap_or(match arguments.command {
         Command::Node(_) | Command::Gateway(_) => NODE_LOG,

@@ -7,10 +7,9 @@
 //! - Buffers from `take` together never exceed the budget: the caller waits, and with it the socket it would read from.
 //!   Buffers from disk reads are counted but never wait, so uploads cannot starve deliveries; `logic` bounds the reads.
 //! - The padding after the payload is zero when a buffer is handed out, so old memory contents never reach the disk.
-//! - A small image takes a small buffer. Buffers of every size are kept for reuse, up to `KEPT_BYTES_MAX`.
+//! - A small image takes a small buffer. The allocator keeps freed ones for reuse (`memory`).
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::Cell;
 use std::fmt;
 use std::ptr;
 use std::rc::Rc;
@@ -21,11 +20,6 @@ use logic::image::store::layout::SLOT_BYTES;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES, DMA_BUFFER_BYTES};
 
 use crate::budget::{Budget, Permit};
-
-/// Bytes of buffers kept for reuse on one core: enough for the chunks in flight of a busy sender and receiver.
-const KEPT_BYTES_MAX: usize = 32 * DMA_BUFFER_BYTES;
-/// Buffers of one size that are kept: small ones must leave room for the others.
-const KEPT_OF_A_SIZE_MAX: usize = 256;
 
 /// Whole blocks that a chunk with this payload takes, in memory and on disk.
 #[must_use]
@@ -44,48 +38,6 @@ struct Pool {
     budget_bytes: u64,
     room: Budget,
     read_bytes: Cell<u64>,
-    kept: RefCell<Kept>,
-}
-
-impl Pool {
-    fn memory(&self, bytes: usize) -> DmaBuffer {
-        let kept = self.kept.borrow_mut().take(bytes);
-        // From the system's allocator: the registered memory of io_uring is scarce and kept for small I/O.
-        let dma = kept.unwrap_or_else(|| allocate_dma_buffer_global(bytes));
-        assert_eq!(dma.len(), bytes);
-        dma
-    }
-
-    fn recycle(&self, dma: Rc<DmaBuffer>) {
-        // A cancelled write may still use the memory in the kernel; then the write frees it.
-        if let Ok(dma) = Rc::try_unwrap(dma) {
-            self.kept.borrow_mut().put(dma);
-        }
-    }
-}
-
-/// Buffers to use again.
-#[derive(Default)]
-struct Kept {
-    by_bytes: BTreeMap<usize, Vec<DmaBuffer>>,
-    bytes: usize,
-}
-
-impl Kept {
-    fn take(&mut self, bytes: usize) -> Option<DmaBuffer> {
-        let found = self.by_bytes.get_mut(&bytes)?.pop()?;
-        self.bytes -= bytes;
-        Some(found)
-    }
-
-    fn put(&mut self, buffer: DmaBuffer) {
-        let bytes = buffer.len();
-        let of_size = self.by_bytes.entry(bytes).or_default();
-        if self.bytes + bytes <= KEPT_BYTES_MAX && of_size.len() < KEPT_OF_A_SIZE_MAX {
-            of_size.push(buffer);
-            self.bytes += bytes;
-        }
-    }
 }
 
 impl BufferPool {
@@ -98,7 +50,6 @@ impl BufferPool {
                 budget_bytes,
                 room: Budget::new(budget_bytes / BLOCK_BYTES as u64),
                 read_bytes: Cell::new(0),
-                kept: RefCell::default(),
             }),
         }
     }
@@ -135,26 +86,18 @@ impl BufferPool {
 
     fn fill(&self, blocks: u32, payload_bytes: usize, permit: Permit) -> ChunkBuffer {
         let bytes = blocks as usize * BLOCK_BYTES;
-        let mut dma = self.inner.memory(bytes);
+        // Not from the registered memory of io_uring, which is scarce and kept for small I/O.
+        let mut dma = allocate_dma_buffer_global(bytes);
         dma.as_bytes_mut()[..CHUNK_HEADER_BYTES].fill(0);
         dma.as_bytes_mut()[CHUNK_HEADER_BYTES + payload_bytes..].fill(0);
-        ChunkBuffer { dma: Some(Rc::new(dma)), origin: Origin::Taken(permit), pool: self.inner.clone() }
-    }
-
-    /// Memory for one write. Old bytes are in it: overwrite all of them. `recycle` takes it back.
-    pub(crate) fn scratch(&self, bytes: usize) -> DmaBuffer {
-        self.inner.memory(bytes)
-    }
-
-    pub(crate) fn recycle(&self, dma: Rc<DmaBuffer>) {
-        self.inner.recycle(dma);
+        ChunkBuffer { dma: Rc::new(dma), origin: Origin::Taken(permit), pool: self.inner.clone() }
     }
 
     /// Wraps the buffer of a finished read. It is read-only, and counted until it is dropped.
     pub(crate) fn adopt_read(&self, dma: DmaBuffer) -> ChunkBuffer {
         let bytes = dma.len() as u64;
         self.inner.read_bytes.set(self.inner.read_bytes.get() + bytes);
-        ChunkBuffer { dma: Some(Rc::new(dma)), origin: Origin::Read(bytes), pool: self.inner.clone() }
+        ChunkBuffer { dma: Rc::new(dma), origin: Origin::Read(bytes), pool: self.inner.clone() }
     }
 }
 
@@ -168,8 +111,8 @@ impl fmt::Debug for BufferPool {
 ///
 /// Fill it before you share it as `Rc<ChunkBuffer>`.
 pub struct ChunkBuffer {
-    // Some until dropped. Shared only while the kernel or a socket uses it.
-    dma: Option<Rc<DmaBuffer>>,
+    // Shared only while the kernel or a socket uses it.
+    dma: Rc<DmaBuffer>,
     origin: Origin,
     pool: Rc<Pool>,
 }
@@ -192,8 +135,7 @@ impl ChunkBuffer {
     #[must_use]
     pub fn bytes_mut(&mut self) -> &mut [u8] {
         assert!(matches!(self.origin, Origin::Taken(_)), "buffers of reads are read-only");
-        let dma = self.dma.as_mut().expect("present until dropped");
-        Rc::get_mut(dma).expect("filled before it is shared").as_bytes_mut()
+        Rc::get_mut(&mut self.dma).expect("filled before it is shared").as_bytes_mut()
     }
 
     /// Writes a slot into the header sector, while others may read the payload.
@@ -228,7 +170,7 @@ impl ChunkBuffer {
     /// The memory itself, for writing it to sockets and files without a copy.
     #[must_use]
     pub fn dma(&self) -> &Rc<DmaBuffer> {
-        self.dma.as_ref().expect("present until dropped")
+        &self.dma
     }
 }
 
@@ -255,10 +197,8 @@ impl fmt::Debug for ChunkBuffer {
 
 impl Drop for ChunkBuffer {
     fn drop(&mut self) {
-        let dma = self.dma.take().expect("dropped once");
-        match self.origin {
-            Origin::Read(bytes) => self.pool.read_bytes.set(self.pool.read_bytes.get() - bytes),
-            Origin::Taken(_) => self.pool.recycle(dma),
+        if let Origin::Read(bytes) = self.origin {
+            self.pool.read_bytes.set(self.pool.read_bytes.get() - bytes);
         }
     }
 }
@@ -290,15 +230,16 @@ mod tests {
     fn a_full_buffer_is_used_again_with_clean_header_and_padding() {
         executor::run("buffers", async {
             let pool = BufferPool::new(4 << 20);
-            let mut first = pool.take(CHUNK_BYTES_MAX).await;
-            first.bytes_mut().fill(0xff);
-            let address = first.bytes().as_ptr();
-            drop(first);
-            // The shorter payload leaves old bytes where the padding is now.
-            let second = pool.take(CHUNK_BYTES_MAX - 100).await;
-            assert_eq!(second.bytes().as_ptr(), address);
-            assert!(second.header().iter().all(|byte| *byte == 0));
-            assert!(second.bytes()[CHUNK_HEADER_BYTES + CHUNK_BYTES_MAX - 100..].iter().all(|byte| *byte == 0));
+            let mut addresses = std::collections::BTreeSet::new();
+            // Each shorter payload leaves old bytes where the padding is now.
+            for payload in (CHUNK_BYTES_MAX - 100..CHUNK_BYTES_MAX).rev() {
+                let mut buffer = pool.take(payload).await;
+                assert!(buffer.header().iter().all(|byte| *byte == 0));
+                assert!(buffer.bytes()[CHUNK_HEADER_BYTES + payload..].iter().all(|byte| *byte == 0));
+                buffer.bytes_mut().fill(0xff);
+                addresses.insert(buffer.bytes().as_ptr());
+            }
+            assert!(addresses.len() < 100, "no memory was used twice");
         })
         .unwrap();
     }

@@ -19,6 +19,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use glommio::allocate_dma_buffer_global;
 use glommio::io::{DmaBuffer, DmaFile};
 use logic::image::store::layout::{DATA_OFFSET, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES, TABLE_OFFSET};
 use logic::image::store::slot::{Slot, damaged_slots, signature_at};
@@ -181,13 +182,10 @@ impl ChunkFiles {
             let _unit = self.inner.io.acquire(1).await;
             return direct_io::write_shared(&file, chunk.dma().clone(), offset_of(extent)).await;
         }
-        let mut joined = self.inner.pool.scratch(blocks as usize * BLOCK_BYTES);
+        let mut joined = allocate_dma_buffer_global(blocks as usize * BLOCK_BYTES);
         join(&chunks, &mut joined);
-        let joined = Rc::new(joined);
         let _unit = self.inner.io.acquire(1).await;
-        direct_io::write_shared(&file, joined.clone(), offset_of(extent)).await?;
-        self.inner.pool.recycle(joined);
-        Ok(())
+        direct_io::write(&file, joined, offset_of(extent)).await
     }
 
     /// Notes durably that a file gets new chunks.

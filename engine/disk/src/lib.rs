@@ -27,6 +27,7 @@ pub mod log_files;
 mod log_mmap;
 pub mod log_tail;
 pub mod machine;
+pub mod memory;
 mod new_file;
 #[cfg(test)]
 mod no_descriptor_test;
