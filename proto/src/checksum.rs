@@ -21,6 +21,9 @@ pub fn crc64(bytes: &[u8]) -> u64 {
 /// A checksum is a polynomial modulo that of the CRC, and `tail_length` more bytes multiply it by x^(8 * tail_length).
 /// Takes about 0.1 us for each bit that is set in `tail_length`.
 pub fn crc64_combine(head: u64, tail: u64, tail_length: u64) -> u64 {
+    if head == CRC64_EMPTY {
+        return tail; // Most images have one chunk.
+    }
     let mut shifted = head;
     for (bit, power) in SHIFTS.iter().enumerate() {
         if tail_length >> bit & 1 == 1 {

@@ -192,7 +192,7 @@ impl Credentials {
 }
 
 /// The fastest cipher comes first: each image is encrypted on every hop.
-#[expect(deprecated, reason = "providers with post-quantum algorithms need more than Rust and a C compiler to build")]
+#[allow(deprecated, reason = "providers with post-quantum algorithms need more than Rust and a C compiler to build")]
 fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     provider.cipher_suites = vec![

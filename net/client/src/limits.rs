@@ -79,6 +79,8 @@ pub const FRAME_STALL_US_MAX: u64 = 10_000_000;
 pub const BODY_COPIED_BYTES_MAX: usize = 16 << 10;
 /// Bytes gathered before a write of small frames.
 pub const WRITE_BUFFER_BYTES: usize = 64 << 10;
+/// Bytes of an image that are read at once for its checksums.
+pub const SUM_PIECE_BYTES: usize = 64 << 10;
 /// Bytes that are encrypted or decrypted at once.
 pub const ENCRYPTED_BYTES_MAX: usize = 64 << 10;
 /// Bytes asked of the socket by one read, bodies apart.

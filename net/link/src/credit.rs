@@ -136,16 +136,16 @@ mod tests {
     #[test]
     fn freed_bytes_are_granted_when_worth_a_frame() {
         let meter = CreditMeter::new(8 * MIB);
-        let large = meter.on_body(300 << 10).unwrap();
-        let small = meter.on_body(100 << 10).unwrap();
+        let large = meter.on_body(MIB).unwrap();
+        let other = meter.on_body(MIB).unwrap();
         assert_eq!(meter.take_grant(), None);
-        drop(small);
-        assert_eq!(meter.take_grant(), None, "100 KiB are not worth a frame yet");
+        drop(other);
+        assert_eq!(meter.take_grant(), None, "one chunk is not worth a frame yet");
         let other_hold = large.clone();
         drop(large);
         assert_eq!(meter.take_grant(), None, "a clone still holds the bytes");
         drop(other_hold);
-        assert_eq!(meter.take_grant(), Some(8 * MIB + (400 << 10)));
+        assert_eq!(meter.take_grant(), Some(10 * MIB));
         assert_eq!(meter.held(), 0);
     }
 

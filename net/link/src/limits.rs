@@ -58,7 +58,7 @@ pub const REDIAL_PAUSE_MIN: Duration = Duration::from_millis(10);
 pub const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// A smaller amount of credit is held back until there is more, unless the sender may have too little for a chunk.
-pub const GRANT_BYTES_MIN: u64 = 256 << 10;
+pub const GRANT_BYTES_MIN: u64 = 2 << 20;
 
 /// While this many items wait for a core, further ones that may be lost are refused.
 pub const MESH_ITEMS_MAX: usize = 16 << 10;

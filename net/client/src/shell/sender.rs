@@ -28,7 +28,7 @@ use crate::session::{Action, Key, LinkId, LinkInput, SessionFailure};
 use crate::shell::options::Options;
 use crate::shell::repeats::Repeat;
 use crate::shell::sealing::{Outgoing, Sealing};
-use crate::shell::source::{FileSource, ImageSource, MemorySource};
+use crate::shell::source::{FileSource, ImageSource, MemorySource, bytes_of};
 use crate::shell::wire::{Told, Wire};
 use crate::troubles::Troubles;
 
@@ -70,6 +70,7 @@ impl PendingImage {
         loop {
             let mut state = self.slot.lock();
             while state.outcome.is_none() && told == Some(state.durable_end) {
+                state.has_thread = true;
                 state = self.slot.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
             }
             let (outcome, durable_end) = (state.outcome.take(), state.durable_end);
@@ -280,15 +281,21 @@ struct Image {
 }
 
 impl Image {
-    /// Reads a chunk for the second time, and returns its CRC-32.
-    fn read_chunk(&self, offset: u64, buffer: &mut [u8]) -> Result<u32, SendError> {
-        self.source.read_at(offset, buffer).map_err(|error| SendError::source(&self.name, error))?;
-        let crc32 = crc32(buffer);
+    /// Reads a chunk for the second time, and returns it with its CRC-32.
+    fn read_chunk<'a>(
+        &'a self,
+        offset: u64,
+        length: u32,
+        buffer: &'a mut Vec<u8>,
+    ) -> Result<(&'a [u8], u32), SendError> {
+        let bytes = bytes_of(&*self.source, offset, length as usize, buffer)
+            .map_err(|error| SendError::source(&self.name, error))?;
+        let crc32 = crc32(bytes);
         let number = (offset / CHUNK_BYTES_MAX as u64) as usize;
         if self.chunks.as_ref().is_some_and(|chunks| chunks.get(number) != Some(&crc32)) {
             return Err(SendError::SourceChanged { name: self.name.clone() });
         }
-        Ok(crc32)
+        Ok((bytes, crc32))
     }
 }
 
@@ -318,6 +325,7 @@ struct SlotState {
     done: bool,
     outcome: Option<Result<Receipt, SendError>>,
     waker: Option<Waker>, // of the task that waits
+    has_thread: bool,     // a thread waits for `changed`; a notification costs a system call even if none does
 }
 
 impl Slot {
@@ -330,9 +338,11 @@ impl Slot {
         let mut state = self.lock();
         if !state.done {
             (state.done, state.outcome) = (true, Some(outcome));
-            self.changed.notify_all();
-            let waker = state.waker.take();
-            drop(state);
+            let (waker, has_thread) = (state.waker.take(), state.has_thread);
+            drop(state); // First, or whoever wakes up waits for the lock.
+            if has_thread {
+                self.changed.notify_all();
+            }
             waker.into_iter().for_each(Waker::wake);
         }
     }
@@ -399,6 +409,14 @@ impl Shared {
         }
         state.under_way += 1;
         Ok(())
+    }
+
+    fn free_room(&self) {
+        let mut state = self.lock();
+        if state.under_way == SHELL_IMAGES_MAX {
+            self.changed.notify_all();
+        }
+        state.under_way -= 1;
     }
 
     fn end_error(&self) -> ClientError {
@@ -514,11 +532,10 @@ impl Driver {
     /// Returns false if the bytes cannot be read: then the image has failed.
     fn send_chunk(&mut self, link: LinkId, key: Key, image: ImageId, offset: u64, length: u32) -> bool {
         let Some(running) = self.running.get(&key) else { return false };
-        self.buffer.resize(length as usize, 0);
-        match running.read_chunk(offset, &mut self.buffer) {
-            Ok(crc32) => {
+        match running.read_chunk(offset, length, &mut self.buffer) {
+            Ok((bytes, crc32)) => {
                 let head = ChunkHead { image, offset, crc32 };
-                self.wire.send(link, &ClientRequest::Chunk(head), &self.buffer);
+                self.wire.send(link, &ClientRequest::Chunk(head), bytes);
                 true
             }
             Err(error) => {
@@ -573,7 +590,7 @@ impl Driver {
 
     fn finish(&mut self, key: Key, outcome: Result<Receipt, SendError>) {
         let Some(image) = self.running.remove(&key) else { return };
-        self.shared.change(|state| state.under_way -= 1);
+        self.shared.free_room();
         if let (Some(repeat), Ok(_) | Err(SendError::Refused { .. })) = (&image.repeat, &outcome) {
             repeat.settle(outcome.is_ok());
         }

@@ -6,9 +6,11 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use proto::checksum::{CRC64_EMPTY, crc32, crc64, crc64_combine};
+use proto::checksum::{CRC64_EMPTY, Sums, crc64_combine};
 use proto::ids::Fingerprint;
 use proto::limits::CHUNK_BYTES_MAX;
+
+use crate::limits::SUM_PIECE_BYTES;
 
 /// Bytes of an image: may be read more than once, in pieces, and must stay the same.
 pub trait ImageSource: Send + Sync {
@@ -17,6 +19,30 @@ pub trait ImageSource: Send + Sync {
     /// Fills `buffer` with the bytes from `offset` on. `UnexpectedEof` means that there are fewer bytes than `length`
     /// said: the source changed.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
+    /// All bytes, if they are in memory. Then they are sent from there, without a copy.
+    fn in_memory(&self) -> Option<&[u8]> {
+        None
+    }
+}
+
+/// Some bytes of a source. They are read into `buffer` unless they are in memory.
+pub(crate) fn bytes_of<'a>(
+    source: &'a dyn ImageSource,
+    offset: u64,
+    length: usize,
+    buffer: &'a mut Vec<u8>,
+) -> io::Result<&'a [u8]> {
+    if let Some(bytes) = source.in_memory() {
+        return part_of(bytes, offset, length);
+    }
+    buffer.resize(length, 0);
+    source.read_at(offset, buffer)?;
+    Ok(buffer)
+}
+
+fn part_of(bytes: &[u8], offset: u64, length: usize) -> io::Result<&[u8]> {
+    let rest = usize::try_from(offset).ok().and_then(|start| bytes.get(start..));
+    Ok(rest.and_then(|rest| rest.get(..length)).ok_or(ErrorKind::UnexpectedEof)?)
 }
 
 /// A file, read in pieces, never whole in memory.
@@ -69,10 +95,12 @@ impl ImageSource for MemorySource {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let start = usize::try_from(offset).map_err(|_| ErrorKind::UnexpectedEof)?;
-        let bytes = self.0.get(start..).and_then(|rest| rest.get(..buffer.len())).ok_or(ErrorKind::UnexpectedEof)?;
-        buffer.copy_from_slice(bytes);
+        buffer.copy_from_slice(part_of(&self.0, offset, buffer.len())?);
         Ok(())
+    }
+
+    fn in_memory(&self) -> Option<&[u8]> {
+        Some(&self.0)
     }
 }
 
@@ -84,18 +112,18 @@ pub(crate) struct Reading {
     pub(crate) chunks: Vec<u32>,
 }
 
-/// Reads a source once, a chunk at a time.
+/// Reads a source once, in pieces that stay in the processor's cache for both checksums.
 pub(crate) fn read_through(source: &dyn ImageSource) -> io::Result<Reading> {
     let length = source.length();
-    let mut buffer = vec![0; CHUNK_BYTES_MAX.min(usize::try_from(length).unwrap_or(CHUNK_BYTES_MAX))];
-    let (mut checksum, mut chunks, mut offset) = (CRC64_EMPTY, Vec::new(), 0);
-    while offset < length {
-        let piece = (length - offset).min(CHUNK_BYTES_MAX as u64);
-        let bytes = &mut buffer[..piece as usize];
-        source.read_at(offset, bytes)?;
-        checksum = crc64_combine(checksum, crc64(bytes), piece);
-        chunks.push(crc32(bytes));
-        offset += piece;
+    let (mut checksum, mut chunks, mut buffer) = (CRC64_EMPTY, Vec::new(), Vec::new());
+    for start in (0..length).step_by(CHUNK_BYTES_MAX) {
+        let (end, mut sums) = (length.min(start + CHUNK_BYTES_MAX as u64), Sums::new());
+        for offset in (start..end).step_by(SUM_PIECE_BYTES) {
+            sums.update(bytes_of(source, offset, SUM_PIECE_BYTES.min((end - offset) as usize), &mut buffer)?);
+        }
+        let (crc32, crc64) = sums.finish();
+        checksum = crc64_combine(checksum, crc64, end - start);
+        chunks.push(crc32);
     }
     Ok(Reading { fingerprint: Fingerprint { length, checksum }, chunks })
 }
