@@ -92,6 +92,10 @@ impl Caller {
         }
         let sender = Arc::new(Sender::connect(self.options.clone(), name)?);
         let mut senders = lock(&self.senders);
+        // Another request may have opened one meanwhile.
+        if let Some(known) = senders.iter().find(|known| known.name == name) {
+            return Ok(known.sender.clone());
+        }
         if senders.len() >= SENDERS_MAX {
             senders.remove(0);
         }

@@ -11,10 +11,10 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use client::file_name::file_hint;
-use client::{ClientError, Receipt, SendError, Sender};
+use client::{Client, Receipt, SendError, Sender};
 use futures_lite::{Stream, stream};
-use proto::ids::InboxSeq;
-use proto::inboxes::{InboxStatus, WaitingImage};
+use proto::ids::{ClusterId, InboxSeq};
+use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};
 use proto::limits::{CHUNK_BYTES_MAX, RECEIVERS_MAX};
 use proto::name::check_receiver;
 use serde::Deserialize;
@@ -46,7 +46,7 @@ pub async fn register(
         return Err(Problem::bad(error));
     }
     let registered = name.clone();
-    let register = move |client: &mut client::Client| match &key {
+    let register = move |client: &mut Client| match &key {
         Some(key) => client.register_sealed(&registered, key),
         None => client.register(&registered),
     };
@@ -213,6 +213,71 @@ pub async fn inboxes(State(door): Shared, Query(names): Query<Names>, headers: H
     Ok(Json(list).into_response())
 }
 
+/// The inbox that a request means, if it says so. A name that is registered anew, or in another cluster, has other images at the
+/// same places (promise P7).
+#[derive(Clone, Deserialize)]
+pub struct Meant {
+    inbox: Option<String>,
+}
+
+impl Meant {
+    /// The id of the inbox that was found, unless another one is meant.
+    fn check(&self, cluster: ClusterId, found: &InboxStatus) -> Result<String, Problem> {
+        let id = format!("{cluster}-{}", found.inbox.0);
+        if self.inbox.as_ref().is_none_or(|meant| *meant == id) {
+            return Ok(id);
+        }
+        let text = format!(
+            "'{}' has another inbox than before: it was registered anew, or this is another cluster. Begin again with its first image",
+            found.name
+        );
+        Err(Problem::new(StatusCode::CONFLICT, text))
+    }
+}
+
+/// Somebody who looks at the images in one inbox.
+struct Viewer {
+    caller: Arc<Caller>,
+    name: String,
+    meant: Meant, // after the first page, always its inbox
+}
+
+impl Viewer {
+    /// The images after a place. With `is_fresh`, the node asks the leader first.
+    async fn page(&mut self, after: InboxSeq, is_fresh: bool) -> Result<WaitingPage, Problem> {
+        let (caller, name) = (self.caller.clone(), self.name.clone());
+        let ask = move |client: &mut Client| Ok((client.waiting(&name, after, is_fresh)?, client.cluster()));
+        let (page, cluster) = blocking(move || caller.ask(ask)).await??;
+        self.meant.inbox = Some(self.meant.check(cluster, &page.inbox)?);
+        Ok(page)
+    }
+
+    /// The image at a place. A node that does not know it yet asks the leader.
+    async fn find(&mut self, place: u64) -> Result<Option<WaitingImage>, Problem> {
+        let after = InboxSeq(place.saturating_sub(1));
+        let first = |page: WaitingPage| page.images.into_iter().next().filter(|image| image.seq.0 == place);
+        match self.page(after, false).await.map(first) {
+            Ok(Some(image)) => Ok(Some(image)),
+            Err(problem) if problem.status.is_server_error() => Err(problem),
+            _ => self.page(after, true).await.map(first),
+        }
+    }
+
+    fn describe(&self, image: &WaitingImage) -> Value {
+        let inbox = self.meant.inbox.as_ref().expect("the image is from a page");
+        json!({
+            "place": image.seq.0,
+            "from": image.sender,
+            "name": image.name,
+            "bytes": image.fingerprint.length,
+            "checksum": format!("{:016x}", image.fingerprint.checksum),
+            "accepted_ms": image.accepted_ms,
+            "is_damaged": image.is_damaged,
+            "href": format!("/v1/inboxes/{}/{}?inbox={inbox}", self.name, image.seq),
+        })
+    }
+}
+
 /// The query of `list` and `events`.
 #[derive(Deserialize)]
 pub struct Listing {
@@ -225,6 +290,7 @@ pub async fn list(
     State(door): Shared,
     Path(name): Path<String>,
     Query(query): Query<Listing>,
+    Query(meant): Query<Meant>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let caller = door.callers.of(guard::token(&headers)?)?;
@@ -232,13 +298,14 @@ pub async fn list(
     if limit == 0 || limit > LIST_MAX {
         return Err(Problem::bad(format!("limit is 1 to {LIST_MAX}")));
     }
-    let (asked, after) = (name.clone(), InboxSeq(query.after.unwrap_or(0)));
-    let page = blocking(move || caller.ask(|client| client.waiting(&asked, after, true))).await??;
-    let images: Vec<Value> = page.images.iter().take(limit).map(|image| json_of(&name, image)).collect();
+    let mut viewer = Viewer { caller, name, meant };
+    let page = viewer.page(InboxSeq(query.after.unwrap_or(0)), true).await?;
+    let images: Vec<Value> = page.images.iter().take(limit).map(|image| viewer.describe(image)).collect();
     let has_more = page.has_more() || page.images.len() > limit;
     let last = page.images.iter().take(limit).next_back().filter(|_| has_more);
     let list = json!({
-        "name": name,
+        "name": viewer.name,
+        "inbox": viewer.meant.inbox,
         "received_upto": page.inbox.acked.0,
         "waiting": page.inbox.images,
         "bytes": page.inbox.bytes,
@@ -249,28 +316,15 @@ pub async fn list(
     Ok(Json(list).into_response())
 }
 
-fn json_of(name: &str, image: &WaitingImage) -> Value {
-    json!({
-        "place": image.seq.0,
-        "from": image.sender,
-        "name": image.name,
-        "bytes": image.fingerprint.length,
-        "checksum": format!("{:016x}", image.fingerprint.checksum),
-        "accepted_ms": image.accepted_ms,
-        "is_damaged": image.is_damaged,
-        "href": format!("/v1/inboxes/{name}/{}", image.seq),
-    })
-}
-
 /// `GET /v1/inboxes/NAME/PLACE`: the bytes of an image that waits. It stays.
 pub async fn read(
     State(door): Shared,
     Path((name, place)): Path<(String, u64)>,
+    Query(meant): Query<Meant>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let caller = door.callers.of(guard::token(&headers)?)?;
-    let (asking, asked) = (caller.clone(), name.clone());
-    let image = blocking(move || asking.ask(|client| find(client, &asked, place))).await??;
+    let image = Viewer { caller: caller.clone(), name: name.clone(), meant }.find(place).await?;
     let Some(image) = image else {
         let text = format!("no image waits at place {place}: it was received, or comes later. See /v1/inboxes/{name}");
         return Err(Problem::new(StatusCode::NOT_FOUND, text));
@@ -313,18 +367,6 @@ pub async fn read(
         response.headers_mut().insert(name, HeaderValue::try_from(value).expect("all of them are plain text"));
     }
     Ok(response)
-}
-
-/// The image at a place. A node that does not know it yet asks the leader first.
-fn find(client: &mut client::Client, name: &str, place: u64) -> Result<Option<WaitingImage>, ClientError> {
-    for is_fresh in [false, true] {
-        let page = client.waiting(name, InboxSeq(place.saturating_sub(1)), is_fresh)?;
-        let found = page.images.into_iter().next().filter(|image| image.seq.0 == place);
-        if found.is_some() {
-            return Ok(found);
-        }
-    }
-    Ok(None)
 }
 
 /// Reads one image, piece by piece.
@@ -402,28 +444,33 @@ struct Upto {
 }
 
 /// `POST /v1/inboxes/NAME/ack`: the images up to a place were received.
-pub async fn acknowledge(State(door): Shared, Path(name): Path<String>, request: Request) -> Result<Response, Problem> {
+pub async fn acknowledge(
+    State(door): Shared,
+    Path(name): Path<String>,
+    Query(meant): Query<Meant>,
+    request: Request,
+) -> Result<Response, Problem> {
     let caller = door.callers.of(guard::token(request.headers())?)?;
     let expected = |_| Problem::bad("expected a body like {\"upto\": 17}");
     let body = to_bytes(request.into_body(), JSON_BYTES_MAX).await.map_err(Problem::bad)?;
     let Upto { upto } = serde_json::from_slice(&body).map_err(expected)?;
-    let acknowledge = move |client: &mut client::Client| {
-        let inbox = client.inbox(&name)?;
+    let acknowledge = move || {
+        let (inbox, cluster) = caller.ask(|client| Ok((client.inbox(&name)?, client.cluster())))?;
+        meant.check(cluster, &inbox)?;
         // Images that come later are not meant.
         let upto = InboxSeq(upto.min(inbox.acked.0 + inbox.images));
         if upto <= inbox.acked {
             return Ok(inbox);
         }
-        client.drop_images(&inbox, upto, |_| {}).map(|dropped| dropped.left)
+        caller.ask(|client| client.drop_images(&inbox, upto, |_| {})).map(|dropped| dropped.left)
     };
-    let left = blocking(move || caller.ask(acknowledge)).await??;
+    let left = blocking(acknowledge).await??;
     Ok(Json(json!({ "received_upto": left.acked.0, "waiting": left.images })).into_response())
 }
 
 /// What somebody who watches an inbox has seen.
 struct Watch {
-    caller: Arc<Caller>,
-    name: String,
+    viewer: Viewer,
     after: InboxSeq,
     images: VecDeque<WaitingImage>,
     door: Arc<Door>,
@@ -440,13 +487,14 @@ pub async fn events(
     State(door): Shared,
     Path(name): Path<String>,
     Query(query): Query<Listing>,
+    Query(meant): Query<Meant>,
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     let caller = door.callers.of(guard::token(&headers)?)?;
     let last = headers.get("last-event-id").and_then(|last| last.to_str().ok()?.parse::<u64>().ok());
     let after = InboxSeq(last.or(query.after).unwrap_or(0));
-    let (asking, asked) = (caller.clone(), name.clone());
-    let page = blocking(move || asking.ask(|client| client.waiting(&asked, after, true))).await??;
+    let mut viewer = Viewer { caller, name, meant };
+    let page = viewer.page(after, true).await?;
     match door.watches.try_acquire() {
         Ok(permit) => permit.forget(), // `Watch` gives it back.
         Err(_) => {
@@ -454,21 +502,21 @@ pub async fn events(
             return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
         }
     }
-    let watch = Watch { caller, name, after, images: page.images.into(), door };
+    let watch = Watch { viewer, after, images: page.images.into(), door };
     let events = stream::unfold(watch, |mut watch| async move {
         loop {
             if let Some(image) = watch.images.pop_front() {
                 watch.after = image.seq;
                 let event = Event::default().event("image").id(image.seq.to_string());
-                let event = event.data(json_of(&watch.name, &image).to_string());
+                let event = event.data(watch.viewer.describe(&image).to_string());
                 return Some((Ok(event), watch));
             }
             sleep(WATCH_EVERY).await;
-            let (caller, name, after) = (watch.caller.clone(), watch.name.clone(), watch.after);
-            let page = blocking(move || caller.ask(|client| client.waiting(&name, after, false))).await;
-            // While the cluster cannot be asked, nothing new can be told.
-            if let Ok(Ok(page)) = page {
-                watch.images = page.images.into();
+            match watch.viewer.page(watch.after, false).await {
+                Ok(page) => watch.images = page.images.into(),
+                // The inbox is gone, or the right to see it. The client hears which when it asks again.
+                Err(problem) if problem.status.is_client_error() => return None,
+                Err(_) => {} // While the cluster cannot be asked, nothing new can be told.
             }
         }
     });

@@ -12,7 +12,7 @@ use serde_json::json;
 /// An answer that says what is wrong.
 #[derive(Debug)]
 pub struct Problem {
-    status: StatusCode,
+    pub status: StatusCode,
     detail: String,
 }
 

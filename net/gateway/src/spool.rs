@@ -35,7 +35,9 @@ impl Spooled {
 /// Takes a whole body of at most `bytes_max` bytes. `expected` are probably coming.
 pub async fn take(body: Body, (folder, expected): (&Path, u64), bytes_max: u64) -> Result<Spooled, Problem> {
     let mut pieces = body.into_data_stream();
-    let (mut waiting, mut file): (Vec<u8>, Option<File>) = (Vec::new(), None);
+    let is_large = expected > MEMORY_BYTES_MAX as u64;
+    let mut waiting = Vec::with_capacity(if is_large { 0 } else { expected as usize });
+    let mut file: Option<File> = None;
     let mut fingerprint = Fingerprint { length: 0, checksum: CRC64_EMPTY };
     while let Some(piece) = pieces.next().await {
         let piece = piece.map_err(|error| Problem::bad(format!("the image did not arrive whole: {error}")))?;
@@ -46,7 +48,7 @@ pub async fn take(body: Body, (folder, expected): (&Path, u64), bytes_max: u64) 
         }
         fingerprint.checksum = crc64_combine(fingerprint.checksum, crc64(&piece), length);
         waiting.extend_from_slice(&piece);
-        let most = if file.is_some() { WRITE_BYTES } else { MEMORY_BYTES_MAX };
+        let most = if is_large || file.is_some() { WRITE_BYTES } else { MEMORY_BYTES_MAX };
         if waiting.len() > most {
             file = Some(write(std::mem::take(&mut waiting), file, (folder, expected)).await?);
         }

@@ -95,6 +95,28 @@ fn image_sent_by_http_is_seen_and_acknowledged_at_every_node() {
 }
 
 #[test]
+fn places_of_a_former_inbox_do_not_touch_the_new_one() {
+    let cluster = cluster();
+    let door = gateway(&cluster, 1);
+    let fill = || {
+        ask(&door, "PUT /v1/inboxes/gallery", &[], b"");
+        ask(&door, "POST /v1/images?from=camera&to=gallery", &[], b"picture");
+        ask(&door, "GET /v1/inboxes/gallery", &[], b"").json()["inbox"].as_str().unwrap().to_owned()
+    };
+    let former = fill();
+    helio(&cluster.address(1).client, &["unregister", "gallery", "--yes"]).ok();
+    let present = fill();
+    for path in ["", "/1", "/events"] {
+        ask(&door, &format!("GET /v1/inboxes/gallery{path}?inbox={former}"), &[], b"").fails(409, "registered anew");
+    }
+    let acknowledge =
+        |inbox| ask(&door, &format!("POST /v1/inboxes/gallery/ack?inbox={inbox}"), &[], br#"{"upto": 1}"#);
+    acknowledge(&former).fails(409, "registered anew");
+    assert_eq!(ask(&door, "GET /v1/inboxes/gallery/1", &[], b"").body, b"picture");
+    assert_eq!(acknowledge(&present).json()["waiting"], 0);
+}
+
+#[test]
 fn http_mistakes_get_a_status_and_a_remedy() {
     let cluster = cluster();
     let door = gateway(&cluster, 1);
