@@ -63,7 +63,7 @@ struct Arguments {
     /// Only these parts; all their faults unless --short is given.
     #[arg(long, value_enum)]
     only: Vec<PartName>,
-    /// Node 1 of each cluster runs this program `helio`, of another version. Given twice, node 2 runs the second one.
+    /// Node 1 of each cluster runs this program `helio`, of another version, at every other start. Given twice, node 2 runs the second one.
     #[arg(long, value_name = "PROGRAM")]
     other: Vec<PathBuf>,
     /// Keeps the files of the run, and says where.

@@ -38,7 +38,8 @@ const LOG_TAIL_LINES: usize = 40;
 pub struct Setup {
     /// The executable whose subcommand `node` runs a node.
     pub program: PathBuf,
-    /// The executables of the first nodes, if they are others: a cluster of two versions.
+    /// The executables of the first nodes, if they are others: a cluster of two versions. These nodes change between the
+    /// two versions at each start, so that each reads what the other wrote.
     pub others: Vec<PathBuf>,
     /// How many nodes form it.
     pub nodes: u64,
@@ -113,6 +114,8 @@ pub struct Cluster {
     processes: Vec<Option<Process>>,
     // Those that joined the running cluster.
     joined: BTreeSet<u64>,
+    // Those that do not run their program of `Setup::others` at their next start.
+    upgraded: BTreeSet<u64>,
     // Last, so that the processes are gone before their files.
     folder: Option<TempDir>,
     path: PathBuf,
@@ -139,8 +142,8 @@ impl Cluster {
             .collect();
         let processes = (0..count).map(|_| None).collect();
         let path = folder.path().to_path_buf();
-        let joined = BTreeSet::new();
-        let cluster = Cluster { setup, addresses, processes, joined, folder: Some(folder), path };
+        let (joined, upgraded) = (BTreeSet::new(), BTreeSet::new());
+        let cluster = Cluster { setup, addresses, processes, joined, upgraded, folder: Some(folder), path };
         cluster.numbers().into_iter().try_for_each(|number| cluster.write_config(number))?;
         Ok(cluster)
     }
@@ -173,6 +176,9 @@ impl Cluster {
         let process = Process::start(&mut command, &self.log_path(number))
             .map_err(problem(format!("cannot start node {number}")))?;
         self.processes[slot(number)] = Some(process);
+        if !self.upgraded.remove(&number) {
+            self.upgraded.insert(number);
+        }
         Ok(())
     }
 
@@ -203,7 +209,8 @@ impl Cluster {
     /// The command that starts node `number`; it reads the configuration that `prepare` wrote.
     pub fn command(&self, number: u64) -> Command {
         let prefix = self.place(number).map_or(&[][..], |place| &place.prefix[..]);
-        let node = self.setup.others.get(number as usize - 1).unwrap_or(&self.setup.program);
+        let other = self.setup.others.get(slot(number)).filter(|_| !self.upgraded.contains(&number));
+        let node = other.unwrap_or(&self.setup.program);
         let mut command = match prefix {
             [] => Command::new(node),
             [program, arguments @ ..] => {
