@@ -269,12 +269,13 @@ async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
     let mut pause = Duration::ZERO;
     let mut was_connected = false;
     loop {
+        // The pause begins with the failure. A message that comes later, such as a vote, must not wait for it.
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
         if !was_connected {
             // Dial only for a message. After a lost connection dial at once, to see whether the node is still there.
             link.outbox.wanted().await;
-        }
-        if !pause.is_zero() {
-            sleep(pause).await;
         }
         if link.outbox.is_closed() {
             return;
