@@ -1,10 +1,10 @@
 // Receives images with the TypeScript module, and checks that each came once and in order.
-// receive.mjs MODULE NAME COUNT ADDRESS...
+// receive.mjs NAME COUNT ADDRESS...
 
 import assert from "node:assert/strict";
+import { Heliograph } from "heliograph";
 
-const [module, name, count, ...addresses] = process.argv.slice(2);
-const { Heliograph } = await import(module);
+const [name, count, ...addresses] = process.argv.slice(2);
 
 let expected = 1;
 const received = await new Heliograph(addresses).receive(name, async (image) => {

@@ -1,12 +1,11 @@
 """Receives images with the Python module, and checks that each came once and in order.
-receive.py MODULE NAME COUNT ADDRESS..."""
+receive.py NAME COUNT ADDRESS..."""
 
 import sys
 
-module, name, count, *addresses = sys.argv[1:]
-sys.path.insert(0, module)
-from heliograph import Heliograph  # noqa: E402
+from heliograph import Heliograph
 
+name, count, *addresses = sys.argv[1:]
 expected = 1
 
 

@@ -1,7 +1,7 @@
 """Sends images to named receivers through a Heliograph cluster, and receives them.
 
 Everything goes over HTTP to a node or to `helio gateway`. Requests that fail for now are repeated, at the next address if there are
-several, until `patience` seconds passed without progress.
+several, for `patience` seconds after the first failure.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ Source = Union[str, "os.PathLike[str]", bytes, BinaryIO]
 
 #: Images are acknowledged together, but none waits for longer than this.
 _ACKNOWLEDGE_SECONDS = 0.5
-#: How long one answer may take. A node answers a send only when the image is accepted.
-_ANSWER_SECONDS = 70.0
+#: A node that is silent for this long is left for the next one. A node itself waits 30 seconds for its cluster.
+_SILENCE_SECONDS = 35.0
 _PIECE_BYTES = 1 << 20
 
 
@@ -52,8 +52,12 @@ class Receipt:
 class Image:
     """An image that waits for its receiver."""
 
-    def __init__(self, helio: "Heliograph", facts: Mapping[str, Any]) -> None:
+    def __init__(self, helio: "Heliograph", page: Mapping[str, Any], facts: Mapping[str, Any]) -> None:
         self._helio = helio
+        #: For whom it waits.
+        self.receiver: str = page["name"]
+        #: The id of the inbox. A name that is registered anew gets another one, whose places begin at 1 again.
+        self.inbox: str = page["inbox"]
         self._href: str = facts["href"]
         #: Its place in the inbox.
         self.place: int = facts["place"]
@@ -72,8 +76,8 @@ class Image:
 
     @property
     def id(self) -> str:
-        """The same when the image comes again."""
-        return f"{self.place}-{self.checksum}"
+        """The same when the image comes again. No other image has it."""
+        return f"{self.inbox}-{self.place}"
 
     @property
     def safe_name(self) -> str:
@@ -106,7 +110,7 @@ class Image:
     def save(self, path: Union[str, "os.PathLike[str]"]) -> None:
         """Writes the image to a file, which appears only when it is whole and on the disk."""
         folder = os.path.dirname(os.path.abspath(path))
-        os.makedirs(folder, exist_ok=True)
+        _make(folder)
         with tempfile.NamedTemporaryFile(dir=folder, prefix=".heliograph-", delete=False) as file:
             try:
                 for piece in self.pieces():
@@ -117,6 +121,7 @@ class Image:
             except BaseException:
                 os.unlink(file.name)
                 raise
+        _sync(folder)
 
 
 class Heliograph:
@@ -160,47 +165,53 @@ class Heliograph:
         headers = {"Idempotency-Key": key or str(uuid.uuid4())}
         with _opened(image) as body:
             answer = self._json("POST", path, body=body, headers=headers)
-        return Receipt(**answer)
+        return Receipt(answer["image"], answer["record"], answer["bytes"], answer["checksum"])
 
-    def waiting(self, name: str, after: int = 0) -> list[Image]:
-        """The next images that wait for a receiver, after a place of its inbox. They stay."""
-        page = self._json("GET", f"/v1/inboxes/{quote(name)}?after={after}")
-        return [Image(self, facts) for facts in page["images"]]
+    def waiting(self, name: str, after: Optional[Image] = None) -> list[Image]:
+        """The first images that wait for a receiver, or those that follow an image. They stay."""
+        page = self._json("GET", f"/v1/inboxes/{quote(name)}{_after(after)}")
+        return [Image(self, page, facts) for facts in page["images"]]
 
-    def acknowledge(self, name: str, place: int) -> None:
-        """Says that the images up to this place were received. The cluster deletes them."""
-        self._json("POST", f"/v1/inboxes/{quote(name)}/ack", body=io.BytesIO(json.dumps({"upto": place}).encode()))
+    def acknowledge(self, image: Image) -> None:
+        """Says that this image and all before it were received. The cluster deletes them."""
+        body = io.BytesIO(json.dumps({"upto": image.place}).encode())
+        self._json("POST", f"/v1/inboxes/{quote(image.receiver)}/ack?inbox={image.inbox}", body=body)
 
     def receive(self, name: str, handle: Callable[[Image], None], *, forever: bool = True) -> int:
         """Calls `handle` for each image, in order, and acknowledges it afterwards. Returns how many there were.
 
         An image for which `handle` fails stays in the inbox. Without `forever` this returns when no image waits.
         """
-        count, done, told, told_at = 0, 0, 0, time.monotonic()
+        count, told_at = 0, time.monotonic()
+        done: Optional[Image] = None
+        told: Optional[Image] = None
+
+        def acknowledge() -> None:
+            nonlocal told, told_at
+            if done and done is not told:
+                self.acknowledge(done)
+            told, told_at = done, time.monotonic()
+
         try:
             while True:
                 images = self.waiting(name, done)
                 for image in images:
                     handle(image)
-                    count, done = count + 1, image.place
+                    count, done = count + 1, image
                     if time.monotonic() - told_at > _ACKNOWLEDGE_SECONDS:
-                        self.acknowledge(name, done)
-                        told, told_at = done, time.monotonic()
+                        acknowledge()
                 if not images:
-                    if done > told:
-                        self.acknowledge(name, done)
-                        told, told_at = done, time.monotonic()
+                    acknowledge()
                     if not forever:
                         return count
                     self._wait(name, done)
         finally:
-            if done > told:
-                self.acknowledge(name, done)
+            acknowledge()
 
-    def _wait(self, name: str, after: int) -> None:
+    def _wait(self, name: str, after: Optional[Image]) -> None:
         """Returns when an image comes, or after a while."""
         try:
-            answer = self._ask("GET", f"/v1/inboxes/{quote(name)}/events?after={after}", streams=True)
+            answer = self._ask("GET", f"/v1/inboxes/{quote(name)}/events{_after(after)}", streams=True)
             while line := answer.readline():
                 if line.startswith(b"data:"):
                     return
@@ -230,7 +241,7 @@ class Heliograph:
         headers = dict(headers or {})
         if self._token:
             headers["Authorization"] = f"Bearer {self._token}"
-        until, pause = time.monotonic() + self._patience, 0.05
+        until, pause = None, 0.05
         while True:
             try:
                 if body is not None:
@@ -245,6 +256,7 @@ class Heliograph:
             except (OSError, http.client.HTTPException) as error:
                 failure = HeliographError(0, f"{self._addresses[0]} does not answer ({error}): is the node running?")
             self._forget()
+            until = until or time.monotonic() + self._patience
             is_final = 400 <= failure.status < 500 and failure.status not in (408, 429)
             if is_final or time.monotonic() >= until:
                 raise failure
@@ -256,8 +268,31 @@ class Heliograph:
         if self._connection is None:
             address = urlsplit(self._addresses[0])
             kind = http.client.HTTPSConnection if address.scheme == "https" else http.client.HTTPConnection
-            self._connection = kind(address.netloc, timeout=_ANSWER_SECONDS)
+            self._connection = kind(address.netloc, timeout=_SILENCE_SECONDS, blocksize=_PIECE_BYTES // 16)
         return self._connection
+
+
+def _after(image: Optional[Image]) -> str:
+    """The query for what follows an image in its inbox."""
+    return f"?inbox={image.inbox}&after={image.place}" if image else ""
+
+
+def _make(folder: str) -> None:
+    """Makes a folder and its parents, durably."""
+    if not os.path.isdir(folder):
+        _make(os.path.dirname(folder))
+        os.makedirs(folder, exist_ok=True)
+        _sync(os.path.dirname(folder))
+
+
+def _sync(folder: str) -> None:
+    """Makes the names in a folder durable. Windows has no call for that."""
+    if os.name == "posix":
+        descriptor = os.open(folder, os.O_RDONLY)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
 
 
 def _opened(image: Source) -> BinaryIO:

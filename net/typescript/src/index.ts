@@ -1,10 +1,14 @@
 // Sends images to named receivers through a Heliograph cluster, and receives them.
 //
 // Everything goes over HTTP to a node or to `helio gateway`. Requests that fail for now are repeated, at the next address if there are
-// several, until `patience` milliseconds passed without progress.
+// several, for `patience` milliseconds after the first failure.
 
 /** Images are acknowledged together, but none waits for longer than this. */
 const ACKNOWLEDGE_MS = 500;
+/** A node that is silent for this long is left for the next one. A node itself waits 30 seconds for its cluster. */
+const SILENCE_MS = 35_000;
+/** `fetch` does not tell how an upload goes, so an image gets the time that it needs at this rate. */
+const UPLOAD_BYTES_PER_MS = 16;
 
 /** The cluster refused a request, or nobody answered in time. The message says what to do. */
 export class HeliographError extends Error {
@@ -43,7 +47,7 @@ export interface Sending {
 }
 
 export interface Receiving {
-  /** Without it, `receive` returns when no image waits. */
+  /** If false, `receive` returns when no image waits. */
   forever?: boolean;
   /** Ends `receive` after the present image. */
   signal?: AbortSignal;
@@ -61,10 +65,21 @@ interface Facts {
   href: string;
 }
 
+/** Some images of an inbox. */
+interface Page {
+  name: string;
+  inbox: string;
+  images: Facts[];
+}
+
 type Ask = (path: string, request?: RequestInit) => Promise<Response>;
 
 /** An image that waits for its receiver. */
 export class Image {
+  /** For whom it waits. */
+  readonly to: string;
+  /** The id of the inbox. A name that is registered anew gets another one, whose places begin at 1 again. */
+  readonly inbox: string;
   /** Its place in the inbox. */
   readonly place: number;
   /** Who sent it. */
@@ -83,7 +98,9 @@ export class Image {
   readonly #patience: number;
 
   /** @internal */
-  constructor(ask: Ask, patience: number, facts: Facts) {
+  constructor(ask: Ask, patience: number, page: Page, facts: Facts) {
+    this.to = page.name;
+    this.inbox = page.inbox;
     this.#ask = ask;
     this.#patience = patience;
     this.#href = facts.href;
@@ -96,9 +113,9 @@ export class Image {
     this.isDamaged = facts.is_damaged;
   }
 
-  /** The same when the image comes again. */
+  /** The same when the image comes again. No other image has it. */
   get id(): string {
-    return `${this.place}-${this.checksum}`;
+    return `${this.inbox}-${this.place}`;
   }
 
   /** The name without what could lead out of a folder. */
@@ -116,11 +133,11 @@ export class Image {
       const reader = answer.body!.getReader();
       try {
         for (;;) {
-          const piece = await reader.read().catch(() => ({ done: true as const, value: undefined }));
-          if (piece.done) break;
-          done += piece.value.length;
+          const piece = await next(reader);
+          if (!piece) break;
+          done += piece.length;
           moved = Date.now();
-          yield piece.value;
+          yield piece;
         }
       } finally {
         await reader.cancel().catch(() => {});
@@ -168,17 +185,17 @@ export class Heliograph {
     return this.#json(`/v1/images?${query}`, { method: "POST", body: image as BodyInit, headers });
   }
 
-  /** The next images that wait for a receiver, after a place of its inbox. They stay. */
-  async waiting(name: string, after = 0): Promise<Image[]> {
-    const page = await this.#json<{ images: Facts[] }>(`/v1/inboxes/${encodeURIComponent(name)}?after=${after}`);
+  /** The first images that wait for a receiver, or those that follow an image. They stay. */
+  async waiting(name: string, after?: Image): Promise<Image[]> {
+    const page = await this.#json<Page>(`/v1/inboxes/${encodeURIComponent(name)}${following(after)}`);
     const ask: Ask = (path, request) => this.#ask(path, request);
-    return page.images.map((facts) => new Image(ask, this.#patience, facts));
+    return page.images.map((facts) => new Image(ask, this.#patience, page, facts));
   }
 
-  /** Says that the images up to this place were received. The cluster deletes them. */
-  async acknowledge(name: string, place: number): Promise<void> {
-    const body = JSON.stringify({ upto: place });
-    await this.#json(`/v1/inboxes/${encodeURIComponent(name)}/ack`, { method: "POST", body });
+  /** Says that this image and all before it were received. The cluster deletes them. */
+  async acknowledge(image: Image): Promise<void> {
+    const body = JSON.stringify({ upto: image.place });
+    await this.#json(`/v1/inboxes/${encodeURIComponent(image.to)}/ack?inbox=${image.inbox}`, { method: "POST", body });
   }
 
   /**
@@ -191,9 +208,10 @@ export class Heliograph {
     handle: (image: Image) => unknown,
     { forever = true, signal }: Receiving = {},
   ): Promise<number> {
-    let [count, done, told, toldAt] = [0, 0, 0, Date.now()];
+    let [count, toldAt] = [0, Date.now()];
+    let done: Image | undefined, told: Image | undefined;
     const acknowledge = async () => {
-      if (done > told) await this.acknowledge(name, done);
+      if (done && done !== told) await this.acknowledge(done);
       [told, toldAt] = [done, Date.now()];
     };
     try {
@@ -202,7 +220,7 @@ export class Heliograph {
         for (const image of images) {
           await handle(image);
           count++;
-          done = image.place;
+          done = image;
           if (Date.now() - toldAt > ACKNOWLEDGE_MS) await acknowledge();
           if (signal?.aborted) break;
         }
@@ -219,17 +237,17 @@ export class Heliograph {
   }
 
   /** Returns when an image comes, or after a while. */
-  async #wait(name: string, after: number, signal?: AbortSignal): Promise<void> {
+  async #wait(name: string, after?: Image, signal?: AbortSignal): Promise<void> {
     const stop = new AbortController();
     const end = () => stop.abort();
     signal?.addEventListener("abort", end);
     try {
-      const answer = await this.#ask(`/v1/inboxes/${encodeURIComponent(name)}/events?after=${after}`, { signal: stop.signal });
+      const answer = await this.#ask(`/v1/inboxes/${encodeURIComponent(name)}/events${following(after)}`, { signal: stop.signal });
       const reader = answer.body!.pipeThrough(new TextDecoderStream()).getReader();
       for (let text = ""; !text.includes("data:"); ) {
-        const piece = await reader.read();
-        if (piece.done) return;
-        text = text.slice(-5) + piece.value;
+        const piece = await next(reader);
+        if (piece === undefined) return;
+        text = text.slice(-5) + piece;
       }
     } catch (error) {
       if (error instanceof HeliographError) throw error;
@@ -249,24 +267,45 @@ export class Heliograph {
   async #ask(path: string, request: RequestInit = {}, read?: (answer: Response) => Promise<unknown>): Promise<unknown> {
     const headers = new Headers(request.headers);
     if (this.#token) headers.set("Authorization", `Bearer ${this.#token}`);
-    const until = Date.now() + this.#patience;
+    const { body } = request;
+    const bytes = body instanceof Blob ? body.size : body instanceof Uint8Array ? body.length : 0;
+    let until: number | undefined;
     for (let pause = 50; ; pause = Math.min(pause * 2, 2000)) {
       const address = this.#addresses[0]!;
       let failure: HeliographError;
+      const silence = new AbortController();
+      const timer = setTimeout(() => silence.abort("timed out"), SILENCE_MS + bytes / UPLOAD_BYTES_PER_MS);
+      const signal = request.signal ? AbortSignal.any([request.signal, silence.signal]) : silence.signal;
       try {
-        const answer = await fetch(address + path, { ...request, headers });
+        const answer = await fetch(address + path, { ...request, headers, signal });
         if (answer.ok) return read ? await read(answer) : answer;
         failure = new HeliographError(answer.status, await problem(answer));
       } catch (error) {
         if (request.signal?.aborted) throw error;
         failure = new HeliographError(0, `${address} does not answer (${error}): is the node running?`);
+      } finally {
+        clearTimeout(timer);
       }
+      until ??= Date.now() + this.#patience;
       const isFinal = failure.status >= 400 && failure.status < 500 && ![408, 429].includes(failure.status);
       if (isFinal || Date.now() >= until) throw failure;
       if (address === this.#addresses[0]) this.#addresses.push(this.#addresses.shift()!);
       await new Promise((again) => setTimeout(again, pause));
     }
   }
+}
+
+/** The query for what follows an image in its inbox. */
+function following(image?: Image): string {
+  return image ? `?inbox=${image.inbox}&after=${image.place}` : "";
+}
+
+/** The next piece of an answer; none if the answer ended, broke or fell silent. */
+async function next<T>(reader: ReadableStreamDefaultReader<T>): Promise<T | undefined> {
+  const timer = setTimeout(() => reader.cancel().catch(() => {}), SILENCE_MS);
+  const piece = await reader.read().catch(() => undefined);
+  clearTimeout(timer);
+  return piece?.value;
 }
 
 async function problem(answer: Response): Promise<string> {
