@@ -45,7 +45,7 @@ fn refuse(message: Message, expected: &str) {
 
 fn refuse_record(body: RecordBody, expected: &str) {
     let mut encoder = Encoder::new();
-    let bytes = record::write(&mut encoder, &Record { time_ms: 1, body }).to_vec();
+    let bytes = record::write(&mut encoder, &Record { time_ms: 1, behind_s: 0, body }).to_vec();
     check_refused(decode_record(&bytes), expected);
 }
 
@@ -292,5 +292,9 @@ fn broken_rules_of_records_are_named() {
 #[test]
 #[should_panic(expected = "payload has length 1025, expected 0 to 1024")]
 fn encoding_an_invalid_record_panics() {
-    encode_record(&Record { time_ms: 1, body: RecordBody::Probe { payload: vec![0; PROBE_BYTES_MAX + 1] } });
+    encode_record(&Record {
+        time_ms: 1,
+        behind_s: 0,
+        body: RecordBody::Probe { payload: vec![0; PROBE_BYTES_MAX + 1] },
+    });
 }

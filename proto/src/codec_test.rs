@@ -164,7 +164,7 @@ fn frames_are_appended_to_the_buffer() {
 
 #[test]
 fn typical_ready_record_is_small() {
-    let record = Record { time_ms: 1_763_803_380_000, body: RecordBody::Ready(samples::ready()) };
+    let record = Record { time_ms: 1_763_803_380_000, behind_s: 0, body: RecordBody::Ready(samples::ready()) };
     let bytes = encode_record(&record).len();
     assert_eq!(bytes, 192, "the goal is at most 200");
 }
@@ -449,7 +449,7 @@ fn largest_messages_fit_into_a_frame() {
     let members: Vec<Member> = (1..=NODES_MAX as u64).map(member).collect();
     let genesis =
         RecordBody::Genesis { cluster: Default::default(), members: members.clone(), copies: 1, image_bytes_max: 1 };
-    let record = Record { time_ms: 1, body: genesis };
+    let record = Record { time_ms: 1, behind_s: 0, body: genesis };
     let bytes = encode_record(&record);
     assert!(bytes.len() <= RAFT_MESSAGE_BYTES_MAX, "{}", bytes.len());
     assert_eq!(decode_record(&bytes).expect("a record"), record);

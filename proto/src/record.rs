@@ -9,14 +9,29 @@ use crate::links::{LinkChange, Origin};
 use crate::members::{Leaving, Seat, Settings};
 use crate::ring::Member;
 
-/// A log record with the leader's wall clock at the time of proposing. Log time never runs backwards: applying takes the
-/// largest seen so far.
+/// A log record, with the time at which it was proposed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Milliseconds since the Unix epoch by the leader's clock.
+    /// Log time, by which everything is decided. It begins as milliseconds since the Unix epoch, never runs backwards, and skips the
+    /// time between the last record of one leader and the election of the next.
     pub time_ms: u64,
+    /// Seconds by which log time is behind the leader's wall clock.
+    pub behind_s: i32,
     /// What happens.
     pub body: RecordBody,
+}
+
+impl Record {
+    /// A record that is proposed at this log time, while the leader's wall clock shows `wall_ms`.
+    pub fn at(time_ms: u64, wall_ms: u64, body: RecordBody) -> Record {
+        let behind_s = i32::try_from((i128::from(wall_ms) - i128::from(time_ms)) / 1000).unwrap_or(0);
+        Record { time_ms, behind_s, body }
+    }
+
+    /// The leader's wall clock, to within a second. It is only shown to people, since it may be wrong.
+    pub fn wall_ms(&self) -> u64 {
+        self.time_ms.saturating_add_signed(i64::from(self.behind_s) * 1000)
+    }
 }
 
 /// The kinds of records.

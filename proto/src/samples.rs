@@ -711,7 +711,8 @@ pub fn records() -> Vec<Record> {
         RecordBody::Released(copies()),
         RecordBody::Ready(Ready { origin: Some(origin()), ..ready() }),
     ];
-    let with_time = |(position, body)| Record { time_ms: 1_763_803_380_000 + position as u64, body };
+    let with_time =
+        |(position, body)| Record { time_ms: 1_763_803_380_000 + position as u64, behind_s: position as i32 - 1, body };
     bodies.into_iter().enumerate().map(with_time).collect()
 }
 

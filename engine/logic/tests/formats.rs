@@ -113,7 +113,7 @@ fn record(index: u64) -> Option<Record> {
             origin: None,
         }),
     };
-    Some(Record { time_ms: 1_763_800_000_000 + index, body })
+    Some(Record { time_ms: 1_763_800_000_000 + index, behind_s: 0, body })
 }
 
 fn vote() -> Vote {

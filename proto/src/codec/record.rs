@@ -51,7 +51,7 @@ pub fn encode_record_with<'e>(encoder: &'e mut Encoder, record: &Record) -> &'e 
 pub(super) fn write<'e>(encoder: &'e mut Encoder, record: &Record) -> &'e [u8] {
     encoder.start();
     let (body_type, body) = put(encoder, &record.body);
-    let args = wire::RecordArgs { time_ms: record.time_ms, body_type, body: Some(body) };
+    let args = wire::RecordArgs { time_ms: record.time_ms, behind_s: record.behind_s, body_type, body: Some(body) };
     let root = wire::Record::create(&mut encoder.builder, &args);
     match &record.body {
         RecordBody::Voters { .. } => {
@@ -217,7 +217,7 @@ fn put_ready(encoder: &mut Encoder, ready: &Ready) -> WIPOffset<UnionWIPOffset> 
 /// The record in `bytes`.
 pub fn decode_record(bytes: &[u8]) -> Result<Record, DecodeError> {
     let m = root::<wire::Record<'_>>(bytes)?;
-    let record = Record { time_ms: m.time_ms(), body: take(m)? };
+    let record = Record { time_ms: m.time_ms(), behind_s: m.behind_s(), body: take(m)? };
     record.check()?;
     Ok(record)
 }

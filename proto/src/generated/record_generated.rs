@@ -3054,6 +3054,7 @@ impl<'a> Record<'a> {
   pub const VT_TIME_MS: ::flatbuffers::VOffsetT = 4;
   pub const VT_BODY_TYPE: ::flatbuffers::VOffsetT = 6;
   pub const VT_BODY: ::flatbuffers::VOffsetT = 8;
+  pub const VT_BEHIND_S: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3066,6 +3067,7 @@ impl<'a> Record<'a> {
   ) -> ::flatbuffers::WIPOffset<Record<'bldr>> {
     let mut builder = RecordBuilder::new(_fbb);
     builder.add_time_ms(args.time_ms);
+    builder.add_behind_s(args.behind_s);
     if let Some(x) = args.body { builder.add_body(x); }
     builder.add_body_type(args.body_type);
     builder.finish()
@@ -3092,6 +3094,13 @@ impl<'a> Record<'a> {
     // Created from valid Table for this object
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Table<'a>>>(Record::VT_BODY, None).unwrap()}
+  }
+  #[inline]
+  pub fn behind_s(&self) -> i32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i32>(Record::VT_BEHIND_S, Some(0)).unwrap()}
   }
   #[inline]
   #[allow(non_snake_case)]
@@ -3467,6 +3476,7 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           _ => Ok(()),
         }
      })?
+     .visit_field::<i32>("behind_s", Self::VT_BEHIND_S, false)?
      .finish();
     Ok(())
   }
@@ -3475,6 +3485,7 @@ pub struct RecordArgs {
     pub time_ms: u64,
     pub body_type: RecordBody,
     pub body: Option<::flatbuffers::WIPOffset<::flatbuffers::UnionWIPOffset>>,
+    pub behind_s: i32,
 }
 impl<'a> Default for RecordArgs {
   #[inline]
@@ -3483,6 +3494,7 @@ impl<'a> Default for RecordArgs {
       time_ms: 0,
       body_type: RecordBody::NONE,
       body: None, // required field
+      behind_s: 0,
     }
   }
 }
@@ -3503,6 +3515,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RecordBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_body(&mut self, body: ::flatbuffers::WIPOffset<::flatbuffers::UnionWIPOffset>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Record::VT_BODY, body);
+  }
+  #[inline]
+  pub fn add_behind_s(&mut self, behind_s: i32) {
+    self.fbb_.push_slot::<i32>(Record::VT_BEHIND_S, behind_s, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RecordBuilder<'a, 'b, A> {
@@ -3699,6 +3715,7 @@ impl ::core::fmt::Debug for Record<'_> {
           ds.field("body", &x)
         },
       };
+      ds.field("behind_s", &self.behind_s());
       ds.finish()
   }
 }

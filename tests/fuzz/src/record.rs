@@ -48,7 +48,7 @@ fn check_bytes(bytes: &[u8]) {
     check_codec(&record);
     let mut model = Model::default();
     for name in ["gallery", "archive"] {
-        model.apply(Record { time_ms: 1, body: RecordBody::Register { name: name.to_owned(), seal: String::new() } });
+        model.apply(Record { time_ms: 1, behind_s: 0, body: RecordBody::Register { name: name.to_owned(), seal: String::new() } });
     }
     model.apply(record.clone());
     model.apply(record);
@@ -73,7 +73,7 @@ fn check_script(script: &mut Script<'_>) {
             model.skip();
             continue;
         }
-        let record = Record { time_ms: script.number(u64::MAX), body: body(script, &model) };
+        let record = Record { time_ms: script.number(u64::MAX), behind_s: 0, body: body(script, &model) };
         if record.check().is_ok() {
             model.apply(check_codec(&record));
         }

@@ -53,9 +53,7 @@ impl Recovered {
         if let Some(finding) = log.finding() {
             tracing::warn!("the log lost entries: {finding}; recovering them from peers, cannot vote yet");
         } else if vote.healing != Healing::Whole {
-            tracing::warn!(
-                "the log still lacks entries that it lost earlier; recovering them from peers, cannot vote yet"
-            );
+            tracing::warn!("the log is not complete; fetching its entries from peers, cannot vote yet");
         }
         vote.healing = vote.healing.max(log.lost());
         let snapshots = Snapshots::new(kept, bad, config.segment_bytes, identity.node.0);

@@ -346,7 +346,7 @@ impl Running {
     }
 
     fn propose(&mut self, cx: &mut Context<'_>) {
-        let time_ms = self.log_time_ms(cx.now);
+        let (time_ms, wall_ms) = (self.log_time_ms(cx.now), cx.now.wall_ms);
         let manager = &mut self.manager;
         let room = manager.log_room();
         let mut shown = Vec::new();
@@ -354,11 +354,11 @@ impl Running {
             if Mutant::DeliverBeforeReady.is_planted() {
                 shown.clone_from(&bodies);
             }
-            let batch = bodies.into_iter().map(|body| encode_record(&Record { time_ms, body })).collect();
+            let batch = bodies.into_iter().map(|body| encode_record(&Record::at(time_ms, wall_ms, body))).collect();
             manager.propose(batch, room).map(|proposed| (proposed.term, proposed.first))
         });
         if !shown.is_empty() {
-            self.show(cx, shown.into_iter().map(|body| Record { time_ms, body }));
+            self.show(cx, shown.into_iter().map(|body| Record::at(time_ms, wall_ms, body)));
         }
     }
 

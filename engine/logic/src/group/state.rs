@@ -66,7 +66,7 @@ struct ReadyState {
     holders: Arc<Holders>,
     receivers: Receivers, // those that the record names
     left: u32,            // of them, those that have not acknowledged; at least 1
-    accepted_s: u32,      // log time of the record
+    accepted_s: u32,      // by the leader's wall clock
 }
 
 /// A single receiver needs no allocation.
@@ -184,7 +184,7 @@ impl State {
                 self.end_session(*session);
                 Outcome::Nothing
             }
-            RecordBody::Ready(ready) => self.make_ready(index, ready),
+            RecordBody::Ready(ready) => self.make_ready(index, ready, record.wall_ms()),
             RecordBody::Acked { upto } => self.acknowledge(upto),
             RecordBody::RingChange { .. } => self.change_ring(index, &record.body),
             RecordBody::ExpireSessions { idle_since_ms } => {

@@ -16,11 +16,12 @@ struct Feed {
     state: State,
     index: u64,
     time_ms: u64,
+    wall_ms: u64,
 }
 
 impl Feed {
     fn new() -> Feed {
-        let mut feed = Feed { state: State::default(), index: 0, time_ms: 1000 };
+        let mut feed = Feed { state: State::default(), index: 0, time_ms: 1000, wall_ms: 1000 };
         let members = [1, 2, 3].map(member).to_vec();
         feed.apply(RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000 });
         feed
@@ -28,7 +29,7 @@ impl Feed {
 
     fn apply(&mut self, body: RecordBody) -> Outcome {
         self.index += 1;
-        self.state.apply(LogIndex(self.index), &Record { time_ms: self.time_ms, body })
+        self.state.apply(LogIndex(self.index), &Record::at(self.time_ms, self.wall_ms, body))
     }
 
     fn register(&mut self, name: &str) -> InboxId {
@@ -115,6 +116,16 @@ fn holder(node: u64, life: u32) -> Holder {
 
 fn holders() -> Vec<Holder> {
     vec![holder(1, 1), holder(2, 1)]
+}
+
+#[test]
+fn image_shows_the_wall_clock_although_log_time_stood_still() {
+    let mut feed = Feed::new();
+    let (inbox, session) = (feed.register("a"), feed.session());
+    feed.wall_ms = 86_400_000;
+    feed.ready(session, 1, 1, &[inbox]);
+    assert_eq!(feed.drop_images(inbox, 0, false).map(|(dropped, _)| dropped.left.oldest_ms), Some(86_400_000));
+    assert_eq!(feed.state.log_time_ms(), 1000);
 }
 
 #[test]
@@ -257,10 +268,12 @@ fn a_known_name_keeps_its_inbox() {
 #[test]
 fn marks_at_the_end_of_the_number_range_are_judged_and_do_not_overflow() {
     let mut state = State::default();
-    state
-        .apply(LogIndex(1), &Record { time_ms: 1, body: RecordBody::OpenSession { sender: "cam".to_owned(), key: 1 } });
+    state.apply(
+        LogIndex(1),
+        &Record { time_ms: 1, behind_s: 0, body: RecordBody::OpenSession { sender: "cam".to_owned(), key: 1 } },
+    );
     let genesis = RecordBody::Genesis { cluster: ClusterId(1), members: Vec::new(), copies: 1, image_bytes_max: 100 };
-    state.apply(LogIndex(2), &Record { time_ms: 1, body: genesis });
+    state.apply(LogIndex(2), &Record { time_ms: 1, behind_s: 0, body: genesis });
     let image = ImageId { session: SessionId(1), sequence: Sequence(u64::MAX) };
     assert_eq!(state.standing(image, Sequence(u64::MAX), BYTES, None), Standing::Open);
 }

@@ -8,8 +8,9 @@ use super::*;
 /// no weight, `l` leaves, `s` is not in step, and `A` to `C` are zones. Returns who votes next, or what else happens.
 fn check(leader: u64, nodes: &str, expected: &str) {
     let mut state = State::default();
-    let apply_at =
-        |state: &mut State, time_ms, body| state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms, body });
+    let apply_at = |state: &mut State, time_ms, body| {
+        state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms, behind_s: 0, body })
+    };
     let apply = |state: &mut State, body| apply_at(state, 1, body);
     let described: Vec<(NodeId, &str)> = (1..).map(NodeId).zip(nodes.split(' ')).collect();
     let member = |&(node, text): &(NodeId, &str)| Member {

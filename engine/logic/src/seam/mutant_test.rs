@@ -35,7 +35,7 @@ fn founded() -> State {
 }
 
 fn apply(state: &mut State, body: RecordBody) -> Outcome {
-    state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1, body })
+    state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1, behind_s: 0, body })
 }
 
 fn holder(node: u64) -> Holder {
@@ -125,7 +125,7 @@ fn records_applied_again_open_a_session_that_ended() {
     let again: fn(&mut State) = |state| {
         apply(state, RecordBody::EndSession { session: SESSION });
         let open = RecordBody::OpenSession { sender: "cam".into(), key: 1 };
-        state.apply(LogIndex(SESSION.0), &Record { time_ms: 1, body: open });
+        state.apply(LogIndex(SESSION.0), &Record { time_ms: 1, behind_s: 0, body: open });
     };
     assert!(is_ready_again(Mutant::ApplyTwice, again));
 }

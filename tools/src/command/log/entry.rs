@@ -276,7 +276,7 @@ impl<'a> Entry<'a> {
                 format!("link {:?}: {action:?}, cluster {} at {}", link.name, link.cluster, link.addresses.join(","))
             }
         };
-        format!("{what}, at {} ms", record.time_ms)
+        format!("{what}, at {} ms", record.wall_ms())
     }
 
     fn record_json(&self) -> Value {
@@ -350,7 +350,7 @@ impl<'a> Entry<'a> {
                 "addresses": link.addresses, "image_bytes_max": link.image_bytes_max,
             }),
         };
-        json!({ "time_ms": record.time_ms, "body": body })
+        json!({ "time_ms": record.wall_ms(), "body": body })
     }
 }
 

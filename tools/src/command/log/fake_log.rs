@@ -97,7 +97,7 @@ impl FakeLog {
 
 /// A record at this time.
 pub fn record(time_ms: u64, body: RecordBody) -> Record {
-    Record { time_ms, body }
+    Record { time_ms, behind_s: 0, body }
 }
 
 /// A record that makes an image ready.

@@ -99,7 +99,7 @@ impl Filter {
     }
 
     fn says(&self, entry: &Entry<'_>) -> bool {
-        let time_ms = entry.known().map(|record| record.time_ms);
+        let time_ms = entry.known().map(|record| record.wall_ms());
         let image = match entry.known().map(|record| &record.body) {
             Some(RecordBody::Ready(ready)) => Some(ready.image),
             Some(RecordBody::Refused { image, .. }) => Some(*image),

@@ -179,7 +179,7 @@ impl Life {
             (None, _) => None,
         };
         let Some(record) = record else { return };
-        at.time_ms = record.time_ms;
+        at.time_ms = record.wall_ms();
         match &record.body {
             RecordBody::OpenSession { sender, .. } if at.index == self.image.session.0 => {
                 self.sender = Some(sender.clone());

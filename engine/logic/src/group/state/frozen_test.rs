@@ -48,7 +48,7 @@ impl Life {
 
     fn apply(&mut self, body: RecordBody) -> Outcome {
         let index = LogIndex(self.state.applied().0 + 1);
-        self.state.apply(index, &Record { time_ms: self.time_ms, body })
+        self.state.apply(index, &Record { time_ms: self.time_ms, behind_s: 0, body })
     }
 
     fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {

@@ -188,7 +188,7 @@ impl State {
 
     /// Applies `RecordBody::Ready`. It counts only for the next image of an open session, if all receivers exist and enough
     /// holders are members in their present life. Otherwise nothing is accepted, and the leader tries again.
-    pub(super) fn make_ready(&mut self, index: LogIndex, record: &Ready) -> Outcome {
+    pub(super) fn make_ready(&mut self, index: LogIndex, record: &Ready, wall_ms: u64) -> Outcome {
         let ImageId { session: id, sequence } = record.image;
         if !self.touch_session(id, record.low_water) {
             return Outcome::Ignored;
@@ -214,7 +214,7 @@ impl State {
             holders: self.holder_sets.intern(Holders { whole: self.of_members(&record.holders), coming: Vec::new() }),
             receivers: Receivers::new(&record.receivers),
             left: queues.len() as u32,
-            accepted_s: u32::try_from(self.log_time_ms / 1000).unwrap_or(u32::MAX),
+            accepted_s: u32::try_from(wall_ms / 1000).unwrap_or(u32::MAX),
         };
         self.readies.insert(index, state);
         for inbox in &queues {
