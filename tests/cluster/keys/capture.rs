@@ -1,4 +1,4 @@
-//! Listens to all traffic on loopback while an image with a known marker is sent: with keys, the marker never appears.
+//! Listens to all traffic on loopback while an image with a known marker is sent: with keys or a seal, the marker never appears.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use client::{Client, Inbox, MemorySource, Options, Routing, Sender};
 use cluster::{Cluster, Problem, Setup, problem};
+use seal::Keys;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::ground::{Ground, HELIO, PATIENCE, ensure};
@@ -22,17 +23,19 @@ pub fn run(_: bool) -> Result<String, Problem> {
     };
     drop(listener);
     let ground = Ground::make(&[])?;
-    let secret = marked(ground.cluster.options(Routing::Any, PATIENCE), "secret")?;
+    let secret = marked(ground.cluster.options(Routing::Any, PATIENCE), "secret", None)?;
     let open = Cluster::start(Setup::new(HELIO))?;
-    let readable = marked(open.options(Routing::Any, PATIENCE), "open")?;
+    let readable = marked(open.options(Routing::Any, PATIENCE), "open", None)?;
+    let sealed = marked(open.options(Routing::Any, PATIENCE), "sealed", Some(&Keys::generate()))?;
+    ensure(sealed == 0, || format!("the marker of a sealed image was sent {sealed} times"))?;
     ensure(readable > 0, || "the marker is not found without encryption either".to_owned())?;
     ensure(secret == 0, || format!("the marker was sent in the clear {secret} times"))?;
-    Ok(format!("a marked image appears 0 times in the traffic with keys, and {readable} times without"))
+    Ok(format!("a marked image appears 0 times in the traffic with keys or a seal, and {readable} times without"))
 }
 
 /// How often the marker of an image was seen while it was sent and received.
-fn marked(options: Options, purpose: &str) -> Result<usize, Problem> {
-    let marker = format!("<marker of process {} for {purpose}>", std::process::id());
+fn marked(options: Options, purpose: &str, keys: Option<&Keys>) -> Result<usize, Problem> {
+    let marker = format!("marker of process {} for {purpose}", std::process::id());
     let mut listener =
         Socket::new(Domain::PACKET, Type::RAW, Some(Protocol::from(EVERYTHING))).map_err(problem("listen"))?;
     listener.set_read_timeout(Some(Duration::from_millis(100))).map_err(problem("listen"))?;
@@ -51,24 +54,27 @@ fn marked(options: Options, purpose: &str) -> Result<usize, Problem> {
             }
             found
         });
-        let passed = pass(options, &marker);
+        let passed = pass(options, purpose, &marker, keys);
         is_over.store(true, Ordering::Relaxed);
         let found = listening.join().map_err(|_| Problem("the listener panicked".into()))?;
         passed.map(|()| found)
     })
 }
 
-fn pass(options: Options, marker: &str) -> Result<(), Problem> {
-    Client::new(options.clone()).and_then(|mut client| client.register("gallery")).map_err(problem("register"))?;
+fn pass(options: Options, receiver: &str, marker: &str, keys: Option<&Keys>) -> Result<(), Problem> {
+    let seal = keys.map(Keys::public).unwrap_or_default();
+    Client::new(options.clone())
+        .and_then(|mut client| client.register_sealed(receiver, &seal))
+        .map_err(problem("register"))?;
     let sender = Sender::connect(options.clone(), "camera").map_err(problem("connect"))?;
     let bytes = marker.as_bytes().repeat(1000);
-    let sent = sender.submit(
-        Arc::new(MemorySource(Arc::new(bytes.clone()))),
-        marker.trim_matches(['<', '>']),
-        &["gallery".to_owned()],
-    );
+    let sent = sender.submit(Arc::new(MemorySource(Arc::new(bytes.clone()))), marker, &[receiver.to_owned()]);
     sent.map_err(problem("submit"))?.wait().map_err(problem("send"))?;
-    let mut inbox = Inbox::open(options, "gallery").map_err(problem("open"))?;
+    let mut inbox = Inbox::open(options, receiver).map_err(problem("open"))?;
     let delivery = inbox.receive(PATIENCE).map_err(problem("receive"))?;
+    let delivery = match keys {
+        Some(keys) => delivery.and_then(|delivery| delivery.open(keys).ok()),
+        None => delivery,
+    };
     ensure(delivery.is_some_and(|delivery| delivery.bytes == bytes), || "another image arrived".to_owned())
 }
