@@ -188,7 +188,7 @@ fn probe_direct(base: &Path, is_made: bool) -> Option<Finding> {
         ),
         Some(libc::EOPNOTSUPP) => ("cannot preallocate files".to_owned(), "use ext4 or xfs"),
         Some(libc::EACCES | libc::EPERM | libc::EROFS) => {
-            ("cannot be written by this user".to_owned(), "change its owner, or name another directory")
+            ("cannot be written by this user".to_owned(), "change its owner (`chown -R`), or name another directory")
         }
         _ if is_no_space(&error) => ("is full".to_owned(), "free some space or name another directory"),
         _ => (format!("a test file cannot be written: {error}"), "check the disk, or name another directory"),

@@ -61,7 +61,7 @@ use crate::seam::view::View;
 /// For a node whose data directory does not belong to the existing cluster.
 const STRANGER: &str = "the cluster exists, but this node's data directory does not belong to it: it was emptied or \
                         is new. If the node lost its directory for good, start it with --rejoin to add it to the \
-                        cluster again";
+                        cluster again. If it never was a member, start it with --join instead of a list of members";
 
 type VoteSector = Box<[u8; SECTOR_BYTES]>;
 
@@ -482,4 +482,9 @@ fn tell_other_options(config: &ShardConfig, view: &View) {
         tell("copies", possible as u64, view.copies.into());
     }
     tell("image_bytes_max", config.image_bytes_max, view.image_bytes_max);
+    if config.beginning == Beginning::Forms && config.members.len() > 1 && view.ring.members().len() == 1 {
+        tracing::warn!(
+            "the list of members is ignored, since this node already has a cluster of its own: start the others with --join"
+        );
+    }
 }

@@ -2,6 +2,7 @@
 //! list of members forms a cluster of its own. Both mistakes would go unnoticed until images are missed.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use disk::{DataDir, DataDirView, DirError, small_files};
@@ -11,7 +12,7 @@ use crate::config::{ConfigError, NodeConfig};
 use crate::error::NodeError;
 
 /// Whether the directory belongs to no cluster yet. Read errors are reported later, when it is opened.
-pub(crate) fn is_new(data: &Path) -> bool {
+pub fn is_new(data: &Path) -> bool {
     match DataDirView::open(data) {
         Ok(view) => identity(&view).is_some_and(|identity| matches!(identity.state, IdentityState::Empty)),
         Err(error) => matches!(error, DirError::Missing { .. }),
@@ -58,6 +59,17 @@ pub(crate) fn tell_alone(config: &NodeConfig) {
             "this node forms a new cluster of its own: no other node will copy its images. To join others instead, stop \
              it, delete {} and start it with the same --member list as the others",
             config.data.display()
+        );
+    }
+}
+
+/// Warns if root has made the data directory in the folder of another user, who is probably meant to run the node.
+pub(crate) fn tell_owner(data: &Path) {
+    let owner = |path: &Path| fs::metadata(path).map(|found| found.uid());
+    if let (Ok(0), Some(Ok(user @ 1..))) = (owner(data), data.parent().map(owner)) {
+        let data = data.display();
+        tracing::warn!(
+            "{data} now belongs to root. Before a service with another user starts, run `chown -R {user} {data}`"
         );
     }
 }

@@ -43,6 +43,7 @@ mod start;
 pub mod stop;
 mod waiting;
 
+pub use beginning::is_new;
 pub use config::{ConfigError, FlushChoice, MemberConfig, NodeConfig};
 pub use error::{ErrorKind, NodeError};
 pub use forecast::{Forecast, forecast};

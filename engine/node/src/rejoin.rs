@@ -14,8 +14,8 @@ use crate::error::NodeError;
 pub(crate) fn open(config: &NodeConfig, cores: u16) -> Result<DataDir, NodeError> {
     let members: Vec<NodeId> = config.members_or_self().iter().map(|member| NodeId(member.node)).collect();
     if voters_of(&members) == [config.node_id()] {
-        let text =
-            "--rejoin: this node is the only voter, so no other can admit it: restore its data directory as it was";
+        let text = "--rejoin: the configuration names no other node that could admit this one: name one with --join (`join` in the \
+                    file). If this node is the only voter, restore its data directory from a backup instead";
         return Err(NodeError::Data { text: text.to_owned() });
     }
     let (dir, missing) = DataDir::open_incomplete(&config.data, config.node_id(), cores).map_err(NodeError::of_dir)?;

@@ -126,6 +126,7 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     tracing::info!(node = config.node, data = %config.data.display(), cores, "starting");
     if begins {
         beginning::tell_alone(&config);
+        beginning::tell_owner(&config.data);
     } else if config.new {
         tracing::warn!("--new has no effect, this node is not new: leave it out, so that a missing volume is noticed");
     }

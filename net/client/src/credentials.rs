@@ -91,7 +91,7 @@ pub struct Credentials {
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
     /// The file cannot be read.
-    #[error("{0}; check the path and its permissions")]
+    #[error("{0}; check the path, and that the user of this process may read the file")]
     Unreadable(#[from] io::Error),
     /// It is not a key file.
     #[error("this is no key file ({0}): make one with `helio keys`")]

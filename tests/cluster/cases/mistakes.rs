@@ -124,3 +124,10 @@ fn an_unreachable_node_is_reported_at_once_and_tried_again() {
     let _node = Process::start(command.arg("--exit-with-parent"), &folder.path().join("log")).unwrap();
     assert!(child.wait().unwrap().success());
 }
+
+#[test]
+fn status_fails_if_its_nodes_belong_to_different_clusters() {
+    let clusters = [(); 2].map(|()| Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap());
+    let nodes = clusters.each_ref().map(|cluster| cluster.address(1).client.clone()).join(",");
+    helio(&nodes, &["status"]).fails(3, "different clusters");
+}

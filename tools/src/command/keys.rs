@@ -47,8 +47,8 @@ fn init(arguments: &KeysInitArguments) -> Result<(), Failure> {
     tell(&administrator);
     let dir = dir.display();
     say!(
-        "\nCopy each node's file to its machine, and start it with `helio node --key FILE`.\nThen, as administrator:\n  \
-         export HELIO_KEY={}\n  helio status\n  helio keys client NAME\nMove {dir}/authority.pem to a safe place: whoever has it can \
+        "\nCopy each node's file to its machine, and name it there with `key` in node.toml, or --key.\nThen, as administrator:\n  \
+         export HELIO_KEY={} HELIO_NODES=HOST:7400\n  helio status\n  helio keys client NAME\nMove {dir}/authority.pem to a safe place: whoever has it can \
          make any key.",
         administrator.display()
     );

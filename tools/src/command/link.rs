@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use client::{Client, find_link};
+use client::{Client, ClientError, find_link};
 use proto::client::RelayStatus;
+use proto::error::Refusal;
 use proto::ids::ClusterId;
 use proto::inboxes::InboxStatus;
 use proto::links::{Link, LinkAction, is_outbox, link_of};
@@ -45,7 +46,13 @@ fn add(arguments: &LinkAddArguments, action: LinkAction) -> Result<(), Failure> 
     let _watch = Watch::start(nodes, |text| note!("{text}"))?;
     let mut client = client(nodes)?;
     let failed = |error| connect::failure(&error);
-    let link = find_link(name, address, &access, Duration::from_secs(nodes.timeout.max(1))).map_err(failed)?;
+    let link = find_link(name, address, &access, Duration::from_secs(nodes.timeout.max(1))).map_err(|error| match error {
+        ClientError::Refused { refusal: Refusal::NotPermitted, .. } if access.is_empty() => {
+            let text = format!("{name} admits only clusters with a key: make one there with `helio keys client NAME --link`, and name its file with --access");
+            Failure::new(Cause::Refused, text)
+        }
+        error => failed(error),
+    })?;
     let waiting: u64 = match action {
         LinkAction::Reset => outboxes(&mut client, name)?.iter().map(|outbox| outbox.images).sum(),
         _ => 0,

@@ -81,10 +81,12 @@ impl Page {
     fn state(&mut self, status: &NodeStatus) {
         let has_leader = u8::from(status.leader.0 > 0);
         let leads = u8::from(status.role == RoleKind::Leader);
+        let down = status.ring.members().iter().filter(|member| !member.up).count();
         let room = status.cores.iter().map(|core| core.room_bytes).max().unwrap_or(0);
         let all = [
             ("has_leader", "Whether the node hears a leader.", has_leader.into()),
             ("leads", "Whether the node is the leader.", leads.into()),
+            ("nodes_down", "Nodes of the cluster that are down.", down as u64),
             ("images_waiting", "Accepted images in the cluster that are not received yet.", status.undelivered),
             ("images_with_few_copies", "Those that fewer nodes store than they should.", status.few_copies),
             ("room_bytes", "Bytes of images that the node can still take.", room),

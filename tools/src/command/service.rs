@@ -23,13 +23,14 @@ pub fn tell_when_ready(config: &NodeConfig) {
         return;
     }
     let (address, key) = (config.client.clone(), config.key_file().map(|path| KeySource::File(path.to_owned())));
+    let forms = node::is_new(&config.data) && config.members.len() > 1 && !config.rejoin;
     thread::spawn(move || {
         let mut answered = None;
         loop {
             match status_of(&address, key.as_ref(), ClusterId::UNKNOWN, ANSWER) {
-                Ok(status) if status.leader != NodeId(0) || status.cluster == ClusterId::UNKNOWN => break,
+                Ok(status) if status.leader != NodeId(0) => break,
                 Err(ClientError::Connection { .. }) => {}
-                _ if answered.get_or_insert_with(Instant::now).elapsed() > LEADER => break,
+                _ if forms || answered.get_or_insert_with(Instant::now).elapsed() > LEADER => break,
                 _ => {}
             }
             thread::sleep(LOOK);

@@ -8,7 +8,7 @@ use client::{ClientError, Look, Options};
 use node::keys::valid_until_ms;
 use proto::client::{NodeStatus, RelayStatus, RoleKind};
 use proto::error::Refusal;
-use proto::ids::NodeId;
+use proto::ids::{ClusterId, NodeId};
 use proto::links::link_of;
 use proto::ring::Ring;
 use serde_json::{Value, json};
@@ -41,7 +41,10 @@ struct Silent {
 }
 
 /// All answers together.
+#[derive(Default)]
 struct Picture {
+    // An address of each cluster that answered.
+    clusters: BTreeMap<ClusterId, String>,
     // By the id that the node gave itself.
     nodes: BTreeMap<NodeId, (String, NodeStatus)>,
     // When the keys of nodes expire, in milliseconds since the Unix epoch.
@@ -81,8 +84,7 @@ pub fn relays(options: &Options) -> BTreeMap<String, RelayStatus> {
 }
 
 fn look(options: &Options) -> Picture {
-    let mut picture =
-        Picture { nodes: BTreeMap::new(), keys: BTreeMap::new(), silent: Vec::new(), ring: Ring::default() };
+    let mut picture = Picture::default();
     let mut asked: BTreeSet<String> = BTreeSet::new();
     let mut next: Vec<String> = options.nodes.clone();
     // At most two rounds: those given, then the members they name.
@@ -96,6 +98,7 @@ fn look(options: &Options) -> Picture {
                     if status.ring.epoch() >= picture.ring.epoch() {
                         picture.ring = status.ring.clone();
                     }
+                    picture.clusters.entry(status.cluster).or_insert_with(|| told.address.clone());
                     picture.nodes.entry(status.node).or_insert((told.address, status));
                 }
                 Err(silent) => picture.silent.push(silent),
@@ -192,6 +195,15 @@ impl Picture {
         if self.nodes.is_empty() {
             return Err(self.nobody());
         }
+        if self.clusters.len() > 1 {
+            let each: Vec<String> = self.clusters.iter().map(|(id, address)| format!("{address}: {id}")).collect();
+            let text = format!(
+                "these nodes belong to different clusters [{}]. If one lost its data and began anew, stop it, move its new data \
+                 directory away, and start it with --rejoin and --join",
+                each.join(", ")
+            );
+            return Err(Failure::new(Cause::Refused, text));
+        }
         match self.voters() {
             (_, 0) => Err(Failure::new(Cause::Unreachable, NOT_FORMED)),
             (answered, all) if answered * 2 > all => Ok(()),
@@ -215,9 +227,12 @@ impl Picture {
         let mut causes = self.silent.iter().map(|silent| silent.failure.cause);
         let first = causes.next().unwrap_or(Cause::Usage);
         let cause = if causes.all(|cause| cause == first) { first } else { Cause::Unreachable };
+        if cause == Cause::Refused {
+            return Failure::new(cause, &told[0]);
+        }
         let remedy = match told.len() {
             0 => "no address given",
-            _ => "are the nodes running, and are these their client addresses?",
+            _ => "are the nodes running, and are these their client addresses (--nodes, HELIO_NODES)?",
         };
         Failure::new(cause, format!("no node answered: {remedy} [{}]", told.join(", ")))
     }

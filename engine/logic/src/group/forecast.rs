@@ -58,7 +58,8 @@ pub fn rejoin(start: &GroupStart<'_>) -> Rejoin {
         IdentityState::Member(membership) => membership,
     };
     if membership.voters == [identity.node] {
-        let text = "the only voter of a cluster cannot rejoin: restore the directory as it was";
+        let text = "this directory formed a cluster of its own. If that was a mistake, or the cluster has other voters now, move it \
+                    away and start with --rejoin and --join. The only voter of a cluster cannot rejoin";
         return Rejoin::Refuses(text.to_owned());
     }
     let config = config(identity.node, identity.cores);
