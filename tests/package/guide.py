@@ -1,0 +1,246 @@
+"""Follows GUIDE.md on five machines with the package and a real systemd. Fails if the guide has a command that was not run.
+guide.py ROOT PACKAGE WORK"""
+
+import json
+import re
+import shutil
+import sys
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+from machines import Machine, host, make_network, wait_for
+
+TOP = Path(__file__).parents[2]
+PARTS = (TOP / "GUIDE.md").read_text().split("```")
+CONFIGURATIONS = [block for block in PARTS[1::2] if block.startswith("\nnode =")]
+LINES = [line for block in PARTS[1::2] if "\nnode =" not in block for line in block.splitlines() if line]
+QUOTED = [quoted for text in PARTS[::2] for quoted in re.findall("`([^`]+)`", text)]
+PROGRAMS = {line.split()[0] for line in LINES} | {"age-keygen", "chown", "ulimit", "cargo", "docker"}
+COMMANDS = set(LINES) | {quoted for quoted in QUOTED if quoted.split()[0] in PROGRAMS}
+#: The package is built with the first. The second needs Docker; `run` tries its seccomp profile with runc.
+ELSEWHERE = {"cargo build --release", "docker compose --file tools/container/compose.yaml up --build"}
+DATA = "/var/lib/heliograph/node"
+HTTP = "http://127.0.0.1:7480"
+
+done = set()
+
+
+def filled(command: str, more: str = "", put=None) -> str:
+    """A command of the guide, with values in place of its placeholders and perhaps more arguments."""
+    assert command in COMMANDS, f"the guide does not say: {command}"
+    done.add(command)
+    for placeholder, value in (put or {}).items():
+        command = command.replace(placeholder, value)
+    return f"{command} {more}"
+
+
+def follow(machine: Machine, command: str, more: str = "", put=None, code: int = 0) -> str:
+    return machine.run(filled(command, more, put), code)
+
+
+def follow_block(machine: Machine, part: str, put=None) -> str:
+    """Runs the first block of the guide that has this part, as it stands."""
+    lines = next(block for block in PARTS[1::2] if part in block).strip().splitlines()
+    machine.profile += "".join(f"{line}\n" for line in lines if line.startswith("export"))
+    return "".join(follow(machine, line, put=put) for line in lines)
+
+
+def status(machine: Machine) -> dict:
+    return json.loads(follow(machine, "helio status --json", "|| true") or "{}")
+
+
+def wait_until_up(machine: Machine, count: int) -> None:
+    is_up = lambda node: node["up"] and node["answered"] and not node["healing"]
+    wait_for(f"{count} nodes are up", lambda: sum(map(is_up, status(machine).get("nodes", []))) == count)
+
+
+def install(machine: Machine, package: str) -> None:
+    shutil.copy(package, machine.home / re.search(r"heliograph_\S+", PARTS[1])[0])
+    shutil.copy(TOP / "tools/images/chelsea.png", machine.home / "cat.png")
+    (machine.home / ".curlrc").write_text("fail-with-body\n")
+    follow_block(machine, "apt install")
+    machine.run("systemctl is-active heliograph", code=3)
+
+
+def start_node(machine: Machine, owner: Machine, number: int, configuration: str) -> None:
+    shutil.copy(owner.home / f"heliograph-keys/node-{number}.pem", machine.home)
+    follow_block(machine, "install -g", put={"node-1": f"node-{number}"})
+    own, mark, members = configuration.partition("[[members]]")
+    if number != 4:
+        own = own.replace("= 1", f"= {number}").replace("node-1", f"node-{number}").replace("10.0.0.1", machine.address)
+    (machine.root / "etc/heliograph/node.toml").write_text(own + mark + members)
+    follow(machine, "systemctl enable --now heliograph")
+
+
+def single_node(alone: Machine) -> None:
+    for command in ["helio COMMAND --help", "helio doctor --data DIR", "ulimit -l", "ulimit -Hn"]:
+        follow(alone, command, put={"COMMAND": "send", "DIR": "/srv/new"})
+    follow_block(alone, "journalctl")
+    follow_block(alone, "--out pictures")
+    alone.run("cmp cat.png pictures/*1-cat.png")
+    for _ in range(2):
+        follow(alone, "helio send --idempotency-key KEY", "cat.png --to gallery")
+    put = {"NAME": "gallery", "PLACE": "2", "FILE": "copy.png", "DIR": "restored"}
+    assert follow(alone, "helio peek NAME", put=put).count("cat.png") == 1
+    follow(alone, "helio peek NAME PLACE --out FILE", "; cmp cat.png copy.png", put)
+    assert "gallery" in follow(alone, "helio list")
+
+    follow_block(alone, "tar --create")
+    follow(alone, "helio drop NAME PLACE --yes", put=put)
+    alone.run(f"systemctl stop heliograph; rm -r {DATA}")
+    follow(alone, "tar --extract --file backup.tar -C /var/lib/heliograph", f"; chown -R root {DATA}")
+    follow(alone, "chown -R heliograph /var/lib/heliograph", "; systemctl start heliograph")
+    follow(alone, "helio inbox NAME --out DIR", "; cmp cat.png restored/*2-cat.png", put)
+    follow(alone, "helio unregister NAME --yes", put=put)
+
+
+def http_and_seals(alone: Machine) -> None:
+    assert '"received_upto":1' in follow_block(alone, "curl -X PUT")
+    alone.run("cmp cat.png copy.png")
+    public = follow_block(alone, "--seal").split()[-1]
+    follow(alone, "helio send", "cat.png --to gallery")
+    follow_block(alone, "age -r", put={"age1...": public})
+    follow(alone, "helio inbox gallery", "--out opened; cmp cat.png opened/*2-cat.png; cmp cat.png opened/*3-cat.png")
+    alone.run("helio send cat.png --to gallery; mv .config/heliograph/gallery.seal-key .")
+    follow(alone, "age-keygen", ">>.config/heliograph/gallery.seal-key")
+    follow(alone, "helio inbox", "gallery --out opened", code=18)
+    follow(alone, "helio inbox gallery --keep-sealed", "--out opened; mv opened/*.age sealed.tar.age; rm cat.png")
+    follow(alone, "age -d -i gallery.seal-key sealed.tar.age | tar x", "; cmp cat.png copy.png")
+
+
+def three_nodes(own: Machine, nodes: list[Machine]) -> None:
+    follow_block(own, "keys init")
+    for number, node in enumerate(nodes, 1):
+        start_node(node, own, number, CONFIGURATIONS[0])
+    own.until(f"helio status --nodes {nodes[0].address}:7400 --key heliograph-keys/admin.pem")
+    follow_block(own, "export HELIO_NODES")
+    wait_until_up(own, 3)
+    own.run("helio register gallery archive")
+    follow_block(own, "keys client camera-1")
+    own.run("helio send cat.png --to gallery --key camera-1.pem; helio inbox gallery --out first --key gallery.pem")
+    assert "camera-1" in follow(own, "helio keys list")
+    follow(own, "helio keys revoke camera-1")
+    own.until("! helio send cat.png --to gallery --key camera-1.pem")
+    follow(own, "helio keys renew")
+    follow(own, "helio keys client prometheus --receive prometheus")
+    token = re.search(r"Token: (\w+)", (own.home / "prometheus.pem").read_text())[1]
+    assert "heliograph_nodes_down 0" in follow_block(nodes[0], "/metrics", put={"TOKEN": token})
+    follow(own, "helio gateway", ">gateway.log 2>&1 &")
+    own.until(f"curl -H 'Authorization: Bearer {token}' {HTTP}/v1/cluster")
+
+
+def upgrade(own: Machine, nodes: list[Machine], package: str, work: str) -> None:
+    """Every send succeeds while one node after the other is upgraded. The next version is this one under another number."""
+    host(f"""cd {work}; dpkg-deb -R {package} next; sed -i 's/^Version: .*/&+next/' next/DEBIAN/control
+        dpkg-deb -Znone -b next heliograph_NEW.deb >/dev/null""")
+    sending = own.start("""for ((n = 1; n <= 5000; n++)); do
+        echo $n >number; helio send number --to archive >/dev/null; [ ! -e enough ] || break; done""")
+    process = "systemctl show --property MainPID heliograph"
+    for node in nodes:
+        before = node.run(process)
+        shutil.copy(f"{work}/heliograph_NEW.deb", node.home)
+        follow(node, "apt install ./heliograph_NEW.deb", "; systemctl is-active heliograph")
+        assert node.run(process) != before, "the node was not restarted"
+    own.run("touch enough")
+    errors = sending.communicate()[1]
+    assert sending.returncode == 0, errors
+    own.run("helio inbox archive --out numbers; cat numbers/* | cmp - <(seq $(cat number))")
+    print(f"{own.run('cat number').strip()} images were sent meanwhile, and arrived once and in order")
+
+
+def fourth_node(own: Machine, fourth: Machine) -> None:
+    follow(own, "helio keys node 4")
+    start_node(fourth, own, 4, CONFIGURATIONS[1])
+    wait_until_up(own, 4)
+    follow(own, "helio cluster set --voters", "3")
+    follow(own, "helio cluster set --gone-seconds", "900")
+    for step in ["list", "set --node 4 --weight 2", "plan 4", "drain 4", "set --node 4 --weight 1", "remove 4"]:
+        follow(own, f"helio cluster {step}")
+    fourth.until("systemctl show --property ActiveState heliograph | grep =inactive")
+
+
+def other_cluster(own: Machine, east: Machine) -> None:
+    """`east` is a single node that runs without the service."""
+    host(f"ip -n {east.name} address add 10.1.0.1/8 dev eth0")
+    (east.home / "node.toml").write_text(
+        'node = 1\ndata = "east"\nkey = "heliograph-keys/node-1.pem"\nclient = "10.1.0.1:7400"\npeer = "10.1.0.1:7500"\n'
+    )
+    east.run("helio keys init --nodes 1")
+    follow(east, "helio node --config node.toml", ">node.log 2>&1 & echo $! >pid")
+    east.profile = "export HELIO_NODES=10.1.0.1:7400 HELIO_KEY=heliograph-keys/admin.pem\n"
+    east.until("helio register gallery")
+    follow(east, "helio keys client west --link")
+    shutil.copy(east.home / "west.pem", own.home)
+    follow_block(own, "link add")
+    east.until("helio inbox gallery --out pictures && cmp cat.png pictures/*1-cat.png")
+    put = {"HOST:PORT": "10.1.0.1:7400"}
+    for step in ["list", "add east HOST:PORT --access west.pem", "reset east HOST:PORT --access west.pem"]:
+        follow(own, f"helio link {step}", put=put)
+    own.run("helio send cat.png --to gallery@east")
+    east.until("helio inbox gallery --out pictures && cmp cat.png pictures/*2-cat.png")
+    follow(east, "helio link forget CLUSTER", "; kill $(cat pid)", {"CLUSTER": status(own)["cluster"]})
+    east.until("! helio status")
+    own.run("helio send cat.png --to gallery@east")
+    outbox, place = re.search(r"(@east/\d+).*?\d+-(\d+)", own.run("helio link list")).groups()
+    follow(own, "helio link drop @east/3 PLACE --yes", put={"@east/3": outbox, "PLACE": place})
+    follow(own, "helio link remove east")
+
+
+def failures(own: Machine, nodes: list[Machine]) -> None:
+    """An image outlives a killed node, the disk of the second one, and the whole third machine."""
+    own.run("helio register last")
+    before = time.time()
+    image = json.loads(own.run("helio send cat.png --to last --json"))["image"]
+    assert json.loads(own.run("helio peek last --json"))["accepted_ms"] / 1000 > before - 2, "it looks older than it is"
+    nodes[0].run("systemctl kill --signal KILL heliograph")
+    nodes[0].until("systemctl show --property NRestarts heliograph | grep =1 && systemctl is-active heliograph")
+    wait_until_up(own, 3)
+    nodes[1].run("systemctl stop heliograph")
+    follow(nodes[1], "helio log verify DIR", put={"DIR": DATA})
+    follow(nodes[1], "helio trace", f"{image} --data {DATA}; rm -r {DATA}")
+    follow_block(nodes[1], "HELIO_FLAGS=--rejoin")
+    wait_until_up(own, 3)
+    wait_for("all images have their copies", lambda: status(own)["few_copies"] == 0)
+    assert "were kept" in nodes[2].run(f"dpkg --purge heliograph; test -e {DATA}/identity -a ! -e /usr/bin/helio")
+    own.until(filled("helio cluster gone ID", put={"ID": "3"}))
+    follow(own, "helio cluster remove ID", put={"ID": "3"})
+    follow(own, "helio keys revoke --file node-3.pem", put={"node-3": "heliograph-keys/node-3"})
+    own.run("helio inbox last --out last; cmp cat.png last/*1-cat.png")
+
+
+def main(base: str, package: str, work: str) -> None:
+    make_network()
+    with ExitStack() as running:
+        machines = []
+        for number in range(1, 6):
+            machines.append(Machine(base, work, f"machine-{number}", f"10.0.0.{number}"))
+            running.callback(machines[-1].close)
+            install(machines[-1], package)
+        print("ok: installed, and nothing was started")
+        *nodes, fourth, own = machines
+
+        def chapter(step, *arguments) -> None:
+            try:
+                step(*arguments)
+            except Exception:
+                for machine in machines:
+                    print(machine.run("journalctl --unit heliograph --lines 8"))
+                raise
+            print(f"ok: {step.__name__.replace('_', ' ')}", flush=True)
+
+        chapter(single_node, own)
+        chapter(http_and_seals, own)
+        own.run("systemctl stop heliograph")
+        chapter(three_nodes, own, nodes)
+        chapter(upgrade, own, nodes, package, work)
+        chapter(fourth_node, own, fourth)
+        chapter(other_cluster, own, fourth)
+        chapter(failures, own, nodes)
+    # The guide also names groups of commands, such as `helio log`.
+    left = [command for command in COMMANDS - ELSEWHERE if not any(f"{ran} ".startswith(f"{command} ") for ran in done)]
+    assert not left, f"commands of the guide that were not run: {left}"
+    print(f"ok: {len(done)} commands of the guide")
+
+
+main(*sys.argv[1:])
