@@ -48,7 +48,11 @@ fn check_bytes(bytes: &[u8]) {
     check_codec(&record);
     let mut model = Model::default();
     for name in ["gallery", "archive"] {
-        model.apply(Record { time_ms: 1, behind_s: 0, body: RecordBody::Register { name: name.to_owned(), seal: String::new() } });
+        model.apply(Record {
+            time_ms: 1,
+            behind_s: 0,
+            body: RecordBody::Register { name: name.to_owned(), seal: String::new() },
+        });
     }
     model.apply(record.clone());
     model.apply(record);
