@@ -231,7 +231,7 @@ def main(base: str, package: str, work: str) -> None:
 
         chapter(single_node, own)
         chapter(http_and_seals, own)
-        own.run("systemctl stop heliograph")
+        own.run("systemctl stop heliograph; sed -i /^gallery/d .config/heliograph/known-receivers")
         chapter(three_nodes, own, nodes)
         chapter(upgrade, own, nodes, package, work)
         chapter(fourth_node, own, fourth)

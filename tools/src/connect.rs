@@ -86,7 +86,8 @@ pub fn options(nodes: &Nodes) -> Result<Options, Failure> {
     let mut options = Options::new(nodes.nodes.iter().map(|node| node.trim()).filter(|node| !node.is_empty()));
     options.deadline = Some(Duration::from_secs(nodes.timeout.max(1)));
     options.key = key_file(nodes).map(KeySource::File);
-    options.seals.known = own_folder("XDG_CONFIG_HOME", ".config").map(|folder| folder.join("known-receivers"));
+    let named = std::env::var_os("HELIO_KNOWN_RECEIVERS").filter(|path| !path.is_empty()).map(PathBuf::from);
+    options.seals.known = named.or_else(|| Some(own_folder("XDG_CONFIG_HOME", ".config")?.join("known-receivers")));
     options.seals.kept = own_folder("XDG_STATE_HOME", ".local/state").map(|folder| folder.join("sealed"));
     options.check().map_err(|error| failure(&error))?;
     if let Some(text) = &nodes.cluster {

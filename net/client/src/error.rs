@@ -169,7 +169,7 @@ pub enum SendError {
     #[error(
         "the key of {name} was {known} and is {} now: ask its owner. If that is right, send once with {}",
         if .found.is_empty() { "gone" } else { .found },
-        if .found.is_empty() { "its line removed from the file of known receivers".to_owned() } else { format!("--receiver-key {found}") }
+        if .found.is_empty() { format!("its lines removed from {}", .file.display()) } else { format!("--receiver-key {found}") }
     )]
     KeyChanged {
         /// The receiver.
@@ -178,6 +178,8 @@ pub enum SendError {
         known: String,
         /// The one that it has.
         found: String,
+        /// Where keys are remembered.
+        file: PathBuf,
     },
     /// A receiver has none of the keys that the user named.
     #[error("{name} has {}, not the one that you named: ask its owner", if .found.is_empty() { "no key" } else { .found })]

@@ -179,7 +179,7 @@ fn a_node_that_cannot_start_says_why_in_one_line() {
     let ports = free_ports(own_address(), 2).unwrap();
     let (client, peer) = (format!("127.0.0.1:{}", ports[0]), format!("127.0.0.1:{}", ports[1]));
     let node = |data: &str, client: &str, peer: &str, more: &[&str]| {
-        let mut command = std::process::Command::new(HELIO);
+        let mut command = cluster::command(HELIO);
         command.args(["node", "--id", "1", "--cores", "1", "--segment-bytes", "1M", "--data"]).arg(folder.join(data));
         command.args(["--client", client, "--peer", peer]).args(more);
         run(command)
@@ -213,7 +213,7 @@ fn a_node_that_cannot_start_says_why_in_one_line() {
     // A node also refuses the data of another node.
     let status = cluster.stop(1).unwrap();
     assert!(status.success(), "{status}");
-    let mut command = std::process::Command::new(HELIO);
+    let mut command = cluster::command(HELIO);
     command.args(["node", "--id", "2", "--cores", "1", "--data"]).arg(folder.join("node1"));
     command.args(["--client", &client, "--peer", &peer]);
     run(command).fails(5, "node 1");
@@ -225,7 +225,7 @@ fn output_that_nobody_reads_is_no_failure() {
     for arguments in [&["status"][..], &["status", "--json"], &["doctor"]] {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
-        let mut command = std::process::Command::new(HELIO);
+        let mut command = cluster::command(HELIO);
         command.args(arguments).env("HELIO_NODES", cluster.client_addresses().join(",")).stdout(writer);
         let output = command.env_remove("RUST_LOG").output().unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr);

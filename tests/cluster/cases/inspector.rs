@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Instant;
 
 use client::{ProbeLoad, ProbePlan, Receipt, Routing, Sender};
@@ -93,7 +93,7 @@ struct Following {
 
 impl Following {
     fn start(data: &str, out: &Path, arguments: &[&str]) -> Following {
-        let mut command = Command::new(HELIO);
+        let mut command = cluster::command(HELIO);
         command.args(["log", "dump", data, "--follow", "--json"]).args(arguments).env_remove("RUST_LOG");
         Following { process: Process::start(&mut command, out).unwrap(), out: out.to_owned() }
     }
@@ -242,7 +242,7 @@ fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
 #[test]
 fn following_ends_when_nobody_reads_it_any_more() {
     let cluster = cluster();
-    let mut command = Command::new(HELIO);
+    let mut command = cluster::command(HELIO);
     command.args(["log", "dump", &data(&cluster, 1), "--follow"]).stdout(Stdio::piped()).env_remove("RUST_LOG");
     let mut child: Child = command.spawn().unwrap();
     drop(child.stdout.take());

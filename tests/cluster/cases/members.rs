@@ -1,7 +1,6 @@
 //! Nodes that are lost for good, and settings that change while the cluster runs.
 
 use std::fs;
-use std::process::Command;
 
 use client::{Options, Routing};
 use cluster::{Cluster, Problem, Process, Setup};
@@ -71,7 +70,7 @@ fn settings_change_while_the_cluster_runs() {
 
 /// Starts a node that is to join the cluster of node 1.
 fn join(cluster: &Cluster, node: &str) -> Process {
-    let mut command = Command::new(HELIO);
+    let mut command = cluster::command(HELIO);
     command.env_remove("RUST_LOG").env_remove("HELIO_NODES").args(["node", "--exit-with-parent", "--cores", "1"]);
     command.args(["--id", node, "--join", &cluster.address(1).client]).arg("--data").arg(cluster.folder().join(node));
     command.args([

@@ -16,7 +16,7 @@ fn node(id: &str, data: &Path, more: &[&str]) -> (Command, String) {
     let ip = own_address();
     let ports = free_ports(ip, 2).unwrap();
     let (client, peer) = (format!("{ip}:{}", ports[0]), format!("{ip}:{}", ports[1]));
-    let mut command = Command::new(HELIO);
+    let mut command = cluster::command(HELIO);
     command.args(["node", "--id", id, "--cores", "1", "--segment-bytes", "1M", "--data"]).arg(data);
     command.args(["--client", &client, "--peer", &peer]).args(more).env_remove("RUST_LOG");
     (command, client)
@@ -113,7 +113,7 @@ fn a_malformed_address_is_an_error_at_once() {
 fn an_unreachable_node_is_reported_at_once_and_tried_again() {
     let folder = tempfile::tempdir().unwrap();
     let (mut command, client) = node("1", &folder.path().join("d"), &[]);
-    let mut register = Command::new(HELIO);
+    let mut register = cluster::command(HELIO);
     register.args(["register", "gallery", "--timeout", "50", "--nodes", &client]).env_remove("RUST_LOG");
     let since = Instant::now();
     let mut child = register.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

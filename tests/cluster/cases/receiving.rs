@@ -23,7 +23,7 @@ fn inbox(cluster: &Cluster, name: &str, directory: &Path) -> Ran {
 /// `helio inbox NAME --follow --out DIRECTORY`, printing into `NAME.out` in the folder of the cluster.
 fn follow(cluster: &Cluster, name: &str, directory: &Path) -> (Process, PathBuf) {
     let printed = cluster.folder().join(format!("{name}.out"));
-    let mut command = Command::new(HELIO);
+    let mut command = cluster::command(HELIO);
     command.args(["inbox", name, "--follow", "--out"]).arg(directory);
     command.env("HELIO_NODES", nodes(cluster)).env_remove("RUST_LOG");
     (Process::start(&mut command, &printed).unwrap(), printed)

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use client::{Routing, Sender};
 use cluster::{Cluster, Problem, Setup};
@@ -27,7 +26,7 @@ impl Machine {
     }
 
     fn helio(&self, arguments: &[&str]) -> Ran {
-        let mut command = Command::new(HELIO);
+        let mut command = cluster::command(HELIO);
         command.args(arguments).current_dir(&self.home).env("HELIO_NODES", &self.nodes).env("HOME", &self.home);
         command.env_remove("XDG_CONFIG_HOME").env_remove("XDG_STATE_HOME");
         run(command)
@@ -130,6 +129,24 @@ fn wrong_lost_and_changed_keys_are_errors_that_say_what_to_do() {
     // Some of the receivers could not open it.
     gallery.helio(&["register", "open"]).ok();
     camera.helio(&["send", "a.png", "--to", "open,gallery"]).fails(3, "register open with --seal");
+}
+
+#[test]
+fn cluster_that_claims_another_id_gets_no_picture_that_should_be_sealed() {
+    let lone = || Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
+    let (honest, lying) = (lone(), lone());
+    let (mut camera, thief) = (Machine::new(&honest, "camera"), Machine::new(&lying, "thief"));
+    Machine::new(&honest, "gallery").seal("gallery");
+    camera.write("a.png", &picture(1000));
+    let send = ["send", "a.png", "--to", "gallery"];
+    camera.helio(&send).ok();
+
+    camera.nodes.clone_from(&thief.nodes);
+    thief.helio(&["register", "gallery"]).ok();
+    camera.helio(&send).fails(3, "known-receivers");
+    let key = thief.seal("gallery");
+    camera.helio(&send).fails(3, &format!("is {key} now"));
+    assert!(!is_stored(&lying, MARKER));
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Instant;
@@ -95,7 +94,7 @@ fn standard_input_is_an_image() {
     let send = |bytes: &[u8], more: &[&str]| {
         let path = cluster.folder().join("input");
         fs::write(&path, bytes).unwrap();
-        let mut command = Command::new(HELIO);
+        let mut command = cluster::command(HELIO);
         command.args(["send", "-", "--to", "gallery", "--nodes", &nodes]).args(more).stdin(File::open(&path).unwrap());
         run(command)
     };

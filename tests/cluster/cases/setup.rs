@@ -88,7 +88,7 @@ pub struct Ran {
 
 /// Runs `helio` with these arguments; `nodes` is passed in the environment.
 pub fn helio(nodes: &str, arguments: &[&str]) -> Ran {
-    let mut command = Command::new(HELIO);
+    let mut command = cluster::command(HELIO);
     command.args(arguments).env("HELIO_NODES", nodes);
     run(command)
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -118,7 +117,7 @@ impl Bench {
         if log.exists() {
             fs::remove_file(&log).map_err(problem("cannot remove the last log"))?;
         }
-        let mut command = Command::new(HELIO);
+        let mut command = cluster::command(HELIO);
         command.env_remove("RUST_LOG").args(["node", "--exit-with-parent", "--config"]).arg(&config);
         let mut process = Process::start(&mut command, &log).map_err(problem("cannot start a node"))?;
         let begun = Instant::now();
@@ -233,7 +232,7 @@ pub struct Foreseen {
 
 /// Runs `helio log verify`.
 pub fn verify(data: &Path) -> Result<Foreseen, Problem> {
-    let mut command = Command::new(HELIO);
+    let mut command = cluster::command(HELIO);
     command.args(["log", "verify", "--json"]).arg(data).env_remove("RUST_LOG");
     let output = command.output().map_err(problem("cannot run helio"))?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
@@ -243,7 +242,7 @@ pub fn verify(data: &Path) -> Result<Foreseen, Problem> {
 
 /// Runs `helio log repair --yes`. Returns exit code and output.
 fn repair(data: &Path) -> Result<(i32, String), Problem> {
-    let mut command = Command::new(HELIO);
+    let mut command = cluster::command(HELIO);
     command.args(["log", "repair", "--yes"]).arg(data).env_remove("RUST_LOG");
     let output = command.output().map_err(problem("cannot run helio"))?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);

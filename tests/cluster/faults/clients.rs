@@ -259,7 +259,7 @@ fn accept(ledger: &mut Ledger, number: usize, tally: &mut Tally) {
 }
 
 pub fn command(cluster: &Cluster, arguments: &[&str]) -> Command {
-    let mut command = Command::new(HELIO);
+    let mut command = cluster::command(HELIO);
     command.args(arguments).env("HELIO_NODES", cluster.client_addresses().join(",")).env_remove("RUST_LOG");
     command.stdout(Stdio::null());
     command

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 
 use client::{MemorySource, Routing, Sender};
@@ -204,7 +203,7 @@ fn compare_logs(cluster: &mut Cluster) -> Result<(), Problem> {
     let mut compared = 0u64;
     for number in cluster.numbers() {
         let data = cluster.data_path(number);
-        let out = Command::new(HELIO).args(["log", "dump", "--json"]).arg(&data).output();
+        let out = cluster::command(HELIO).args(["log", "dump", "--json"]).arg(&data).output();
         let out = out.map_err(problem("cannot dump a log"))?;
         for line in String::from_utf8_lossy(&out.stdout).lines() {
             let entry: serde_json::Value = serde_json::from_str(line).map_err(problem("a dumped entry"))?;

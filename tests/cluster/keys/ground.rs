@@ -50,7 +50,7 @@ impl Ground {
 
     /// Runs `helio` with this key.
     pub fn helio_with(&self, key: &Path, arguments: &[&str]) -> Result<String, Problem> {
-        run(Command::new(HELIO)
+        run(cluster::command(HELIO)
             .args(arguments)
             .env("HELIO_KEY", key)
             .env("HELIO_NODES", self.cluster.client_addresses().join(",")))
@@ -83,7 +83,7 @@ pub fn text(path: &Path) -> &str {
 
 /// Runs `helio` without a cluster.
 pub fn helio(arguments: &[&str]) -> Result<String, Problem> {
-    run(Command::new(HELIO).args(arguments).env_remove("HELIO_KEY"))
+    run(cluster::command(HELIO).args(arguments))
 }
 
 fn run(command: &mut Command) -> Result<String, Problem> {

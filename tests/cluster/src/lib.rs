@@ -32,6 +32,13 @@ impl std::fmt::Display for Problem {
 
 impl std::error::Error for Problem {}
 
+/// A command that does not find the keys of the user who runs the tests.
+pub fn command(program: &str) -> std::process::Command {
+    let mut command = std::process::Command::new(program);
+    command.env("XDG_CONFIG_HOME", "/proc/self/none").env_remove("HELIO_KEY").env_remove("HELIO_KNOWN_RECEIVERS");
+    command
+}
+
 /// `context: error`, to be used with `map_err`.
 pub fn problem<E: std::fmt::Display>(context: impl std::fmt::Display) -> impl FnOnce(E) -> Problem {
     move |error| Problem(format!("{context}: {error}"))

@@ -17,7 +17,7 @@ use tempfile::{SpooledData, SpooledTempFile};
 use crate::error::{ClientError, SendError};
 use crate::limits::{SEALED_MEMORY_BYTES_MAX, SEALS_KNOWN_MAX};
 use crate::shell::client::Client;
-use crate::shell::known_receivers::KnownReceivers;
+use crate::shell::known_receivers;
 use crate::shell::options::Options;
 use crate::shell::repeats::{Kept, Repeat, Repeats};
 use crate::shell::source::{FileSource, ImageSource, MemorySource, read_through};
@@ -137,7 +137,7 @@ impl Sealing {
         if seals.len() != receivers.len() {
             return Err(ClientError::ThreadEnded.into());
         }
-        KnownReceivers::new(&self.options.seals).check(client.cluster(), receivers, &seals)?;
+        known_receivers::check(&self.options.seals, receivers, &seals)?;
         state.client = Some(client);
         let seals: Seals = if seals.iter().all(String::is_empty) { Arc::default() } else { seals.into() };
         if state.known.len() >= SEALS_KNOWN_MAX {
