@@ -53,13 +53,18 @@ impl Succession {
     /// Campaigns if it is this node's turn. Call it at once, and then with every tick.
     pub fn advance(&mut self, raw: &mut RawNode<Log>, voters: &BTreeSet<NodeId>) {
         let raft = &raw.raft;
-        if self.ticks_left == 0 || raft.leader_id != INVALID_ID || raft.state == StateRole::Candidate {
+        if self.ticks_left == 0 || raft.leader_id != INVALID_ID {
+            return;
+        }
+        // Ticks of two nodes can fall together and split the vote. Only a candidate that can still win keeps waiting.
+        let (_, refused, _) = raft.prs().tally_votes();
+        let heirs = voters.iter().filter(|voter| **voter != self.dead);
+        if raft.state == StateRole::Candidate && heirs.clone().count() > voters.len() / 2 + refused {
             return;
         }
         let turn = (SUCCESSION_TICKS - self.ticks_left) as usize;
         self.ticks_left -= 1;
-        let mut heirs = voters.iter().filter(|voter| **voter != self.dead).cycle();
-        if raft.promotable() && heirs.nth(turn) == Some(&NodeId(raft.id)) {
+        if raft.promotable() && heirs.cycle().nth(turn) == Some(&NodeId(raft.id)) {
             // A refusal of raft, as while a snapshot is pending, only means that this turn passes.
             let _ = raw.campaign();
         }

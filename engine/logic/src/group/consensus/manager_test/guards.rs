@@ -522,3 +522,22 @@ fn leader_with_a_corrupt_log_hands_leadership_over() {
     assert_eq!(world.records(2).last().unwrap(), "afterwards");
     assert_eq!(world.records(1).len(), count + 1);
 }
+
+#[test]
+fn heirs_that_split_the_vote_do_not_wait_for_the_election_timeout() {
+    let mut world = World::elected(3, 0);
+    world.crash(1, 0, 0);
+    for node in [2, 3] {
+        world.node(node).up().report_unreachable(Now::default(), NodeId(1));
+        world.turn(node);
+    }
+    // The turn of node 3 comes before the question of node 2.
+    world.tick(3);
+    world.settle();
+    assert_eq!(world.leader(), None, "each has voted for itself");
+    for node in [2, 3, 2, 3] {
+        world.tick(node);
+        world.settle();
+    }
+    assert!(world.leader().is_some());
+}
