@@ -13,7 +13,7 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use logic::group::log::{HeaderError, Reader};
+use logic::group::log::{HeaderError, Reader, used_bytes};
 use logic::seam::io::SegmentId;
 use memmap2::{Advice, Mmap, MmapOptions};
 use proto::limits::SECTOR_BYTES;
@@ -57,7 +57,7 @@ fn unusable_spare(dir: &DataDirView) -> io::Result<Option<SegmentId>> {
         return Ok(None);
     }
     let bytes = reading::read(&path)?;
-    let is_unused = bytes.iter().skip(SECTOR_BYTES).all(|byte| *byte == 0);
+    let is_unused = used_bytes(&bytes) <= SECTOR_BYTES;
     let is_unusable = match Reader::new(&bytes) {
         Ok(reader) => bytes.len() < reader.header().segment_bytes as usize,
         Err(HeaderError::Version { .. }) => false,
@@ -169,10 +169,7 @@ impl SegmentMap {
 
     /// Where the zeros at the end of the file begin, in whole sectors.
     pub(crate) fn zero_from(&self) -> u64 {
-        let used = self.map.rchunks(SECTOR_BYTES).position(|sector| sector.iter().any(|byte| *byte != 0));
-        // `rchunks` counts from the end; a file length is whole sectors, or else the first chunk is the odd one.
-        let zeros = used.map_or(self.map.len(), |sectors| sectors * SECTOR_BYTES);
-        (self.map.len() - zeros).next_multiple_of(SECTOR_BYTES) as u64
+        used_bytes(&self.map).next_multiple_of(SECTOR_BYTES) as u64
     }
 }
 

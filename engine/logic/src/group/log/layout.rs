@@ -490,13 +490,17 @@ impl<'a> Reader<'a> {
 
     /// End of the last non-zero byte at or after `offset`; `offset` if there is none.
     pub fn used_end(&self, offset: u32) -> u32 {
-        let rest = self.bytes.get(offset as usize..).unwrap_or_default();
-        let used = rest.rchunks(4096).position(|chunk| chunk.iter().any(|byte| *byte != 0)).map_or(0, |zero_chunks| {
-            let upto = rest.len() - zero_chunks * 4096;
-            rest[..upto].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
-        });
-        offset + used as u32
+        offset + used_bytes(self.bytes.get(offset as usize..).unwrap_or_default()) as u32
     }
+}
+
+/// The length of `bytes` without the zeros at their end.
+pub fn used_bytes(mut bytes: &[u8]) -> usize {
+    // Whole blocks first: a prepared segment is 64 MiB of zeros, and a loop over single bytes is much slower.
+    while let Some(rest) = bytes.strip_suffix(&[0; 4096]) {
+        bytes = rest;
+    }
+    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
 /// See `Reader::entries`.
@@ -594,6 +598,17 @@ mod tests {
         encode_entry(&segment(), &EntryHeader { kind: EntryKind::Seal, ..header(3) }, &[], &mut bytes);
         bytes.resize(8192, 0);
         bytes
+    }
+
+    #[test]
+    fn last_byte_before_the_zeros_is_found_wherever_it_is() {
+        let mut bytes = vec![0; 2 * 4096 + 7];
+        assert_eq!(used_bytes(&bytes), 0);
+        for at in 0..bytes.len() {
+            bytes[at] = 1;
+            assert_eq!(used_bytes(&bytes), at + 1);
+            bytes[at] = 0;
+        }
     }
 
     #[test]

@@ -46,7 +46,7 @@ mod walk;
 pub use fetch::{FetchError, FetchId, LogFetch};
 pub use layout::{
     Bad, EntryHeader, EntryKind, Found, HeaderError, LogConfig, Position, Reader, Reason, SEGMENT_BYTES_DEFAULT,
-    SEGMENT_BYTES_MIN, SegmentHeader, StoreId,
+    SEGMENT_BYTES_MIN, SegmentHeader, StoreId, used_bytes,
 };
 pub use log::{AppendMark, Flushed, Log};
 pub use recover::{Examined, RecoverInput, examine};

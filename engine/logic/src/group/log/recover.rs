@@ -24,7 +24,9 @@ use std::collections::BTreeSet;
 use proto::ids::{LogIndex, Term};
 use proto::limits::SECTOR_BYTES;
 
-use crate::group::log::layout::{HeaderError, LogConfig, Position, Reader, Reason, SEGMENT_HEADER_BYTES, StoreId};
+use crate::group::log::layout::{
+    HeaderError, LogConfig, Position, Reader, Reason, SEGMENT_HEADER_BYTES, StoreId, used_bytes,
+};
 use crate::group::log::rounds::{Identifier, RoundRecord, Rounds};
 use crate::group::log::runs::{Runs, Terms};
 use crate::group::log::verdict::{Fault, Finding, Judgement, Proof, RecoverError, Trace};
@@ -244,7 +246,7 @@ fn open_segments<'a>(input: &RecoverInput<'a>) -> Result<Vec<Slot<'a>>, RecoverE
         if let Some(expected) = expected.filter(|expected| expected != segment) {
             slots.push(Slot { segment: expected, reader: Err(Fault::Missing) });
         }
-        let unused = || last && bytes.iter().skip(SECTOR_BYTES).all(|byte| *byte == 0);
+        let unused = || last && used_bytes(bytes) <= SECTOR_BYTES;
         let reader = match Reader::new(bytes) {
             Ok(reader) => reader,
             Err(HeaderError::Version { found }) => return Err(RecoverError::Version { segment: *segment, found }),
