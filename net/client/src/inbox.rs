@@ -465,11 +465,13 @@ impl InboxSession {
 
     fn on_failure(&mut self, now_us: u64, refusal: Refusal, text: String, actions: &mut Actions) {
         if refusal == Refusal::NotHome && self.line.is_at_home(&self.name) {
-            // By the newest guide this node is the home. It refuses because it has no contact with a leader.
+            // By the newest guide this node is the home. It refuses because it has no contact with a leader, so only other nodes can
+            // know whether it was replaced.
             self.line.note_refusal(Refusal::NoLeader, "the receiver's node has no contact with a leader");
-        } else {
-            self.line.note_refusal(refusal, &text);
+            self.leave(now_us, actions);
+            return;
         }
+        self.line.note_refusal(refusal, &text);
         match refusal {
             Refusal::Superseded => self.fail(SessionFailure::Superseded { text }, actions),
             Refusal::UnknownReceiver => {

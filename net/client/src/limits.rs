@@ -44,6 +44,8 @@ pub const REQUEST_AGAIN_US: u64 = 7_000_000;
 pub const REFUSALS_PER_NODE_MAX: u32 = 3;
 /// A receiver whose home does not answer asks another node at least this often which node is the home now.
 pub const HOME_LOOK_US_MAX: u64 = 100_000;
+/// A client believes an older ring than it knows once nodes have shown it nothing else for this long.
+pub const GUIDE_UNCONFIRMED_US_MAX: u64 = 2_000_000;
 /// A sender avoids a home that failed this often in a row.
 pub const HOME_FAILURES_MAX: u32 = 3;
 /// It tries such a home again after this time.

@@ -7,8 +7,8 @@
 //!    +--------------------------+----------------+   failed, closed, silent, given up
 //! ```
 //!
-//! Invariants: at most one link is open; its number is larger than all before; what is known of a name's home never gets older;
-//! once a node of one cluster has answered, no other cluster is accepted.
+//! Invariants: at most one link is open; its number is larger than all before; once a node of one cluster has answered, no other
+//! cluster is accepted.
 //!
 //! A node of another cluster is skipped while other nodes may belong to the right one. When none is left, the session
 //! ends: its cluster was re-created, or the addresses are wrong.
@@ -23,8 +23,8 @@ use proto::ring::core_of;
 
 use crate::backoff::Backoff;
 use crate::limits::{
-    BACKOFF_FIRST_US, CONNECT_FIRST_US_MAX, CONNECT_US_MAX, HOME_AGAIN_US, HOME_FAILURES_MAX, PING_AFTER_US,
-    SILENCE_FIRST_US, SILENCE_FORGOTTEN_US, SILENCE_MAX_US,
+    BACKOFF_FIRST_US, CONNECT_FIRST_US_MAX, CONNECT_US_MAX, GUIDE_UNCONFIRMED_US_MAX, HOME_AGAIN_US, HOME_FAILURES_MAX,
+    PING_AFTER_US, SILENCE_FIRST_US, SILENCE_FORGOTTEN_US, SILENCE_MAX_US,
 };
 use crate::session::{
     Action, BodyFacts, ConnectFailure, LinkId, LinkInput, Routing, SessionFailure, SessionOptions, Trouble, Welcome,
@@ -81,6 +81,7 @@ pub(crate) struct Line {
     cluster: ClusterId,
     answered: bool, // a node of `cluster` has answered
     guide: Guide,
+    older_since: Option<u64>, // from then on, nodes sent only older guides
     state: State,
     link_last: u64,
     spots: BTreeMap<String, Spot>,    // at most one for each given node and contact
@@ -102,6 +103,7 @@ impl Line {
             cluster: options.cluster,
             answered: false,
             guide: Guide::default(),
+            older_since: None,
             state: State::Down { retry_at: 0 },
             link_last: 0,
             spots: BTreeMap::new(),
@@ -136,10 +138,12 @@ impl Line {
         self.backoff.wait_us(failures)
     }
 
-    /// Takes over what a node says, unless something newer is known.
-    fn take_guide(&mut self, guide: Guide) {
-        if guide.epoch >= self.guide.epoch || guide.name != self.guide.name {
-            self.guide = guide;
+    /// Takes over what a node says, unless something newer is known. If no node confirms the newer guide for a while, it is given
+    /// up: the cluster may have been restored from an older copy.
+    fn take_guide(&mut self, now_us: u64, guide: Guide) {
+        let is_older = guide.name == self.guide.name && guide.epoch < self.guide.epoch;
+        if !is_older || now_us >= *self.older_since.get_or_insert(now_us) + GUIDE_UNCONFIRMED_US_MAX {
+            (self.guide, self.older_since) = (guide, None);
         }
     }
 
@@ -322,7 +326,7 @@ impl Line {
         self.stranger = None;
         self.cursor = Some(address.clone());
         self.troubles.on_reached(&address);
-        self.take_guide(welcome.guide.clone());
+        self.take_guide(now_us, welcome.guide.clone());
         let (node, core) = (welcome.node, welcome.core);
         let finding = String::new();
         self.state = State::Up(Up { link, address, node, core, target, finding, heard_at: now_us, asked_at: None });
@@ -391,7 +395,7 @@ impl Line {
         match reply {
             ClientReply::Pong => LineEvent::Nothing,
             ClientReply::Guide(guide) => {
-                self.take_guide(guide);
+                self.take_guide(now_us, guide);
                 LineEvent::Nothing
             }
             ClientReply::Welcome { .. } => {

@@ -81,6 +81,15 @@ fn form_anew(cluster: &mut Cluster) {
     cluster.wait_ready(PATIENCE).unwrap();
 }
 
+/// Waits until a directory has this many images.
+fn stored(cluster: &mut Cluster, directory: &Path, count: usize) {
+    let condition = |_: &mut Cluster| {
+        let files = files(directory);
+        if files.len() >= count { Ok(()) } else { Err(Problem(format!("it has {files:?}"))) }
+    };
+    cluster.wait_for("the receiver stores the images", PATIENCE, condition).unwrap();
+}
+
 #[test]
 fn files_of_other_receivers_neither_count_as_received_nor_are_overwritten() {
     let cluster = cluster();
@@ -139,8 +148,13 @@ fn places_that_a_restored_cluster_gave_to_other_images_are_received_again() {
     cluster.start_all().unwrap();
     cluster.wait_ready(PATIENCE).unwrap();
     sent.extend(send(&cluster, "a", 10..13, 5000));
-    let (mut receiver, log) = follow(&cluster, "a", &out);
-    printed(&mut cluster, &log, 3);
+    let (mut receiver, _) = follow(&cluster, "a", &out);
+    stored(&mut cluster, &out, sent.len());
+    // The receiver moves to another node, and so learns a newer ring than the copy has.
+    let home = cluster.status(1).unwrap().ring.home("a").unwrap().node.0;
+    cluster.stop(home).unwrap();
+    sent.extend(send(&cluster, "a", 13..14, 5000));
+    stored(&mut cluster, &out, sent.len());
     cluster.stop_all().unwrap();
     for number in cluster.numbers() {
         fs::remove_dir_all(cluster.data_path(number)).unwrap();
@@ -150,7 +164,7 @@ fn places_that_a_restored_cluster_gave_to_other_images_are_received_again() {
     cluster.wait_ready(PATIENCE).unwrap();
     // First with the receiver that still runs, then with a new one.
     sent.extend(send(&cluster, "a", 20..22, 5000));
-    printed(&mut cluster, &log, 5);
+    stored(&mut cluster, &out, sent.len());
     receiver.terminate().unwrap();
     assert!(receiver.wait(PATIENCE).unwrap().is_some());
     sent.extend(send(&cluster, "a", 30..32, 5000));

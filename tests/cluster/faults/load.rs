@@ -150,6 +150,22 @@ impl Load {
         Ok(())
     }
 
+    /// Waits until every receiver has as many images as were accepted for it so far.
+    pub fn wait_received(&self, what: &str) -> Result<(), Problem> {
+        let start = Instant::now();
+        for (name, received) in self.names.iter().zip(&self.shared.received) {
+            let due = self.shared.ledger().due(name);
+            while received.lock().unwrap_or_else(PoisonError::into_inner).len() < due {
+                self.shared.check_interrupt()?;
+                if start.elapsed() > PATIENCE {
+                    return Err(Problem(format!("{what}: {name} did not get its {due} images within {PATIENCE:?}")));
+                }
+                thread::sleep(POLL);
+            }
+        }
+        Ok(())
+    }
+
     /// Continues until `images` were accepted in all, waits for every image, lets the receivers get all of them, and checks.
     pub fn finish(mut self, images: usize) -> Result<Tally, Problem> {
         while self.accepted() < images {

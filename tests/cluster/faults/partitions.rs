@@ -73,6 +73,11 @@ impl Cut {
         !matches!(self, Cut::Apart)
     }
 
+    /// Whether all nodes but one still reach each other. Then they have a copy of every image.
+    fn hits_one_node(self) -> bool {
+        !matches!(self, Cut::Minority | Cut::LeaderInMinority | Cut::Apart)
+    }
+
     /// Whether the current leader has to step down.
     fn ends_leader(self) -> bool {
         matches!(self, Cut::LeaderInMinority | Cut::LeaderAlone | Cut::LeaderMute | Cut::LeaderDeaf | Cut::Apart)
@@ -114,6 +119,9 @@ pub fn partitions(case: &mut Case) -> Result<(), Problem> {
         case.pass(500, 3_000)?;
         if cut.has_majority() {
             load.wait_accepted(10, name)?;
+        }
+        if cut.hits_one_node() {
+            load.wait_received(name)?;
         }
         network.heal()?;
         cluster.wait_ready(PATIENCE).map_err(|Problem(text)| Problem(format!("after \"{name}\": {text}")))?;

@@ -742,6 +742,23 @@ impl Run {
         refused
     }
 
+    /// Cuts each node off from the others in turn, while clients still reach it. Images must arrive before the network heals.
+    pub fn isolate_each(&mut self) {
+        for node in self.world.nodes() {
+            self.submit(4);
+            self.settle();
+            self.submit(10);
+            self.world.isolate(node, true);
+            let due: usize = self.book.wants.iter().map(|want| want.receivers.len()).sum();
+            let deadline_us = self.world.now_us + 20_000_000;
+            while self.inboxes.iter().map(|user| user.stored.len()).sum::<usize>() < due {
+                assert!(self.world.now_us < deadline_us, "{node} cut off, 20 s later: {}", self.report());
+                self.step();
+            }
+        }
+        self.settle();
+    }
+
     /// Kills the leader with images under way and returns how long it took until all were accepted, in microseconds.
     pub fn kill_leader(&mut self) -> u64 {
         self.submit(10);

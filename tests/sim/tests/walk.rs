@@ -48,6 +48,13 @@ fn images_under_way_are_accepted_soon_after_the_leader_died() {
 }
 
 #[test]
+fn images_arrive_while_any_one_node_is_cut_off() {
+    for seed in 1..=20 {
+        healthy(seed, 3).isolate_each();
+    }
+}
+
+#[test]
 fn the_same_seed_does_the_same() {
     assert_eq!(run(42, Limits::FULL), run(42, Limits::FULL));
 }

@@ -546,3 +546,41 @@ fn credit_stays_ahead_and_bytes_beyond_it_end_the_link() {
     let credit = number(last.split_whitespace().nth(1).unwrap());
     assert!(credit >= received + 6 * CHUNK && credit <= received + 8 * CHUNK, "{last}");
 }
+
+/// Plays the nodes until the inbox is open, and returns the milliseconds that this took. Only `home` opens it; `ring` gives the epoch that
+/// a node knows, and who is down in it.
+fn search(mut script: Script, home: u64, ring: impl Fn(u64) -> &'static str) -> u64 {
+    let mut node = 0;
+    for now_ms in 10..10_000 {
+        let last: Vec<&str> = script.text.lines().last().unwrap().split(' ').collect();
+        let input = match last[..] {
+            ["connect", address, ..] => {
+                node = "abc".find(address).unwrap() as u64 + 1;
+                format!("up {node}")
+            }
+            ["open", ..] if node == home => return now_ms,
+            ["open", ..] => format!("moved {}", ring(node)),
+            _ => "tick".to_owned(),
+        };
+        script.run(&format!("{now_ms} {input}"));
+    }
+    panic!("the receiver never asks node {home}");
+}
+
+#[test]
+fn receiver_leaves_a_home_that_is_cut_off_from_the_other_nodes() {
+    let mut script = Script::open();
+    let home = crate::scripted::ring(2, &[1]).home(&script.name).unwrap().node.0;
+    script.run("1 moved 1");
+    assert!(search(script, home, |node| if node == 1 { "1" } else { "2 1" }) < 100);
+}
+
+#[test]
+fn receiver_finds_its_home_in_a_cluster_that_was_restored_to_an_older_ring() {
+    // Only the ring has the address of node 3, which was down before the restore.
+    let name = client_of(3);
+    let session = InboxSession::new(options(&["a"], Routing::Home), &name, None).unwrap();
+    let mut script = Script { session, links: Links::default(), name, text: String::new() };
+    script.run("0 start\n 1 up 1\n 2 up 3\n 3 moved 5 3");
+    assert!(search(script, 3, |_| "1") < 3_000);
+}
