@@ -164,7 +164,7 @@ fn cause_of(error: &ClientError) -> Cause {
         ClientError::DirectoryOfOtherCluster { .. } => Cause::Refused,
         ClientError::Connection { .. } => Cause::Unreachable,
         ClientError::File { .. } | ClientError::DirectoryOfOtherReceiver { .. } => Cause::File,
-        ClientError::Closed | ClientError::ThreadEnded => Cause::Failed,
+        ClientError::Closed | ClientError::Resources(_) | ClientError::ThreadEnded => Cause::Failed,
     }
 }
 

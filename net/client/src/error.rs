@@ -121,8 +121,11 @@ pub enum ClientError {
     /// The sender was dropped before the image was accepted; it may still become accepted.
     #[error("the sender was closed before the image was accepted; it may still become accepted")]
     Closed,
-    /// The background thread of a shell could not be started, or ended unexpectedly: a bug in this library.
-    #[error("the sender's thread could not be started or ended unexpectedly; please report this")]
+    /// The system refused a thread or a file descriptor.
+    #[error("cannot start a sender: {0}; raise the limits of open files and threads (`ulimit -n`, `ulimit -u`)")]
+    Resources(#[source] io::Error),
+    /// The background thread of a shell ended unexpectedly: a bug in this library.
+    #[error("the sender's thread ended unexpectedly; please report this")]
     ThreadEnded,
 }
 

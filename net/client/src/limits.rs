@@ -67,16 +67,14 @@ pub const RELAY_UNACCEPTED_BYTES_MAX: u64 = 64 << 20;
 pub const RELAY_WAIT_US_MAX: u64 = 30_000_000;
 /// A relay that cannot reach the other cluster asks for help each time this passes.
 pub const RELAY_STUCK_US: u64 = 10_000_000;
-/// Frames read ahead of the session by a connection's reader.
-pub const READ_AHEAD_FRAMES_MAX: usize = 64;
-/// Body buffers a connection keeps for reuse: those of a full credit window.
-pub const BODIES_SPARE_MAX: usize = 8;
+/// Commands that wait for the thread of a sender.
+pub const COMMANDS_MAX: usize = 64;
+/// Commands and replies that a sender handles before it sends what they caused.
+pub const SENDER_TURN_INPUTS_MAX: usize = 64;
 /// Delivery frames put aside while a receiver waits for its acknowledgements only.
 pub const STASH_FRAMES_MAX: usize = 4_096;
 /// A write that moves nothing for this long ends the connection: nodes always read what they gave credit for.
 pub const WRITE_STALL_US_MAX: u64 = 10_000_000;
-/// A frame that has begun and does not go on for this long ends the connection.
-pub const FRAME_STALL_US_MAX: u64 = 10_000_000;
 /// A chunk up to this size is copied and leaves with others: a copy costs less than a system call.
 pub const BODY_COPIED_BYTES_MAX: usize = 16 << 10;
 /// Bytes gathered before a write of small frames.

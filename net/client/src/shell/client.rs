@@ -311,12 +311,9 @@ impl Client {
 
     fn input_of(&mut self, told: Told<()>) -> Option<RequestInput> {
         match told {
-            Told::Opened { link, writer, welcome } => {
-                self.wire.on_opened(link, writer, welcome).map(RequestInput::Link)
-            }
             Told::Frame { link, reply, body, facts } => {
                 // Only one question is asked at a time, so this belongs to its answer.
-                self.wire.recycle(std::mem::replace(&mut self.body, body));
+                self.body = body;
                 Some(RequestInput::Link(LinkInput::Reply { link, reply, body: facts }))
             }
             Told::Link(input) => Some(RequestInput::Link(input)),

@@ -1,11 +1,11 @@
 //! One blocking connection to a node: frames in, frames out.
 //!
 //! Per small frame: no system call of its own, neither way (both directions are buffered). Per large chunk: one vectored
-//! write, or one to a few reads straight into the caller's buffer; each byte is read once for its CRC-32.
+//! write, or one to a few reads straight into the buffer that the caller gets; each byte is read once for its CRC-32.
 
 use std::io::{self, ErrorKind};
 use std::net::{TcpStream, ToSocketAddrs};
-use std::sync::Arc;
+use std::os::fd::BorrowedFd;
 use std::time::{Duration, Instant};
 
 use proto::client::{ClientReply, ClientRequest, Target};
@@ -15,17 +15,30 @@ use proto::ids::ClusterId;
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 
 use crate::credentials::{Credentials, KeySource};
-use crate::limits::{
-    BODY_COPIED_BYTES_MAX, FRAME_STALL_US_MAX, READ_BUFFER_BYTES, WRITE_BUFFER_BYTES, WRITE_STALL_US_MAX,
-};
+use crate::limits::{BODY_COPIED_BYTES_MAX, READ_BUFFER_BYTES, WRITE_BUFFER_BYTES, WRITE_STALL_US_MAX};
 use crate::session::{ConnectFailure, Welcome};
 use crate::shell::socket::Socket;
 
-/// A connection after its handshake. Reading and writing may be split over two threads by `split`.
-#[derive(Debug)]
+/// A connection after its handshake. After an error it cannot be used any more.
 pub struct Connection {
-    reader: FrameReader,
-    writer: FrameWriter,
+    socket: Socket,
+    encoder: Encoder,
+    out: Vec<u8>,         // at most WRITE_BUFFER_BYTES and one small frame
+    ahead: Vec<u8>,       // received; at most READ_BUFFER_BYTES more than one header and meta
+    used: usize,          // of `ahead`
+    begun: Option<Begun>, // the frame whose body is arriving
+}
+
+struct Begun {
+    header: FrameHeader,
+    reply: ClientReply,
+    body: Vec<u8>, // its capacity is its full length, so that a read ends with the frame
+}
+
+impl std::fmt::Debug for Connection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Connection").finish_non_exhaustive()
+    }
 }
 
 impl Connection {
@@ -67,64 +80,16 @@ impl Connection {
     fn over(stream: TcpStream, credentials: Option<&Credentials>, timeout: Duration) -> io::Result<Connection> {
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(Duration::from_micros(WRITE_STALL_US_MAX)))?;
-        let stream = Arc::new(match credentials {
+        let socket = match credentials {
             Some(credentials) => Socket::secure(stream, credentials, timeout)?,
             None => Socket::plain(stream),
-        });
-        let reader = FrameReader::new(stream.clone());
-        let writer = FrameWriter { stream, encoder: Encoder::new(), out: Vec::with_capacity(WRITE_BUFFER_BYTES) };
-        Ok(Connection { reader, writer })
+        };
+        Ok(Connection { socket, encoder: Encoder::new(), out: Vec::new(), ahead: Vec::new(), used: 0, begun: None })
     }
 
     /// Writes one frame into the buffer of this connection; `flush` sends it at the latest.
     ///
     /// `body` is that of a chunk, and empty for anything else. The request must keep the rules of the protocol.
-    pub fn send(&mut self, request: &ClientRequest, body: &[u8]) -> io::Result<()> {
-        self.writer.send(request, body)
-    }
-
-    /// Sends what is buffered.
-    pub fn flush(&mut self) -> io::Result<()> {
-        self.writer.flush()
-    }
-
-    /// Reads one frame; its body goes into `body`, whose content is replaced. `None` when `timeout` passed before a
-    /// frame began. After an error the connection cannot be used any more.
-    pub fn receive(&mut self, body: &mut Vec<u8>, timeout: Option<Duration>) -> io::Result<Option<ClientReply>> {
-        self.reader.receive(body, timeout)
-    }
-
-    /// Whether a whole header is buffered already, so that `receive` is likely not to wait.
-    pub fn has_buffered(&self) -> bool {
-        self.reader.end - self.reader.start >= FRAME_HEADER_BYTES
-    }
-
-    /// What the node showed to prove who it is, if the connection is encrypted.
-    pub fn certificate(&self) -> Option<Vec<u8>> {
-        self.reader.stream.certificate()
-    }
-
-    /// The two directions, for two threads.
-    pub fn split(self) -> (FrameReader, FrameWriter) {
-        (self.reader, self.writer)
-    }
-}
-
-/// The outgoing direction of a connection.
-pub struct FrameWriter {
-    stream: Arc<Socket>,
-    encoder: Encoder,
-    out: Vec<u8>, // at most WRITE_BUFFER_BYTES and one small frame
-}
-
-impl std::fmt::Debug for FrameWriter {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FrameWriter").field("stream", &self.stream).field("buffered", &self.out.len()).finish()
-    }
-}
-
-impl FrameWriter {
-    /// See `Connection::send`.
     pub fn send(&mut self, request: &ClientRequest, body: &[u8]) -> io::Result<()> {
         encode_client_request(&mut self.encoder, request, body.len(), &mut self.out);
         if body.len() > BODY_COPIED_BYTES_MAX {
@@ -134,20 +99,89 @@ impl FrameWriter {
         if self.out.len() >= WRITE_BUFFER_BYTES { self.flush() } else { Ok(()) }
     }
 
-    /// See `Connection::flush`.
+    /// Sends what is buffered.
     pub fn flush(&mut self) -> io::Result<()> {
-        if self.out.is_empty() { Ok(()) } else { self.write_with(&[]) }
+        self.write_with(&[])
     }
 
-    /// Ends both directions; the reader sees the end.
-    pub fn shut_down(&self) {
-        self.stream.shut_down();
+    /// Reads one frame; its body replaces `body`. `None` if no frame was complete within `timeout`: the next call continues it.
+    pub fn receive(&mut self, body: &mut Vec<u8>, timeout: Option<Duration>) -> io::Result<Option<ClientReply>> {
+        let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        loop {
+            if let Some((reply, received)) = self.receive_now()? {
+                *body = received;
+                return Ok(Some(reply));
+            }
+            let left = until.map(|until| until.saturating_duration_since(Instant::now()));
+            if left == Some(Duration::ZERO) {
+                return Ok(None);
+            }
+            self.socket.wait(None, left)?;
+        }
+    }
+
+    /// Whether a whole header is buffered already, so that `receive` is likely not to wait.
+    pub fn has_buffered(&self) -> bool {
+        self.ahead.len() - self.used >= FRAME_HEADER_BYTES
+    }
+
+    /// What the node showed to prove who it is, if the connection is encrypted.
+    pub fn certificate(&self) -> Option<Vec<u8>> {
+        self.socket.certificate()
+    }
+
+    /// The next message and its body, if all of it has arrived.
+    pub(super) fn receive_now(&mut self) -> io::Result<Option<(ClientReply, Vec<u8>)>> {
+        while self.begun.is_none() {
+            self.begun = self.begin()?;
+            if self.begun.is_none() && !self.read_ahead()? {
+                return Ok(None);
+            }
+        }
+        let Begun { header, body, .. } = self.begun.as_mut().expect("the loop ends with one");
+        while body.len() < header.body_bytes() {
+            if !self.socket.read_now(body)? {
+                return Ok(None);
+            }
+        }
+        let Begun { header, reply, body } = self.begun.take().expect("it was there above");
+        if !body.is_empty() {
+            header.check_body(&body).map_err(invalid)?;
+        }
+        Ok(Some((reply, body)))
+    }
+
+    /// After `receive_now` found nothing: see `Socket::wait`.
+    pub(super) fn wait(&self, other: Option<BorrowedFd<'_>>, timeout: Duration) -> io::Result<bool> {
+        self.socket.wait(other, Some(timeout))
+    }
+
+    /// Begins the next frame if its header and meta were read ahead.
+    fn begin(&mut self) -> io::Result<Option<Begun>> {
+        let Some((header, rest)) = self.ahead[self.used..].split_first_chunk() else { return Ok(None) };
+        let header = FrameHeader::parse(header, FrameLimits::CLIENT_REPLY).map_err(invalid)?;
+        let Some((meta, rest)) = rest.split_at_checked(header.meta_bytes()) else { return Ok(None) };
+        let reply = decode_client_reply(&header, meta).map_err(invalid)?;
+        let mut body = Vec::with_capacity(header.body_bytes());
+        assert_eq!(body.capacity(), header.body_bytes(), "a read must end with the frame");
+        body.extend_from_slice(&rest[..rest.len().min(header.body_bytes())]);
+        self.used += FRAME_HEADER_BYTES + meta.len() + body.len();
+        Ok(Some(Begun { header, reply, body }))
+    }
+
+    /// False if nothing has arrived.
+    fn read_ahead(&mut self) -> io::Result<bool> {
+        self.ahead.drain(..std::mem::take(&mut self.used));
+        if self.ahead.len() == self.ahead.capacity() {
+            self.ahead.reserve_exact(READ_BUFFER_BYTES);
+        }
+        self.socket.read_now(&mut self.ahead)
     }
 
     fn write_with(&mut self, body: &[u8]) -> io::Result<()> {
         let (mut head, mut tail) = (&self.out[..], body);
         while !head.is_empty() || !tail.is_empty() {
-            let written = match self.stream.write(head, tail) {
+            let written = match self.socket.write(head, tail) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(written) => written,
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
@@ -161,106 +195,6 @@ impl FrameWriter {
             tail = &tail[written - of_head..];
         }
         self.out.clear();
-        Ok(())
-    }
-}
-
-/// The incoming direction of a connection.
-#[derive(Debug)]
-pub struct FrameReader {
-    stream: Arc<Socket>,
-    buffer: Box<[u8]>,
-    start: usize, // start <= end <= buffer.len()
-    end: usize,
-    meta: Vec<u8>,
-    timeout: Option<Duration>, // as set on the socket
-}
-
-impl FrameReader {
-    fn new(stream: Arc<Socket>) -> FrameReader {
-        let buffer = vec![0; READ_BUFFER_BYTES].into_boxed_slice();
-        FrameReader { stream, buffer, start: 0, end: 0, meta: Vec::new(), timeout: None }
-    }
-
-    /// See `Connection::receive`.
-    pub fn receive(&mut self, body: &mut Vec<u8>, timeout: Option<Duration>) -> io::Result<Option<ClientReply>> {
-        if self.start == self.end && !self.fill(timeout)? {
-            return Ok(None);
-        }
-        let mut bytes = [0u8; FRAME_HEADER_BYTES];
-        self.read_whole(&mut bytes, timeout.is_some())?;
-        let header = FrameHeader::parse(&bytes, FrameLimits::CLIENT_REPLY).map_err(invalid)?;
-        let mut meta = std::mem::take(&mut self.meta);
-        meta.resize(header.meta_bytes(), 0);
-        self.read_whole(&mut meta, timeout.is_some())?;
-        body.resize(header.body_bytes(), 0);
-        self.read_whole(body, timeout.is_some())?;
-        let reply = decode_client_reply(&header, &meta).map_err(invalid)?;
-        self.meta = meta;
-        if !body.is_empty() {
-            header.check_body(body).map_err(invalid)?;
-        }
-        Ok(Some(reply))
-    }
-
-    /// Reads what has arrived into the empty buffer; false if nothing came within `timeout`.
-    fn fill(&mut self, timeout: Option<Duration>) -> io::Result<bool> {
-        assert_eq!(self.start, self.end, "the buffer is empty");
-        let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-        // As given, so that a socket that has this timeout already costs no system call.
-        self.set_timeout(timeout)?;
-        loop {
-            match self.stream.read(&mut self.buffer) {
-                Ok(0) => return Err(io::Error::new(ErrorKind::UnexpectedEof, "the node closed the connection")),
-                Ok(count) => {
-                    (self.start, self.end) = (0, count);
-                    return Ok(true);
-                }
-                Err(error) if error.kind() == ErrorKind::Interrupted => {
-                    self.set_timeout(until.map(|until| until.saturating_duration_since(Instant::now())))?;
-                }
-                Err(error) if is_timeout(&error) => return Ok(false),
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    /// Fills `target` from the buffer, then reads a small rest through the buffer and a large one directly. If
-    /// `limited`, a frame that has begun must not stall for longer than `FRAME_STALL_US_MAX`.
-    fn read_whole(&mut self, mut target: &mut [u8], limited: bool) -> io::Result<()> {
-        loop {
-            let count = target.len().min(self.end - self.start);
-            let (now, later) = target.split_at_mut(count);
-            now.copy_from_slice(&self.buffer[self.start..self.start + count]);
-            self.start += count;
-            target = later;
-            if target.is_empty() {
-                return Ok(());
-            }
-            let timeout = limited.then_some(Duration::from_micros(FRAME_STALL_US_MAX));
-            if target.len() < self.buffer.len() {
-                if !self.fill(timeout)? {
-                    return Err(io::Error::new(ErrorKind::TimedOut, "the node stopped in the middle of a message"));
-                }
-                continue;
-            }
-            self.set_timeout(timeout)?;
-            match self.stream.read(target) {
-                Ok(0) => return Err(io::Error::new(ErrorKind::UnexpectedEof, "the node closed the connection")),
-                Ok(count) => target = &mut target[count..],
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    fn set_timeout(&mut self, timeout: Option<Duration>) -> io::Result<()> {
-        // Zero means "for ever" to the socket, and less than a microsecond is zero.
-        let timeout = timeout.map(|timeout| timeout.max(Duration::from_millis(1)));
-        if timeout != self.timeout {
-            self.stream.set_read_timeout(timeout)?;
-            self.timeout = timeout;
-        }
         Ok(())
     }
 }

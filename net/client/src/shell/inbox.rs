@@ -1,7 +1,7 @@
 //! The blocking receiver.
 //!
-//! The user's own thread drives the session within its calls; one thread for each connection reads ahead, at most the credit.
-//! A chunk is read once from the socket (CRC-32 and CRC-64 there) and written from that buffer to where it goes.
+//! The user's own thread drives the session and reads the socket, within its calls. Between them the kernel receives ahead.
+//! A chunk is read once from the socket (CRC-32 and CRC-64 there), and that buffer goes to the sink.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -62,6 +62,10 @@ pub trait ImageSink {
     fn begin(&mut self, head: &ImageHead) -> Result<(), ClientError>;
     /// Its next bytes.
     fn write(&mut self, bytes: &[u8]) -> Result<(), ClientError>;
+    /// As `write`, for a sink that can keep the buffer instead of copying it.
+    fn write_owned(&mut self, bytes: Vec<u8>) -> Result<(), ClientError> {
+        self.write(&bytes)
+    }
     /// All bytes were written, and their checksum is right. On return they are durable.
     fn finish(&mut self) -> Result<(), ClientError>;
     /// Throw away what was written since `begin`, if anything.
@@ -264,13 +268,11 @@ impl Inbox {
                 None => self.wire.listen(self.session.wake_at(), until),
             };
             match frame {
-                None => self.step(InboxInput::Tick, &[], Some(&mut place))?,
+                None => self.step(InboxInput::Tick, Vec::new(), Some(&mut place))?,
                 Some(Told::Frame { link, reply, body, facts }) => {
                     self.received_bytes += body.len() as u64;
                     let input = InboxInput::Link(LinkInput::Reply { link, reply, body: facts });
-                    let done = self.step(input, &body, Some(&mut place));
-                    self.wire.recycle(body);
-                    done?;
+                    self.step(input, body, Some(&mut place))?;
                 }
                 Some(other) => self.on_told(other)?,
             }
@@ -295,8 +297,7 @@ impl Inbox {
                 self.stash.push_back(Frame { link, reply, body, facts });
                 Ok(())
             }
-            Some(Told::Frame { link, reply, body, facts }) => {
-                self.wire.recycle(body);
+            Some(Told::Frame { link, reply, facts, .. }) => {
                 self.run(InboxInput::Link(LinkInput::Reply { link, reply, body: facts }))
             }
             Some(other) => self.on_told(other),
@@ -305,24 +306,24 @@ impl Inbox {
 
     /// Handles everything but frames.
     fn on_told(&mut self, told: Told<()>) -> Result<(), ClientError> {
-        match told {
-            Told::Opened { link, writer, welcome } => {
-                let cluster = welcome.cluster;
-                let Some(input) = self.wire.on_opened(link, writer, welcome) else { return Ok(()) };
-                self.cluster = cluster;
-                self.run(InboxInput::Link(input))
-            }
-            Told::Link(input) => self.run(InboxInput::Link(input)),
-            Told::Frame { .. } | Told::Command(()) => Ok(()),
+        let Told::Link(input) = told else { return Ok(()) };
+        if let LinkInput::Connected { welcome, .. } = &input {
+            self.cluster = welcome.cluster;
         }
+        self.run(InboxInput::Link(input))
     }
 
     /// A step without bytes of an image.
     fn run(&mut self, input: InboxInput) -> Result<(), ClientError> {
-        self.step(input, &[], None)
+        self.step(input, Vec::new(), None)
     }
 
-    fn step(&mut self, input: InboxInput, body: &[u8], mut place: Option<&mut Place<'_>>) -> Result<(), ClientError> {
+    fn step(
+        &mut self,
+        input: InboxInput,
+        mut body: Vec<u8>,
+        mut place: Option<&mut Place<'_>>,
+    ) -> Result<(), ClientError> {
         let mut actions = std::mem::take(&mut self.actions);
         self.session.step(self.wire.now_us(), input, &mut actions);
         let mut problem = None;
@@ -334,7 +335,7 @@ impl Inbox {
                 Action::Event(event) => {
                     // After a problem the image is given up, so the rest of its events are ignored.
                     if problem.is_none() {
-                        problem = self.on_event(event, body, place.as_deref_mut()).err();
+                        problem = self.on_event(event, &mut body, place.as_deref_mut()).err();
                     }
                 }
             }
@@ -361,7 +362,7 @@ impl Inbox {
     fn on_event(
         &mut self,
         event: InboxEvent,
-        body: &[u8],
+        body: &mut Vec<u8>,
         mut place: Option<&mut Place<'_>>,
     ) -> Result<(), (InboxSeq, ClientError)> {
         if let (InboxEvent::Begin { head } | InboxEvent::Damaged { head }, Some(place)) = (&event, &mut place)
@@ -380,8 +381,8 @@ impl Inbox {
                 self.writing = Some(Writing { head, bytes: 0, mode: place.mode });
             }
             (InboxEvent::Write { seq, .. }, Some(place)) => {
-                place.sink.write(body).map_err(|error| (seq, error))?;
                 self.writing.as_mut().expect("a write follows its begin").bytes += body.len() as u64;
+                place.sink.write_owned(std::mem::take(body)).map_err(|error| (seq, error))?;
             }
             (InboxEvent::Finish { seq }, Some(place)) => {
                 let writing = self.writing.take().expect("a finish follows its begin");
@@ -437,14 +438,24 @@ struct MemorySink {
 
 impl ImageSink for MemorySink {
     fn begin(&mut self, head: &ImageHead) -> Result<(), ClientError> {
-        // A node's word about the length must not claim more memory than this at once.
-        let room = head.fingerprint.length.min(IMAGE_BYTES_MAX_DEFAULT) as usize;
-        self.current = Some(Delivery { head: head.clone(), bytes: Vec::with_capacity(room) });
+        self.current = Some(Delivery { head: head.clone(), bytes: Vec::new() });
         Ok(())
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
-        self.current.as_mut().expect("a write follows its begin").bytes.extend_from_slice(bytes);
+        self.write_owned(bytes.to_vec())
+    }
+
+    fn write_owned(&mut self, chunk: Vec<u8>) -> Result<(), ClientError> {
+        let Delivery { head, bytes } = self.current.as_mut().expect("a write follows its begin");
+        if bytes.is_empty() {
+            *bytes = chunk;
+            // A node's word about the length must not claim more memory than this at once.
+            let room = head.fingerprint.length.min(IMAGE_BYTES_MAX_DEFAULT) as usize;
+            bytes.reserve_exact(room.saturating_sub(bytes.len()));
+        } else {
+            bytes.extend_from_slice(&chunk);
+        }
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! The blocking sender.
 //!
-//! One thread drives the session and writes; one thread for each connection reads. The user's thread reads an image
+//! One thread drives the session, and reads and writes its connection. The user's thread reads an image
 //! once for its checksum (`submit`). The driving thread reads it again, a chunk at a time, when credit allows: 1 MiB of
 //! memory for each sender, however large the images.
 
@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::thread::JoinHandle;
@@ -22,14 +21,14 @@ use proto::limits::CHUNK_BYTES_MAX;
 
 use crate::error::{ClientError, SendError};
 use crate::file_name::file_hint;
-use crate::limits::{READ_AHEAD_FRAMES_MAX, SHELL_IMAGES_MAX};
+use crate::limits::{SENDER_TURN_INPUTS_MAX, SHELL_IMAGES_MAX};
 use crate::sender::{ImageJob, SenderEvent, SenderInput, SenderSession, too_large};
 use crate::session::{Action, Key, LinkId, LinkInput, SessionFailure};
 use crate::shell::options::Options;
 use crate::shell::repeats::Repeat;
 use crate::shell::sealing::{Outgoing, Sealing};
 use crate::shell::source::{FileSource, ImageSource, MemorySource, bytes_of};
-use crate::shell::wire::{Told, Wire};
+use crate::shell::wire::{Commander, Told, Wire};
 use crate::troubles::Troubles;
 
 /// Proof of promise P1 for one image.
@@ -116,7 +115,7 @@ impl Future for PendingImage {
 #[derive(Debug)]
 pub struct Sender {
     session: SessionId,
-    teller: SyncSender<Told<Command>>,
+    commander: Commander<Command>,
     shared: Arc<Shared>,
     key_last: AtomicU64,
     sealing: Sealing,
@@ -133,8 +132,8 @@ impl Sender {
         let session = SenderSession::new(of_session, sender)
             .map_err(|reason| ClientError::NameInvalid { name: sender.to_owned(), reason })?;
         let sealing = Sealing::new(&options, sender);
-        let wire = Wire::new(options.key.clone());
-        let teller = wire.teller();
+        let mut wire = Wire::new(options.key.clone());
+        let commander = wire.commander().map_err(ClientError::Resources)?;
         let shared = Arc::new(Shared::default());
         let deadline_seconds = options.deadline_seconds();
         let driver = Driver {
@@ -150,9 +149,9 @@ impl Sender {
         let thread = std::thread::Builder::new()
             .name("heliograph-sender".to_owned())
             .spawn(move || driver.run())
-            .map_err(|_| ClientError::ThreadEnded)?;
+            .map_err(ClientError::Resources)?;
         let (session, key_last) = (SessionId(0), AtomicU64::new(0));
-        let mut sender = Sender { session, teller, shared, key_last, sealing, thread: Some(thread) };
+        let mut sender = Sender { session, commander, shared, key_last, sealing, thread: Some(thread) };
         sender.session = sender.shared.wait_opened(options.deadline, deadline_seconds)?;
         Ok(sender)
     }
@@ -245,17 +244,16 @@ impl Sender {
         let slot = Arc::new(Slot { state: Mutex::default(), changed: Condvar::new() });
         let job = ImageJob { key, receivers: receivers.to_vec(), fingerprint, name: name.clone(), seals };
         let image = Image { source, chunks, name, fingerprint, begun: Instant::now(), slot: slot.clone(), repeat };
-        match self.teller.send(Told::Command(Command::Submit(job, image))) {
-            Ok(()) => Ok(PendingImage { slot, length: fingerprint.length }),
-            Err(_) => Err(self.shared.end_error().into()),
+        if !self.commander.send(Command::Submit(job, image)) {
+            return Err(self.shared.end_error().into());
         }
+        Ok(PendingImage { slot, length: fingerprint.length })
     }
 }
 
 impl Drop for Sender {
     fn drop(&mut self) {
-        // Fails only if the driver has already ended.
-        let _ = self.teller.send(Told::Command(Command::Stop));
+        self.commander.send(Command::Stop);
         if let Some(thread) = self.thread.take() {
             // If the driver panicked, `Driver::drop` has told every image.
             let _ = thread.join();
@@ -290,9 +288,10 @@ impl Image {
     ) -> Result<(&'a [u8], u32), SendError> {
         let bytes = bytes_of(&*self.source, offset, length as usize, buffer)
             .map_err(|error| SendError::source(&self.name, error))?;
-        let crc32 = crc32(bytes);
-        let number = (offset / CHUNK_BYTES_MAX as u64) as usize;
-        if self.chunks.as_ref().is_some_and(|chunks| chunks.get(number) != Some(&crc32)) {
+        let known = self.chunks.as_ref().map(|chunks| chunks[(offset / CHUNK_BYTES_MAX as u64) as usize]);
+        // Bytes that are lent from memory cannot have changed.
+        let crc32 = known.filter(|_| self.source.in_memory().is_some()).unwrap_or_else(|| crc32(bytes));
+        if known.is_some_and(|known| known != crc32) {
             return Err(SendError::SourceChanged { name: self.name.clone() });
         }
         Ok((bytes, crc32))
@@ -458,7 +457,7 @@ impl Driver {
                     return;
                 }
                 taken += 1;
-                if taken < READ_AHEAD_FRAMES_MAX {
+                if taken < SENDER_TURN_INPUTS_MAX {
                     told = self.wire.listen_now();
                 }
             }
@@ -469,14 +468,8 @@ impl Driver {
     /// Returns false when the sender is to stop.
     fn on_told(&mut self, told: Told<Command>) -> bool {
         match told {
-            Told::Opened { link, writer, welcome } => {
-                if let Some(input) = self.wire.on_opened(link, writer, welcome) {
-                    self.step(SenderInput::Link(input));
-                }
-            }
-            Told::Frame { link, reply, body, facts } => {
+            Told::Frame { link, reply, facts, .. } => {
                 self.step(SenderInput::Link(LinkInput::Reply { link, reply, body: facts }));
-                self.wire.recycle(body);
             }
             Told::Link(input) => self.step(SenderInput::Link(input)),
             Told::Command(Command::Submit(job, image)) => {

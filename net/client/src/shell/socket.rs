@@ -1,40 +1,31 @@
-//! A blocking socket, encrypted if its client has a key. One thread may read while another one writes.
+//! A socket, encrypted if its client has a key. Writes block; reads take what has arrived, and `wait` waits for more.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
-use proto::tunnel::{ANY_NODE, Awaits, Tunnel};
+use rustix::buffer::spare_capacity;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
 use rustls::pki_types::ServerName;
+
+use proto::tunnel::{ANY_NODE, Awaits, Tunnel};
 
 use crate::credentials::{Credentials, KeyError};
 use crate::limits::ENCRYPTED_BYTES_MAX;
 
 /// See the top of this file.
-#[derive(Debug)]
 pub(crate) struct Socket {
     tcp: TcpStream,
-    secure: Option<Secure>,
-}
-
-/// Neither end of a connection may wait for the socket while it holds a lock: the other end may do the same.
-struct Secure {
-    tunnel: Mutex<Tunnel>,
-    received: Mutex<Vec<u8>>, // by the thread that reads
-    sending: Mutex<Vec<u8>>,  // by the thread that writes
-}
-
-impl std::fmt::Debug for Secure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Secure")
-    }
+    tunnel: Option<Box<Tunnel>>,
 }
 
 impl Socket {
     /// Without encryption.
     pub(crate) fn plain(tcp: TcpStream) -> Socket {
-        Socket { tcp, secure: None }
+        Socket { tcp, tunnel: None }
     }
 
     /// Encrypted. Whoever answers must be a node of the cluster that the key trusts. Each step may take `timeout`.
@@ -62,75 +53,85 @@ impl Socket {
                 },
             }
         }
-        tcp.set_read_timeout(None)?;
-        let secure = Secure { tunnel: Mutex::new(tunnel), received: Mutex::default(), sending: Mutex::default() };
-        Ok(Socket { tcp, secure: Some(secure) })
+        Ok(Socket { tcp, tunnel: Some(Box::new(tunnel)) })
     }
 
-    /// As `TcpStream::set_read_timeout`.
-    pub(crate) fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
-        self.tcp.set_read_timeout(timeout)
+    /// Appends bytes that have arrived to `into`, which must have spare capacity and does not grow. False if there are none.
+    pub(crate) fn read_now(&mut self, into: &mut Vec<u8>) -> io::Result<bool> {
+        let filled = into.len();
+        assert!(filled < into.capacity(), "no room after {filled} bytes");
+        let Some(tunnel) = &mut self.tunnel else {
+            return Ok(received(recv(&self.tcp, spare_capacity(into), RecvFlags::DONTWAIT))? > 0);
+        };
+        into.resize(into.capacity().min(filled + ENCRYPTED_BYTES_MAX), 0);
+        let read = decrypt(&self.tcp, tunnel, &mut into[filled..]);
+        into.truncate(filled + read.as_ref().unwrap_or(&0));
+        Ok(read? > 0)
     }
 
-    /// Reads some bytes; 0 if the node closed the connection.
-    pub(crate) fn read(&self, into: &mut [u8]) -> io::Result<usize> {
-        let Some(secure) = &self.secure else { return (&self.tcp).read(into) };
-        let mut received = lock(&secure.received);
-        loop {
-            let room = {
-                let mut tunnel = lock(&secure.tunnel);
-                let read = tunnel.read(into)?;
-                if read > 0 {
-                    return Ok(read);
-                }
-                tunnel.room().len().min(ENCRYPTED_BYTES_MAX)
-            };
-            received.resize(ENCRYPTED_BYTES_MAX, 0);
-            let count = (&self.tcp).read(&mut received[..room])?;
-            if count == 0 {
-                return Ok(0);
-            }
-            let mut tunnel = lock(&secure.tunnel);
-            tunnel.room()[..count].copy_from_slice(&received[..count]);
-            tunnel.fill(count);
+    /// After `read_now` found nothing: waits until bytes arrive, `other` can be read, or `timeout` has passed. May return earlier.
+    /// Returns whether `other` can be read.
+    pub(crate) fn wait(&self, other: Option<BorrowedFd<'_>>, timeout: Option<Duration>) -> io::Result<bool> {
+        let own = self.tcp.as_fd();
+        let mut both =
+            [own, other.unwrap_or(own)].map(|descriptor| PollFd::from_borrowed_fd(descriptor, PollFlags::IN));
+        let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
+        match poll(&mut both[..=usize::from(other.is_some())], timeout.as_ref()) {
+            Ok(_) | Err(Errno::INTR) => Ok(!both[1].revents().is_empty()),
+            Err(error) => Err(error.into()),
         }
     }
 
     /// Writes some bytes of `head` and `tail`.
-    pub(crate) fn write(&self, head: &[u8], tail: &[u8]) -> io::Result<usize> {
-        let Some(secure) = &self.secure else {
-            return (&self.tcp).write_vectored(&[IoSlice::new(head), IoSlice::new(tail)]);
+    pub(crate) fn write(&mut self, head: &[u8], tail: &[u8]) -> io::Result<usize> {
+        let Some(tunnel) = &mut self.tunnel else {
+            return self.tcp.write_vectored(&[IoSlice::new(head), IoSlice::new(tail)]);
         };
-        let mut sending = lock(&secure.sending);
         let mut taken = 0;
-        {
-            let mut tunnel = lock(&secure.tunnel);
-            for bytes in [head, tail] {
-                let now = bytes.len().min(ENCRYPTED_BYTES_MAX - taken);
-                tunnel.write(&bytes[..now])?;
-                taken += now;
-            }
-            sending.clear();
-            sending.extend_from_slice(tunnel.to_send());
-            let count = sending.len();
-            tunnel.sent(count);
+        for bytes in [head, tail] {
+            let now = bytes.len().min(ENCRYPTED_BYTES_MAX - taken);
+            tunnel.write(&bytes[..now])?;
+            taken += now;
         }
-        (&self.tcp).write_all(&sending)?;
+        self.tcp.write_all(tunnel.to_send())?;
+        tunnel.sent(tunnel.to_send().len());
         Ok(taken)
     }
 
     /// The certificate of the node, if there is encryption.
     pub(crate) fn certificate(&self) -> Option<Vec<u8>> {
-        Some(lock(&self.secure.as_ref()?.tunnel).certificate()?.to_vec())
+        Some(self.tunnel.as_ref()?.certificate()?.to_vec())
     }
+}
 
-    /// Ends both directions.
-    pub(crate) fn shut_down(&self) {
+impl Drop for Socket {
+    /// Ends the connection even if a child process has a copy of the descriptor.
+    fn drop(&mut self) {
         // Fails only if the other end was faster.
         let _ = self.tcp.shutdown(Shutdown::Both);
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+/// Decrypts what has arrived. Returns the number of bytes in `into`.
+fn decrypt(tcp: &TcpStream, tunnel: &mut Tunnel, into: &mut [u8]) -> io::Result<usize> {
+    loop {
+        let read = tunnel.read(into)?;
+        if read > 0 {
+            return Ok(read);
+        }
+        match received(recv(tcp, tunnel.room(), RecvFlags::DONTWAIT))? {
+            0 => return Ok(0),
+            count => tunnel.fill(count),
+        }
+    }
+}
+
+/// The number of bytes that `recv` got; 0 if none had arrived.
+fn received(result: rustix::io::Result<(usize, usize)>) -> io::Result<usize> {
+    match result {
+        Ok((0, _)) => Err(io::Error::new(ErrorKind::UnexpectedEof, "the node closed the connection")),
+        Ok((count, _)) => Ok(count),
+        Err(Errno::AGAIN | Errno::INTR) => Ok(0),
+        Err(error) => Err(error.into()),
+    }
 }
