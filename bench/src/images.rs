@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use crate::load::{Load, Snapshot};
 use crate::numbers::{PERCENTILES, at_us, percentiles_json, round, table};
 use crate::stream::{self, Outcome, Plan};
-use crate::{ImagesArguments, failed, loopback};
+use crate::{ImagesArguments, failed, loopback, model};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Durable writes of each baseline.
@@ -36,6 +36,7 @@ struct Costs {
     image_write: f64,
     log_write: f64,
     hop: f64,
+    model: f64, // all of them together, by three nodes that share this machine
 }
 
 /// What the machine did during a step.
@@ -162,7 +163,8 @@ fn baseline(dir: &Path, image_bytes: usize) -> Result<Costs, String> {
         Ok::<f64, String>(samples.percentile(50.0).as_secs_f64() * 1e6)
     };
     let trips = loopback::round_trips(ROUND_TRIP_TIME).map_err(failed("loopback baseline"))?;
-    Ok(Costs { image_write: p50(blocks)?, log_write: p50(4096)?, hop: at_us(&trips, 50.0) / 2.0 })
+    let model = at_us(&model::acceptances(dir, blocks, FLOOR_COUNT).map_err(failed("bare model"))?, 50.0);
+    Ok(Costs { image_write: p50(blocks)?, log_write: p50(4096)?, hop: at_us(&trips, 50.0) / 2.0, model })
 }
 
 impl Counts {
@@ -282,10 +284,11 @@ impl Report<'_> {
             })
             .collect();
         println!("{}", table(&head, &rows));
-        let Costs { image_write, log_write, hop } = self.costs;
+        let Costs { image_write, log_write, hop, model } = self.costs;
         println!(
             "baseline: durable write of an image {image_write:.0} us, of the log {log_write:.0} us, one hop over loopback {hop:.0} us"
         );
+        println!("bare model: three nodes on this disk that only transfer and write, 1 in flight: p50 {model:.0} us");
         for step in self.steps.iter().filter(|step| step.in_flight <= 1) {
             let (limit, found) = (BAR_FACTOR * self.least_us(), at_us(&step.outcome.accepted, 50.0));
             let is_met = if found <= limit { "met" } else { "NOT met" };
@@ -311,7 +314,7 @@ impl Report<'_> {
             "mean_bytes": self.mean, "senders": self.arguments.senders, "receivers": self.arguments.receivers,
             "rate": self.arguments.rate,
             "baseline": { "image_write_us": round(self.costs.image_write), "log_write_us": round(self.costs.log_write),
-                "hop_us": round(self.costs.hop) },
+                "hop_us": round(self.costs.hop), "bare_model_us": round(self.costs.model) },
             "steps": steps.collect::<Vec<_>>(),
         })
     }

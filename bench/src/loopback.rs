@@ -71,7 +71,8 @@ pub fn stream_rate(duration: Duration) -> io::Result<f64> {
     Ok(total as f64 / start.elapsed().as_secs_f64())
 }
 
-fn pair() -> io::Result<(TcpStream, TcpStream)> {
+/// The two ends of a new connection.
+pub fn pair() -> io::Result<(TcpStream, TcpStream)> {
     let listener = TcpListener::bind(("127.0.0.1", 0))?;
     let near = TcpStream::connect(listener.local_addr()?)?;
     let (far, _) = listener.accept()?;
@@ -80,6 +81,7 @@ fn pair() -> io::Result<(TcpStream, TcpStream)> {
     Ok((near, far))
 }
 
-fn join<T>(thread: thread::JoinHandle<io::Result<T>>) -> io::Result<T> {
+/// Waits for the result of a thread.
+pub fn join<T>(thread: thread::JoinHandle<io::Result<T>>) -> io::Result<T> {
     thread.join().unwrap_or_else(|_| Err(io::Error::other("the other thread ended unexpectedly")))
 }

@@ -9,6 +9,7 @@ mod images;
 mod links;
 mod load;
 mod loopback;
+mod model;
 mod node;
 mod numbers;
 mod placement;

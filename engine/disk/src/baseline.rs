@@ -99,11 +99,34 @@ pub fn fdatasync_latency(dir: &Path, count: usize) -> io::Result<Samples> {
 /// Measures blocking pwritev2 calls of `bytes` (whole blocks) with O_DIRECT and RWF_DSYNC, to blocks that were written before. No
 /// log and no store can be faster.
 pub fn flush_floor(dir: &Path, bytes: usize, count: usize) -> io::Result<Samples> {
-    let scratch = Scratch::new(dir)?;
-    let file = written_file(&scratch.path.join("floor"))?;
-    let mut block = AlignedBytes::new(bytes);
-    block.bytes_mut().fill(0xa5);
-    sample(count, bytes, |offset| write_durable(&file, block.bytes(), offset))
+    let mut file = FloorFile::new(dir, bytes)?;
+    sample(count, bytes, |_| file.write())
+}
+
+/// The file of `flush_floor`. It is removed when it is dropped.
+pub struct FloorFile {
+    file: File,
+    block: AlignedBytes,
+    writes: u64,
+    _scratch: Scratch,
+}
+
+impl FloorFile {
+    /// A file in `dir` for writes of `bytes` (whole blocks).
+    pub fn new(dir: &Path, bytes: usize) -> io::Result<FloorFile> {
+        let scratch = Scratch::new(dir)?;
+        let file = written_file(&scratch.path.join("floor"))?;
+        let mut block = AlignedBytes::new(bytes);
+        block.bytes_mut().fill(0xa5);
+        Ok(FloorFile { file, block, writes: 0, _scratch: scratch })
+    }
+
+    /// Writes the next place durably.
+    pub fn write(&mut self) -> io::Result<()> {
+        let bytes = self.block.bytes().len() as u64;
+        self.writes += 1;
+        write_durable(&self.file, self.block.bytes(), self.writes % (FLOOR_BYTES / bytes) * bytes)
+    }
 }
 
 /// Times `write` for one place after the other in a file of `FLOOR_BYTES`, starting over at its end.
