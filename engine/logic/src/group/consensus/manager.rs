@@ -559,7 +559,7 @@ impl RaftManager {
     fn release(&mut self, effects: &mut Vec<Effect>) {
         while let Some(released) = self.durability.release() {
             self.raw.on_persist_ready(released.number);
-            outgoing::send(released.messages, effects);
+            outgoing::send(self.notices.without_echoes(released.messages), effects);
         }
     }
 

@@ -5,13 +5,17 @@
 //! two more messages and two more wake-ups per follower, just when the next request arrives (engine/notes/007 has the
 //! figures).
 //!
+//! A follower does not answer a notice, since that would only repeat its last answer.
+//!
 //! To raft, a message that is held back looks like a slow link, and one that is left out looks like a lost message.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::ids::NodeId;
+use proto::ids::{LogIndex, NodeId, Term};
 use proto::peer::RaftMessage;
+use raft::eraftpb::MessageType;
 
+use crate::group::consensus::convert;
 use crate::group::consensus::outgoing::is_append;
 
 /// The nodes whose notices are sent now.
@@ -43,6 +47,7 @@ impl Audience {
 #[derive(Debug, Default)]
 pub(super) struct Notices {
     held: BTreeMap<NodeId, RaftMessage>,
+    answered: (Term, LogIndex, LogIndex), // as follower: term, index and commit of the last answer to an append
 }
 
 impl Notices {
@@ -64,6 +69,20 @@ impl Notices {
         leaving
     }
 
+    /// Leaves out answers that differ from the one before only by a higher commit. If that one was lost, the leader asks again, and
+    /// gets an answer then.
+    pub fn without_echoes(&mut self, mut messages: Vec<RaftMessage>) -> Vec<RaftMessage> {
+        messages.retain(|message| {
+            if message.kind != convert::number_of(MessageType::MsgAppendResponse) || message.reject {
+                return true;
+            }
+            let (term, index, commit) =
+                std::mem::replace(&mut self.answered, (message.term, message.index, message.commit));
+            (term, index) != (message.term, message.index) || commit >= message.commit
+        });
+        messages
+    }
+
     /// Takes the notices to send now.
     pub fn take(&mut self, audience: &Audience) -> Vec<RaftMessage> {
         match audience {
@@ -76,12 +95,9 @@ impl Notices {
 
 #[cfg(test)]
 mod tests {
-    use proto::ids::{LogIndex, Term};
     use proto::peer::RaftEntry;
-    use raft::eraftpb::MessageType;
 
     use super::*;
-    use crate::group::consensus::convert;
 
     fn message(kind: MessageType, to: u64, commit: u64, entries: u64) -> RaftMessage {
         let entries = (1..=entries).map(|index| RaftEntry { index: LogIndex(index), term: Term(1), data: vec![1] });
@@ -120,6 +136,22 @@ mod tests {
         let next = vec![message(MsgHeartbeat, 3, 5, 0), message(MsgAppend, 2, 6, 2)];
         assert_eq!(seen(&notices.hold(next, |_| true)), [(3, 5, 0), (2, 6, 2)]);
         assert_eq!(seen(&notices.take(&Audience::All)), [(3, 5, 0)]);
+    }
+
+    #[test]
+    fn follower_answers_everything_but_a_notice() {
+        let mut notices = Notices::default();
+        let mut is_sent = |term, index, commit, reject| {
+            let (term, index) = (Term(term), LogIndex(index));
+            let answer = RaftMessage { term, index, reject, ..message(MessageType::MsgAppendResponse, 1, commit, 0) };
+            !notices.without_echoes(vec![answer]).is_empty()
+        };
+        assert!(is_sent(1, 5, 4, false));
+        assert!(!is_sent(1, 5, 5, false), "a notice");
+        assert!(is_sent(1, 5, 5, false), "the leader asks again");
+        assert!(is_sent(1, 9, 6, false), "new entries");
+        assert!(is_sent(2, 9, 7, false), "a new leader");
+        assert!(is_sent(2, 9, 8, true), "a rejection");
     }
 
     #[test]
