@@ -217,3 +217,59 @@ fn is_timeout(error: &io::Error) -> bool {
 fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, error)
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::io::Write;
+    use std::net::TcpListener;
+
+    use proto::checksum::crc32;
+    use proto::codec::encode_client_reply;
+    use proto::ids::RequestId;
+
+    use super::*;
+
+    const SOON: Duration = Duration::from_secs(20);
+
+    fn pair() -> (Connection, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (node, _) = listener.accept().unwrap();
+        node.set_nodelay(true).unwrap();
+        (Connection::over(stream, None, SOON).unwrap(), node)
+    }
+
+    fn frame(body: &[u8]) -> Vec<u8> {
+        let (reply, mut bytes) = (ClientReply::Peeked { request: RequestId(1), crc32: crc32(body) }, Vec::new());
+        encode_client_reply(&mut Encoder::new(), &reply, body.len(), &mut bytes);
+        [&bytes, body].concat()
+    }
+
+    #[test]
+    fn frame_that_stalls_at_any_byte_is_continued_and_leaves_the_next_one_whole() {
+        let ((mut connection, mut node), mut body) = (pair(), Vec::new());
+        let both = [frame(b"first"), frame(b"second")].concat();
+        for cut in 1..frame(b"first").len() {
+            node.write_all(&both[..cut]).unwrap();
+            connection.wait(None, SOON).unwrap();
+            assert_eq!(connection.receive(&mut body, Some(Duration::ZERO)).unwrap(), None, "after {cut} bytes");
+            node.write_all(&both[cut..]).unwrap();
+            for expected in ["first", "second"] {
+                connection.receive(&mut body, Some(SOON)).unwrap().unwrap();
+                assert_eq!(body, expected.as_bytes(), "cut after {cut} bytes");
+            }
+        }
+    }
+
+    #[test]
+    fn frame_that_is_changed_or_cut_off_is_an_error() {
+        let whole = frame(b"picture");
+        for (last, expected) in [("!", ErrorKind::InvalidData), ("", ErrorKind::UnexpectedEof)] {
+            let (mut connection, mut node) = pair();
+            node.write_all(&[&whole[..whole.len() - 1], last.as_bytes()].concat()).unwrap();
+            drop(node);
+            assert_eq!(connection.receive(&mut Vec::new(), Some(SOON)).unwrap_err().kind(), expected);
+        }
+    }
+}

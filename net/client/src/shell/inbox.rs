@@ -76,7 +76,7 @@ pub trait ImageSink {
 
 /// A receiver. It works only during its user's calls, and keeps the inbox open between them. Dropping it closes the
 /// connection; images whose acknowledgement is not committed (`flush`) come again to the next one. `DirectoryInbox`
-/// stores images as files.
+/// stores images as files. A node closes a connection whose images nobody reads for 30 s; the next call connects again and continues.
 ///
 /// Use only one kind of receiving call: with an image under way, a call of the other kind makes it begin again.
 #[derive(Debug)]

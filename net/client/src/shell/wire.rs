@@ -223,3 +223,25 @@ impl Bell {
         let _ = rustix::io::read(&self.event, &mut [0; 8]);
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_ring_once_after_the_driver_has_listened() {
+        let mut wire = Wire::new(None);
+        let commander = wire.commander().unwrap();
+        for _ in 0..2 {
+            assert!(wire.listen(Some(0), None).is_none());
+            assert!(commander.send(1) && commander.send(2));
+            let mut rings = [0; 8];
+            rustix::io::read(&commander.bell.event, &mut rings).unwrap();
+            assert_eq!(u64::from_ne_bytes(rings), 1);
+            assert!(matches!([wire.listen_now(), wire.listen_now()], [Some(Told::Command(1)), Some(Told::Command(2))]));
+        }
+        drop(wire);
+        assert!(!commander.send(3));
+    }
+}
