@@ -38,10 +38,12 @@ impl Event {
         if self.waiting.borrow().is_empty() {
             return;
         }
-        let waiting = self.waiting.take();
-        for waker in waiting {
-            waker.wake();
-        }
+        let mut woken = self.waiting.take();
+        woken.drain(..).for_each(Waker::wake);
+        // Keeps the memory for the next wait.
+        let mut waiting = self.waiting.borrow_mut();
+        woken.append(&mut waiting);
+        *waiting = woken;
     }
 
     /// Waits until `condition` gives a value. Calls it at once and after each `notify`.

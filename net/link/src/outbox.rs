@@ -25,6 +25,8 @@ use crate::stream::Stream;
 
 /// The most pieces of memory that one call writes.
 const SLICES_MAX: usize = 16;
+/// The most bytes that one call writes. A little more than a piece, so that the head of a frame does not cost a call of its own.
+const CALL_BYTES_MAX: usize = PIECE_BYTES + 4096;
 /// Written segments whose memory is kept for the next ones.
 const SPARE_SEGMENTS_MAX: usize = 2;
 
@@ -409,9 +411,9 @@ impl Inner {
     }
 }
 
-/// Fills `slices` with the next bytes of the batch, at most `PIECE_BYTES`. Returns the number of slices.
+/// Fills `slices` with the next bytes of the batch, at most `CALL_BYTES_MAX`. Returns the number of slices.
 fn gather<'a>(batch: &'a VecDeque<Segment>, slices: &mut [IoSlice<'a>; SLICES_MAX]) -> usize {
-    let (mut count, mut room) = (0, PIECE_BYTES);
+    let (mut count, mut room) = (0, CALL_BYTES_MAX);
     for segment in batch {
         let head_written = segment.written.min(segment.bytes.len());
         let body = segment.body.as_ref().map_or(&[][..], OutBody::payload);
@@ -440,7 +442,7 @@ mod tests {
 
     use proto::limits::CHUNK_HEADER_BYTES;
 
-    use super::{OutBody, SLICES_MAX, Segment, gather};
+    use super::{CALL_BYTES_MAX, OutBody, SLICES_MAX, Segment, gather};
     use crate::limits::PIECE_BYTES;
 
     fn segment(head: usize, body: usize, written: usize) -> Segment {
@@ -474,7 +476,8 @@ mod tests {
     #[test]
     fn call_has_at_most_a_piece_and_a_bounded_number_of_slices() {
         let batch = VecDeque::from([segment(100, 0, 0), segment(100, 1 << 20, 0)]);
-        assert_eq!(lengths(&batch), [100, 100, PIECE_BYTES - 200]);
+        assert_eq!(lengths(&batch), [100, 100, CALL_BYTES_MAX - 200]);
+        assert_eq!(lengths(&VecDeque::from([segment(100, PIECE_BYTES, 0)])), [100, PIECE_BYTES]);
         let batch = VecDeque::from([segment(100, 1 << 20, (1 << 20) + 90), segment(50, 0, 0)]);
         assert_eq!(lengths(&batch), [10, 50]);
         let many: VecDeque<Segment> = (0..20).map(|_| segment(100, 1, 0)).collect();
