@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::rc::Rc;
 
@@ -28,6 +28,8 @@ use crate::reading;
 const BALLAST_BYTES_MIN: u64 = 16 << 20;
 /// The ballast is shortened by at least this much, because the filesystem needs some space for itself.
 const BALLAST_STEP_BYTES: u64 = 1 << 20;
+/// Bytes of a snapshot that a start reads at once: they should stay in the processor's cache.
+const PART_BYTES: usize = 256 << 10;
 
 /// The snapshots as found at start, mapped.
 #[derive(Debug)]
@@ -71,6 +73,18 @@ impl SnapshotMaps {
     pub fn contents(&self) -> Vec<(LogIndex, &[u8])> {
         self.maps.iter().map(|(index, map)| (*index, map.as_deref().unwrap_or_default())).collect()
     }
+}
+
+/// Reads the newest snapshot part by part. Ends silently at an error, which `SnapshotMaps` reports. Blocking.
+#[must_use]
+pub fn newest_in_parts(dir: &DataDirView) -> Option<impl Iterator<Item = Vec<u8>>> {
+    let mut file = reading::open(&dir.snapshot_path(dir.snapshots().ok()?.pop()?)).ok()?;
+    Some(std::iter::from_fn(move || {
+        let mut part = vec![0; PART_BYTES];
+        let read = file.read(&mut part).ok().filter(|read| *read > 0)?;
+        part.truncate(read);
+        Some(part)
+    }))
 }
 
 /// Writes and reads snapshots while the node runs. Belongs to core 0's executor. Each snapshot takes one call at a time.

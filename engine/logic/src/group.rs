@@ -49,6 +49,7 @@ use crate::group::forecast::Forecast;
 use crate::group::log::vote::Vote;
 use crate::group::membership::bootstrap::{Bootstrap, Founder, Minted, voters_of};
 use crate::group::membership::identity::{Identity, IdentityError, IdentityState, MemberIdentity, Membership};
+use crate::group::snapshot::Preloaded;
 use crate::group::state::State;
 use crate::seam::context::Context;
 use crate::seam::io::{CoreNote, Effect, Input, Now, Ticket};
@@ -98,6 +99,7 @@ impl Group {
     pub fn new(
         config: ShardConfig,
         start: &GroupStart<'_>,
+        newest: Option<Preloaded>,
         now: Now,
         first_ticket: Ticket,
         out: &mut Vec<Effect>,
@@ -108,7 +110,7 @@ impl Group {
         }
         let phase = match &identity.state {
             IdentityState::Member(membership) => {
-                Phase::Running(Box::new(Running::begin(&config, &identity, membership, start, out)?))
+                Phase::Running(Box::new(Running::begin(&config, &identity, membership, start, newest, out)?))
             }
             IdentityState::Empty => {
                 out.push(Effect::IdentityWrite { ticket: first_ticket, bytes: identity.encode() });
@@ -417,7 +419,7 @@ impl Group {
     fn start_running(&mut self, cx: &mut Context<'_>, membership: &Membership, vote: Option<VoteSector>) {
         let vote = vote.map(|sector| [sector.clone(), sector]);
         let start = GroupStart { identity: None, vote, segments: Vec::new(), rounds: &[], snapshots: Vec::new() };
-        match Running::begin(&self.config, &self.identity, membership, &start, cx.out) {
+        match Running::begin(&self.config, &self.identity, membership, &start, None, cx.out) {
             Ok(running) => self.phase = Phase::Running(Box::new(running)),
             Err(error) => return cx.out.push(Effect::Fatal { text: error.text }),
         }

@@ -13,6 +13,7 @@ use proto::peer::{LeaderAnswer, LeaderRequest, PeerMessage};
 use crate::group::Group;
 use crate::group::consensus::{Dropped, Standing};
 use crate::group::forecast::Forecast;
+use crate::group::snapshot::Preloaded;
 use crate::image::clients::Clients;
 use crate::image::delivery::Delivery;
 use crate::image::holder::{Holder, is_of_repair};
@@ -69,11 +70,12 @@ impl RecoveredGroup {
     pub fn new(
         config: &ShardConfig,
         start: &GroupStart<'_>,
+        newest: Option<Preloaded>,
         now: Now,
         effects: &mut Vec<Effect>,
     ) -> Result<RecoveredGroup, StartError> {
         let mut tickets = Tickets::default();
-        let group = Group::new(config.clone(), start, now, tickets.next(), effects)?;
+        let group = Group::new(config.clone(), start, newest, now, tickets.next(), effects)?;
         Ok(RecoveredGroup { group, tickets })
     }
 }
@@ -87,7 +89,10 @@ impl Shard {
         effects: &mut Vec<Effect>,
     ) -> Result<Shard, StartError> {
         let group = match &start.group {
-            Some(group) => Some(RecoveredGroup::new(&config, group, now, effects)?),
+            Some(group) => {
+                let newest = Preloaded::new(group.snapshots.last().map(|(_, bytes)| bytes));
+                Some(RecoveredGroup::new(&config, group, newest, now, effects)?)
+            }
             None => None,
         };
         let store = RecoveredStore::new(&config, start.files, start.room, now);

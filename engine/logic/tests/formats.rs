@@ -15,7 +15,7 @@ use logic::group::log::vote::{Healing, Vote};
 use logic::group::log::{Judgement, Log, LogConfig, LogFlush, ROUNDS_BYTES, RecoverInput, SnapshotMark, StoreId};
 use logic::group::membership::identity::{Identity, IdentityState, MemberIdentity, Membership};
 use logic::group::snapshot::layout::put_piece;
-use logic::group::snapshot::{SnapshotHeader, load};
+use logic::group::snapshot::{Preloaded, SnapshotHeader, load};
 use logic::group::state::{Outcome, State};
 use logic::image::store::slot::Slot;
 use logic::seam::io::{Extent, FileId, LogFile, SegmentId};
@@ -207,6 +207,24 @@ fn snapshot_and_the_log_after_it_give_the_same_state() {
         apply(&mut state, index, payload);
     }
     check_state(&state);
+}
+
+#[test]
+fn snapshot_that_was_loaded_ahead_counts_only_if_it_is_whole_and_the_right_one() {
+    let bytes = read("snapshot");
+    let ahead = |bytes: &[u8]| Preloaded::new(bytes.chunks(600));
+    let digest = |(mark, state): (SnapshotMark, State)| (mark, state.digest());
+    let expected = digest(load(&bytes, CLUSTER).unwrap());
+    assert_eq!(ahead(&bytes).unwrap().of(&bytes, CLUSTER).map(digest), Some(expected));
+    assert!(ahead(&bytes).unwrap().of(&bytes, ClusterId::UNKNOWN).is_none(), "another cluster");
+    assert!(ahead(&bytes).unwrap().of(&[], CLUSTER).is_none(), "the file became unreadable");
+    for at in (0..bytes.len()).step_by(97) {
+        let mut changed = bytes.clone();
+        changed[at] ^= 1;
+        for damaged in [&changed[..], &bytes[..at]] {
+            assert_eq!(ahead(damaged).is_some(), load(damaged, CLUSTER).is_ok(), "byte {at}");
+        }
+    }
 }
 
 /// Terms and payloads of the entries after the snapshot.

@@ -16,12 +16,14 @@ use std::time::Duration;
 
 use disk::chunk_files::{ChunkOpenError, FoundChunkFile};
 use disk::log_device::FlushMethod;
+use disk::snapshot_files::newest_in_parts;
 use disk::{ChunkFiles, DataDir, DataDirView, LogDevice, Repair, SmallFiles, SnapshotFiles};
 use glommio::timer::sleep;
 use link::{Bound, Keys, Listener, MeshSeat, PeerEvent, PeerIdentity, Peers, Tasks, breathe, within};
 
 use logic::group::consensus::Outlook;
 use logic::group::forecast::Forecast;
+use logic::group::snapshot::Preloaded;
 use logic::seam::io::{Effect, Input, Now, Room};
 use logic::seam::start::{Beginning, ChunkFileStart, ShardConfig};
 use logic::shard::{RecoveredGroup, RecoveredStore, Shard};
@@ -277,8 +279,14 @@ fn open_group(
     now: Now,
     effects: &mut Vec<Effect>,
 ) -> Result<(GroupFound, RecoveredGroup), NodeError> {
-    let found = GroupFound::open(dir)?;
-    let group = RecoveredGroup::new(config, &found.start(), now, effects)
+    let (found, newest) = thread::scope(|scope| {
+        // One waits for the disk, the other computes.
+        let found = scope.spawn(|| GroupFound::open(dir));
+        let newest = newest_in_parts(dir.view()).and_then(Preloaded::new);
+        (found.join().unwrap_or_else(|panic| resume_unwind(panic)), newest)
+    });
+    let found = found?;
+    let group = RecoveredGroup::new(config, &found.start(), newest, now, effects)
         .map_err(|error| NodeError::Recovery { text: format!("{}: {}", dir.view().path().display(), error.text) })?;
     Ok((found, group))
 }

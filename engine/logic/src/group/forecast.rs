@@ -22,7 +22,7 @@ pub struct Forecast {
 
 /// Judges the files as a start of `node` with `cores` cores does. Only reads.
 pub fn forecast(node: NodeId, cores: u16, start: &GroupStart<'_>) -> Forecast {
-    match Group::new(config(node, cores), start, Now::default(), Ticket(1), &mut Vec::new()) {
+    match Group::new(config(node, cores), start, None, Now::default(), Ticket(1), &mut Vec::new()) {
         Ok(group) => group.forecast(),
         Err(error) => Forecast { outlook: Outlook::Refuses(error.text), unusable_snapshots: Vec::new() },
     }
@@ -63,7 +63,7 @@ pub fn rejoin(start: &GroupStart<'_>) -> Rejoin {
         return Rejoin::Refuses(text.to_owned());
     }
     let config = config(identity.node, identity.cores);
-    match Group::new(config, start, Now::default(), Ticket(1), &mut Vec::new()) {
+    match Group::new(config, start, None, Now::default(), Ticket(1), &mut Vec::new()) {
         Ok(_) if membership.incarnation > Incarnation(1) => Rejoin::Admitted(membership.incarnation),
         Ok(_) => {
             let text =

@@ -31,7 +31,7 @@ impl Mending {
     /// start.
     pub fn new(node: NodeId, cores: u16, start: &GroupStart<'_>) -> Result<Mending, StartError> {
         let me = Address { node, core: CoreId(0) };
-        let group = Group::new(config(node, cores), start, Now::default(), Ticket(1), &mut Vec::new())?;
+        let group = Group::new(config(node, cores), start, None, Now::default(), Ticket(1), &mut Vec::new())?;
         let outlook = group.forecast().outlook;
         let is_member = outlook != Outlook::Begins;
         let loses = matches!(outlook, Outlook::Heals(_, Some(_)));

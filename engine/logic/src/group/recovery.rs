@@ -8,7 +8,7 @@ use super::snapshots::{Kept, Snapshots};
 use crate::group::log::vote::{Healing, Vote};
 use crate::group::log::{Log, LogConfig, RecoverError, RecoverInput, SnapshotMark, StoreId};
 use crate::group::membership::identity::{Identity, Membership};
-use crate::group::snapshot::{LoadError, SnapshotHeader, load};
+use crate::group::snapshot::{LoadError, Preloaded, SnapshotHeader, load};
 use crate::group::state::{Outcome, State};
 use crate::seam::mutant::Mutant;
 use crate::seam::start::{GroupStart, ShardConfig, StartError};
@@ -32,9 +32,10 @@ impl Recovered {
         identity: &Identity,
         membership: &Membership,
         start: &GroupStart<'_>,
+        newest: Option<Preloaded>,
     ) -> Result<Recovered, StartError> {
         let mut vote = read_vote(identity, membership, start)?;
-        let Found { mut state, kept, bad } = Found::read(start, membership.cluster);
+        let Found { mut state, kept, bad } = Found::read(start, newest, membership.cluster);
         let marks: Vec<SnapshotMark> = kept.iter().map(|kept| kept.mark).collect();
         let input = RecoverInput {
             segments: &start.segments,
@@ -134,7 +135,7 @@ struct Found {
 
 impl Found {
     /// Reads the newest intact snapshot, and only the headers of older ones. Damaged snapshots are ignored.
-    fn read(start: &GroupStart<'_>, cluster: ClusterId) -> Found {
+    fn read(start: &GroupStart<'_>, mut newest: Option<Preloaded>, cluster: ClusterId) -> Found {
         let mut found = Found { state: State::default(), kept: Vec::new(), bad: Vec::new() };
         let mut has_state = false;
         for &(index, bytes) in start.snapshots.iter().rev() {
@@ -142,6 +143,9 @@ impl Found {
             let read = match header {
                 Ok(header) if has_state && (header.cluster, header.mark.index) == (cluster, index) => {
                     Ok((header.mark, None))
+                }
+                _ if let Some((mark, state)) = newest.take().and_then(|newest| newest.of(bytes, cluster)) => {
+                    Ok((mark, Some(state)))
                 }
                 _ => load(bytes, cluster).map(|(mark, state)| (mark, Some(state))),
             };

@@ -33,6 +33,7 @@ use crate::group::admission::{Admission, LeaderDesk};
 use crate::group::consensus::{self, Audience, HealAnswer, ManagerConfig, RaftManager, Request, group_address};
 use crate::group::log::SnapshotMark;
 use crate::group::membership::identity::{Identity, Membership};
+use crate::group::snapshot::Preloaded;
 use crate::group::state::{Outcome, State};
 use crate::group::subscriptions::Subscriptions;
 use crate::seam::context::Context;
@@ -92,9 +93,10 @@ impl Running {
         identity: &Identity,
         membership: &Membership,
         start: &GroupStart<'_>,
+        newest: Option<Preloaded>,
         out: &mut Vec<Effect>,
     ) -> Result<Running, StartError> {
-        let Recovered { vote, log, state, snapshots } = Recovered::read(config, identity, membership, start)?;
+        let Recovered { vote, log, state, snapshots } = Recovered::read(config, identity, membership, start, newest)?;
         let manager_config = ManagerConfig {
             node: identity.node,
             voters: voters(membership, &state),

@@ -143,7 +143,7 @@ impl Holder {
             scrub: Scrub::new(config.scrub_pass_us, now_us),
         };
         found.sort_unstable_by_key(|slot| (slot.object, slot.chunk, slot.birth));
-        let mut objects = Vec::new();
+        let mut objects = Vec::with_capacity(found.len());
         for slots in found.chunk_by(|one, next| one.object == next.object) {
             let mut object = Object::new(slots[0].object, now_us);
             for slot in slots {
@@ -161,6 +161,7 @@ impl Holder {
             }
             objects.push((slots[0].object, object));
         }
+        drop(found); // The maps can use its memory.
         holder.undecided = objects.iter().map(|(object, _)| *object).collect();
         holder.objects = objects.into_iter().collect();
         holder
@@ -319,8 +320,10 @@ impl Holder {
             }
         }
         let is_whole = known.chunks.iter().all(|chunk| matches!(chunk, Chunk::Durable(_)));
+        if known.promised_blocks > 0 {
+            self.unpromise(object);
+        }
         self.undecided.remove(&object);
-        self.unpromise(object);
         if !is_whole {
             // Right after a start, later records may free what is missing.
             self.repairs.lack(object, if is_coming { now_us } else { now_us + REPAIR_AFTER_US });

@@ -27,7 +27,7 @@ use crate::group::log::recover::{Examined, RecoverInput, examine};
 use crate::group::log::runs::Terms;
 use crate::group::log::scrub::{LogRead, Rot, Scrub};
 use crate::group::log::segments::{LogFlush, LogStats, Segments};
-use crate::group::log::tail::Tail;
+use crate::group::log::tail::{CACHE_ENTRIES_MAX, Tail};
 use crate::group::log::verdict::{Finding, Judgement, RecoverError};
 use crate::group::log::vote::Healing;
 use crate::group::log::walk::SnapshotMark;
@@ -149,6 +149,10 @@ impl Log {
                 let term = found.header.term;
                 if index <= self.commit {
                     on_committed(LogIndex(index), term, found.payload);
+                }
+                if index + CACHE_ENTRIES_MAX < self.commit {
+                    self.tail = Tail::after(index); // Later entries would push a copy out again.
+                    continue;
                 }
                 let data = found.payload.to_vec().into();
                 self.tail.push(Entry { term: term.0, index, data, ..Entry::default() });

@@ -164,6 +164,31 @@ impl Loading {
     }
 }
 
+/// A snapshot that a start has loaded ahead, while it read the other files. This only saves time: recovery still decides which
+/// snapshot counts, and reports damage.
+#[derive(Debug)]
+pub struct Preloaded {
+    header: SnapshotHeader,
+    state: State,
+}
+
+impl Preloaded {
+    /// Loads a file from its parts, of which the first has the whole header. `None` if it is damaged or cut off.
+    pub fn new(parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Option<Preloaded> {
+        let mut parts = parts.into_iter().peekable();
+        let header = SnapshotHeader::decode(parts.peek()?.as_ref()).ok()?;
+        let mut loading = Loading::new(header);
+        parts.try_for_each(|part| loading.feed(part.as_ref())).ok()?;
+        Some(Preloaded { header, state: loading.finish().ok()? })
+    }
+
+    /// What `load` returns for these arguments, if this is that snapshot.
+    pub fn of(self, bytes: &[u8], cluster: ClusterId) -> Option<(SnapshotMark, State)> {
+        let is_same = SnapshotHeader::decode(bytes).is_ok_and(|header| header == self.header);
+        (is_same && self.header.cluster == cluster).then_some((self.header.mark, self.state))
+    }
+}
+
 fn add_piece(rebuild: &mut Rebuild, expected: &SnapshotHeader, number: u64, payload: &[u8]) -> Result<(), LoadError> {
     let piece = decode_piece(payload).map_err(|error| LoadError::Decode { number, error })?;
     if let Some(head) = piece.head.as_ref().filter(|head| head.cluster != expected.cluster) {

@@ -4,4 +4,4 @@ pub mod layout;
 mod load;
 
 pub use layout::{LayoutError, SnapshotHeader};
-pub use load::{Checking, LoadError, Loading, load};
+pub use load::{Checking, LoadError, Loading, Preloaded, load};

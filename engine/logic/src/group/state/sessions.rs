@@ -72,16 +72,6 @@ pub fn content_of<'a>(name: &'a str, receivers: impl Iterator<Item = &'a str>, o
 }
 
 impl Session {
-    /// The session was used by a record. Returns the images that are finished now.
-    fn touch(&mut self, low_water: Sequence, now_ms: u64) -> BTreeMap<Sequence, Decided> {
-        self.used_ms = now_ms;
-        self.low_water = self.low_water.max(low_water);
-        let kept = self.images.split_off(&self.low_water);
-        let finished = std::mem::replace(&mut self.images, kept);
-        self.advance();
-        finished
-    }
-
     /// That of a link does not: the other cluster may be away for long, and must find out what was accepted.
     fn expires(&self) -> bool {
         !is_link(&self.sender) || Mutant::LinkSessionExpires.is_planted()
@@ -247,9 +237,12 @@ impl State {
         if let Some(frozen) = &mut self.frozen {
             frozen.keep_session(id, session);
         }
-        let finished = session.touch(low_water, self.log_time_ms);
-        if let Some(frozen) = &mut self.frozen {
-            frozen.keep_images(id, finished);
+        (session.used_ms, session.low_water) = (self.log_time_ms, session.low_water.max(low_water));
+        session.advance();
+        let finished = session.images.extract_if(..session.low_water, |_, _| true);
+        match &mut self.frozen {
+            Some(frozen) => frozen.keep_images(id, finished.collect()),
+            None => finished.for_each(drop),
         }
         true
     }

@@ -98,7 +98,6 @@ impl Space {
             free_blocks: 0,
             promised_blocks: 0,
         };
-        let mut used = Vec::new();
         for ChunkFileStart { file, signature, table } in files {
             space.add_file(file, signature, Stage::Closed);
             let mut slots: Vec<Slot> = table
@@ -108,14 +107,15 @@ impl Space {
                 .filter_map(|(block, bytes)| Slot::decode(bytes, file, block as u32, signature))
                 .collect();
             slots.sort_by_key(|slot| std::cmp::Reverse(slot.birth));
-            for slot in slots {
-                space.next_birth = space.next_birth.max(slot.birth + 1);
-                if space.take_exactly(slot.extent) {
-                    space.file(file).settle(slot);
-                    used.push(slot);
-                }
-            }
+            space.next_birth = space.next_birth.max(slots.first().map_or(0, |youngest| youngest.birth + 1));
+            slots.retain(|slot| space.take_exactly(slot.extent));
+            // All at once: a map that is filled in order stays half empty.
+            let file = space.file(file);
+            file.live = slots.into_iter().map(|slot| (slot.extent.block, slot)).collect();
+            file.live_blocks = FILE_BLOCKS - file.free_blocks;
         }
+        let mut used = Vec::with_capacity(space.files.values().map(|file| file.live.len()).sum());
+        used.extend(space.files.values().flat_map(|file| file.live.values()));
         (space, used)
     }
 
