@@ -114,7 +114,19 @@ pub async fn within<T>(time: Duration, future: impl Future<Output = T>) -> Optio
 /// Nothing preempts a task here, and glommio polls I/O only when no task can run. A task that always finds its next
 /// bytes ready, or that only yields, would starve the core. So this really sleeps, for the shortest possible time.
 pub async fn breathe() {
-    Timer::new(Duration::from_micros(1)).await;
+    // A timer is ready whenever it is polled after its time, whether or not the executor has polled its I/O. So it gets a task
+    // that nothing else wakes, and it must not be due at its first poll.
+    let (mut timer, mut time) = (None, Duration::from_micros(1));
+    let sleep = poll_fn(move |context| {
+        while timer.is_none() {
+            if Pin::new(timer.insert(Timer::new(time))).poll(context).is_pending() {
+                return Poll::Pending;
+            }
+            (timer, time) = (None, 2 * time);
+        }
+        Poll::Ready(())
+    });
+    glommio::spawn_local(sleep).await;
 }
 
 thread_local! {

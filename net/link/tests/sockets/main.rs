@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod bodies;
+mod breaths;
 mod hostile;
 mod links;
 mod listening;
