@@ -8,7 +8,7 @@ use std::io;
 
 use crate::machine::Finding;
 
-/// Descriptors of a node without chunk files and connections (measured: 12, and 5 a core). Each of those takes one more.
+/// Descriptors of a node without chunk files and connections (measured: 12, and 6 a core). Each of those takes one more.
 const BASE: u64 = 16;
 const PER_CORE: u64 = 6;
 /// For files that are open only for a moment: votes, snapshots, directories.

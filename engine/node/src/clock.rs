@@ -1,6 +1,14 @@
 //! The time of a core.
 
+use std::io;
+use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use glommio::io::PollableFd;
+use rustix::io::Errno;
+use rustix::time::{
+    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
+};
 
 use logic::seam::io::Now;
 
@@ -25,51 +33,57 @@ fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// When the next tick is due. A core that was paused for long gets one tick, not all that it missed: logic relies on
+/// Ticks at a fixed interval. A core that was paused for long gets one tick, not all that it missed: logic relies on
 /// the time of its inputs, and a burst would only delay other inputs.
-#[derive(Clone, Copy, Debug)]
+///
+/// The kernel keeps this timer. While one of glommio's is set, each sleep of the executor costs two more system calls.
+#[derive(Debug)]
 pub(crate) struct Ticks {
-    next_us: u64,
-    every_us: u64,
+    timer: PollableFd<OwnedFd>,
 }
 
 impl Ticks {
-    pub(crate) fn new(now_us: u64, every_us: u64) -> Ticks {
-        assert!(every_us > 0, "ticks need an interval");
-        Ticks { next_us: now_us + every_us, every_us }
+    pub(crate) fn start(every: Duration) -> io::Result<Ticks> {
+        assert!(!every.is_zero(), "ticks need an interval");
+        let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK)?;
+        let every = Timespec::try_from(every).map_err(io::Error::other)?;
+        timerfd_settime(&timer, TimerfdTimerFlags::empty(), &Itimerspec { it_interval: every, it_value: every })?;
+        Ok(Ticks { timer: PollableFd::new(timer)? })
     }
 
-    /// Whether a tick is due now. If so, schedules the next one, on the same grid.
-    pub(crate) fn take_due(&mut self, now_us: u64) -> bool {
-        if now_us < self.next_us {
-            return false;
+    /// Waits for the next tick.
+    pub(crate) async fn next(&self) -> io::Result<()> {
+        loop {
+            self.timer.readable().await?;
+            // Takes all ticks that are due.
+            match rustix::io::read(self.timer.get_ref(), &mut [0; 8]) {
+                Err(Errno::AGAIN) => {}
+                read => return Ok(read.map(drop)?),
+            }
         }
-        let missed = (now_us - self.next_us) / self.every_us;
-        self.next_us += (missed + 1) * self.every_us;
-        assert!(self.next_us > now_us, "next {} now {now_us}", self.next_us);
-        true
-    }
-
-    /// Time until the next tick.
-    pub(crate) fn wait(&self, now_us: u64) -> Duration {
-        Duration::from_micros(self.next_us.saturating_sub(now_us))
     }
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
+    use std::time::{Duration, Instant};
+
     use super::{Clock, Ticks};
 
     #[test]
-    fn core_that_was_paused_gets_one_tick_and_keeps_its_grid() {
-        let mut ticks = Ticks::new(0, 50);
-        assert!(!ticks.take_due(49));
-        assert!(ticks.take_due(50));
-        assert!(!ticks.take_due(99));
-        assert_eq!(ticks.wait(99).as_micros(), 1);
-        assert!(ticks.take_due(1_020), "after a pause of a second");
-        assert!(!ticks.take_due(1_049), "no burst");
-        assert!(ticks.take_due(1_050));
+    fn core_that_was_paused_gets_one_tick() {
+        executor::run("ticks", async {
+            let every = Duration::from_millis(2);
+            let ticks = Ticks::start(every).unwrap();
+            std::thread::sleep(20 * every); // The pause.
+            let resumed = Instant::now();
+            for _ in 0..5 {
+                ticks.next().await.unwrap();
+            }
+            assert!(resumed.elapsed() >= 3 * every, "a burst");
+        })
+        .unwrap();
     }
 
     #[test]

@@ -80,6 +80,7 @@ pub(crate) struct Core {
     pub(crate) me: Address,
     pub(crate) cores: u16,
     pub(crate) clock: Clock,
+    pub(crate) ticked: link::Event,
     pub(crate) writes: Writes,
     pub(crate) ending: Ending,
     pub(crate) inputs: Rc<Inputs>,
@@ -112,7 +113,8 @@ pub(crate) struct Core {
 impl Core {
     /// Runs an operation of logic. A panic in it ends the node, since logic waits for its completion.
     pub(crate) fn operate(self: &Rc<Core>, what: &'static str, operation: impl Future<Output = ()> + 'static) {
-        self.operations.spawn(what, self.ending.clone().unless_it_panics(self.me.core, what, operation));
+        // Boxed, since each future around it would otherwise copy it, and double its size.
+        self.operations.spawn(what, self.ending.clone().unless_it_panics(self.me.core, what, Box::pin(operation)));
     }
 
     /// Runs a task for as long as the core lives. A panic in it ends the node.

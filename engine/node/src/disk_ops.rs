@@ -7,7 +7,6 @@ use std::io;
 use std::rc::Rc;
 
 use disk::{ChunkBuffer, SmallFiles};
-use glommio::timer::sleep;
 use link::breathe;
 
 use logic::image::store::layout::SLOT_BYTES;
@@ -17,7 +16,7 @@ use proto::limits::SECTOR_BYTES;
 
 use crate::buffers::{BufferUse, Filled};
 use crate::core::{Core, GroupFiles, SmallWrite};
-use crate::limits::{SPACE_INTERVAL, SUM_PIECE_BYTES};
+use crate::limits::{SPACE_INTERVAL_US, SUM_PIECE_BYTES};
 
 type Sector = Box<[u8; SECTOR_BYTES]>;
 
@@ -172,7 +171,8 @@ pub(crate) async fn write_small_files(core: Rc<Core>, files: SmallFiles) {
 pub(crate) async fn watch_space(core: Rc<Core>) {
     let mut lacks_descriptors = false;
     loop {
-        sleep(SPACE_INTERVAL).await;
+        let due_us = core.clock.now().mono_us + SPACE_INTERVAL_US;
+        core.ticked.until(|| (core.clock.now().mono_us >= due_us).then_some(())).await;
         match core.chunks.room().await {
             Ok(room) => {
                 let has_none = room.files == 0;

@@ -33,7 +33,7 @@ pub const WAITING_BYTES_MAX: u64 = 256 << 20;
 /// Maximum messages that wait for room in the queue of one link: as many small chunks as fit into the buffers of a lane.
 pub const WAITING_MESSAGES_MAX: usize = 16 << 10;
 /// Time between two measurements of the free disk space.
-pub const SPACE_INTERVAL: Duration = Duration::from_secs(1);
+pub const SPACE_INTERVAL_US: u64 = 1_000_000;
 /// Longest time that a node may take to stop. A node that takes longer reports an error: something in it waits for ever.
 pub const STOP_SECONDS_MAX: u64 = 5;
 /// Time to send the last replies when the node stops.

@@ -6,7 +6,10 @@
 //! A turn ends when no input is left, or after `TURN_US`. The executor then handles I/O before the next turn.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::io;
 use std::rc::Rc;
+use std::time::Duration;
 
 use glommio::timer::sleep;
 use link::breathe;
@@ -88,17 +91,21 @@ async fn pause(core: &Core) {
     }
 }
 
-/// Sends a tick every `TICK_US`. After a pause there is only one, however long the pause was.
+/// Sends a tick every `TICK_US`. It also wakes the loop, which checks whether the node must end.
 pub(crate) async fn tick(core: Rc<Core>) {
-    let mut ticks = Ticks::new(core.clock.now().mono_us, TICK_US);
+    let Err(error) = send_ticks(&core).await;
+    core.fail(format!("the timer does not work: {error}; check the limit of open files, then start the node again"));
+    core.inputs.push(Input::Tick);
+}
+
+async fn send_ticks(core: &Core) -> io::Result<Infallible> {
+    let ticks = Ticks::start(Duration::from_micros(TICK_US))?;
     loop {
-        sleep(ticks.wait(core.clock.now().mono_us)).await;
-        // The tick wakes the loop, which checks whether the node must end.
-        if ticks.take_due(core.clock.now().mono_us) {
-            if core.me.core == CoreId(0) && core.ending.is_asked() {
-                core.inputs.push(Input::End);
-            }
-            core.inputs.push(Input::Tick);
+        ticks.next().await?;
+        if core.me.core == CoreId(0) && core.ending.is_asked() {
+            core.inputs.push(Input::End);
         }
+        core.inputs.push(Input::Tick);
+        core.ticked.notify();
     }
 }

@@ -133,6 +133,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         me,
         cores: config.cores,
         clock,
+        ticked: link::Event::new(),
         writes,
         ending,
         inputs,
