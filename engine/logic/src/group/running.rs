@@ -406,6 +406,8 @@ impl Running {
                 {
                     audience.add(asker.node);
                 }
+                // Before the delivery, whose bytes would keep the short answer waiting.
+                self.admission.on_image(cx.out, &self.state, &record.body, &outcome);
                 match (&record.body, &outcome) {
                     (RecordBody::Ready(ready), Outcome::Ready(fresh)) => {
                         self.on_ready(cx, index, ready, fresh, audience);
@@ -428,7 +430,6 @@ impl Running {
                     }
                     _ => {}
                 }
-                self.admission.on_image(cx.out, &self.state, &record.body, &outcome);
                 outcome
             }
             Ok(None) => Outcome::Nothing,
