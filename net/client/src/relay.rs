@@ -242,6 +242,10 @@ impl RelaySession {
 
     fn on_head(&mut self, now_us: u64, head: ImageHead, actions: &mut Actions) {
         let (seq, length) = (head.seq, head.fingerprint.length);
+        if self.incoming.is_some_and(|incoming| incoming.seq != seq) {
+            // The rest of an acknowledged image was freed. Its credit would let more bytes pass than the other cluster permits.
+            return self.start_over(now_us, "", actions);
+        }
         if self.images.is_empty() {
             self.news_at = now_us;
         }

@@ -241,3 +241,31 @@ fn image_that_was_accepted_before_needs_no_bytes() {
          > begin s9.8 low 7 to gallery",
     );
 }
+
+/// The own node was permitted bytes that were to be thrown away. It must not spend them on the next image: the other cluster has
+/// not permitted so many.
+#[test]
+fn relay_starts_over_when_its_node_leaves_out_the_rest_of_an_acknowledged_image() {
+    check(
+        "wait 1
+         > Event(Open)
+         welcome
+         > open @c/3
+         opened 6
+         head 7 3M
+         > connect a for gallery
+         up 1
+         > open session q1 of @00000000000000000000000000000007
+         session
+         > begin s9.7 low 7 to gallery
+         accepted 7
+         > ack 7
+         > permit 8M
+         chunk 7 0
+         acked 7
+         head 8 20M
+         > Event(Close)
+         > close
+         > Event(Open)",
+    );
+}
