@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Instant;
 
 use client::{Client, ProbeLoad, ProbePlan, Routing, SendError, Sender};
 use cluster::{Cluster, Ledger, Setup};
@@ -102,9 +103,15 @@ fn inside(folder: &Path) {
     // Other programs take the last byte. The log reuses its own space, however much is written.
     fill(&folder.join("taken")).unwrap();
     let options = cluster.options(Routing::Any, PATIENCE);
-    let plan = ProbePlan { in_flight: 16, payload_bytes: 1000, duration: PATIENCE, count_max: Some(PROBES) };
-    let report = ProbeLoad::connect(&options, Target::Any).unwrap().run(&plan, |_| {}).unwrap();
-    assert!(report.committed + report.refused == PROBES && report.committed > PROBES / 2, "{report:?}");
+    // Probes are refused while a leader without room hands over. How many, depends only on how long that takes.
+    let (mut missing, begun) = (PROBES, Instant::now());
+    while missing > 0 {
+        assert!(begun.elapsed() < 3 * PATIENCE, "{missing} probes are refused for good");
+        let plan = ProbePlan { in_flight: 16, payload_bytes: 1000, duration: PATIENCE, count_max: Some(missing) };
+        let report = ProbeLoad::connect(&options, Target::Any).unwrap().run(&plan, |_| {}).unwrap();
+        assert_eq!(report.committed + report.refused, missing, "{report:?}");
+        missing = report.refused;
+    }
     for number in cluster.numbers() {
         cluster.stop(number).unwrap();
         cluster.start_node(number).unwrap();
