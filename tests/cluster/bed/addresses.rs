@@ -1,0 +1,129 @@
+//! Addresses as containers and clouds have them.
+
+use std::io;
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::thread;
+
+use cluster::{Problem, problem};
+
+use crate::hosts::{Host, Site};
+use crate::nodes::{CLIENT_PORT, Nodes, PATIENCE, PEER_PORT, User};
+use crate::pictures::Album;
+use crate::slow::wait_empty;
+use crate::{Bed, ensure};
+
+const LENGTHS: [usize; 3] = [2500 << 10, 1, 70 << 10];
+
+/// All nodes listen on 0.0.0.0, and form a cluster from a list of members.
+pub fn wildcard_members(bed: &Bed) -> Result<String, Problem> {
+    wildcard(bed, |nodes, number| nodes.start(number, &[wildcard_flags(nodes, number), nodes.members()].concat()))
+}
+
+/// All nodes listen on 0.0.0.0. The first forms a cluster alone, and the others join it.
+pub fn wildcard_join(bed: &Bed) -> Result<String, Problem> {
+    wildcard(bed, |nodes, number| {
+        let mut flags = wildcard_flags(nodes, number);
+        flags.extend((number > 1).then(|| format!("--join={}", nodes.address(1, CLIENT_PORT))));
+        nodes.start(number, &flags)?;
+        nodes.wait_ready().map(drop)
+    })
+}
+
+fn wildcard_flags(nodes: &Nodes<'_>, number: u64) -> Vec<String> {
+    vec![
+        format!("--client=0.0.0.0:{CLIENT_PORT}"),
+        format!("--peer=0.0.0.0:{PEER_PORT}"),
+        format!("--advertise-client={}", nodes.address(number, CLIENT_PORT)),
+        format!("--advertise-peer={}", nodes.address(number, PEER_PORT)),
+    ]
+}
+
+fn wildcard(bed: &Bed, start: fn(&mut Nodes<'_>, u64) -> Result<(), Problem>) -> Result<String, Problem> {
+    let site = Site::first()?;
+    let mut nodes = Nodes::prepare(bed, &site, "east", vec![site.host()?, site.host()?, site.host()?])?;
+    nodes.numbers().try_for_each(|number| start(&mut nodes, number))?;
+    let mut album = Album::new(&nodes.register_at_each("gallery")?);
+    // The client learns the other addresses from the first node.
+    let user = User { nodes: vec![nodes.address(1, CLIENT_PORT)], ..nodes.user(&site.host()?, "camera")? };
+    album.send(&user, &LENGTHS)?;
+    album.receive(&user)?;
+    check_recorded(&mut nodes)?;
+    wait_empty(&mut nodes, PATIENCE)?;
+    Ok(format!("{} pictures for a receiver at each node", album.count()))
+}
+
+/// All nodes stop while pictures wait, and come back at other addresses: once after SIGTERM, and once after SIGKILL.
+pub fn new_addresses(bed: &Bed) -> Result<String, Problem> {
+    let site = Site::first()?;
+    let mut nodes = Nodes::form(bed, &site, "east")?;
+    let mut album = Album::new(&nodes.register_at_each("gallery")?);
+    let mut user = nodes.user(&site.host()?, "camera")?;
+    for end in [Nodes::stop, Nodes::kill] {
+        album.send(&user, &LENGTHS)?;
+        nodes.numbers().try_for_each(|number| end(&mut nodes, number))?;
+        nodes.hosts.iter_mut().try_for_each(|host| site.readdress(host))?;
+        nodes.start_all()?;
+        user.nodes = vec![nodes.address(1, CLIENT_PORT)];
+        album.send(&user, &LENGTHS)?;
+        album.receive(&user)?;
+        check_recorded(&mut nodes)?;
+    }
+    wait_empty(&mut nodes, PATIENCE)?;
+    Ok(format!("{} pictures for a receiver at each node, across two moves", album.count()))
+}
+
+/// The cluster tells clients the addresses at which its nodes are reached. Pictures alone do not show that: they also
+/// get through one address.
+fn check_recorded(nodes: &mut Nodes<'_>) -> Result<(), Problem> {
+    nodes.wait_for("the addresses are recorded", PATIENCE, |nodes| {
+        nodes.status(1)?.ring.members().iter().try_for_each(|member| {
+            let expected = nodes.address(member.node.0, CLIENT_PORT);
+            ensure(member.client_address == expected, || format!("{member:?} is not at {expected}"))
+        })
+    })
+}
+
+/// A firewall hides the nodes from a client. It reaches one port of another host, which is forwarded to one node.
+pub fn one_port(bed: &Bed) -> Result<String, Problem> {
+    let site = Site::first()?;
+    let mut nodes = Nodes::form(bed, &site, "east")?;
+    let mut album = Album::new(&nodes.register_at_each("gallery")?);
+    let (door, outside) = (site.host()?, site.host()?);
+    nodes.hosts.iter().try_for_each(|node| site.block(&outside, node))?;
+    let address = forward(&door, nodes.address(1, CLIENT_PORT))?;
+    let user = User { nodes: vec![address], ..nodes.user(&outside, "camera")? };
+    for _ in 0..bed.short_or_full(1, 10) {
+        album.send(&user, &LENGTHS)?;
+        album.receive(&user)?;
+    }
+    wait_empty(&mut nodes, PATIENCE)?;
+    Ok(format!("{} pictures for a receiver at each node", album.count()))
+}
+
+/// Forwards a port of `door` to `target`, as `ssh -L` does, and returns its address.
+fn forward(door: &Host, target: String) -> Result<String, Problem> {
+    let address = format!("{}:17400", door.ip);
+    door.inside(|| {
+        let listener = TcpListener::bind(&address).map_err(problem(&address))?;
+        thread::spawn(move || {
+            for outer in listener.incoming().flatten() {
+                // The client sees a connection that closes.
+                let _ = TcpStream::connect(&target).and_then(|inner| {
+                    pour(outer.try_clone()?, inner.try_clone()?)?;
+                    pour(inner, outer)
+                });
+            }
+        });
+        Ok(())
+    })?;
+    Ok(address)
+}
+
+fn pour(mut source: TcpStream, mut target: TcpStream) -> io::Result<()> {
+    target.set_nodelay(true)?;
+    thread::spawn(move || {
+        let _ = io::copy(&mut source, &mut target);
+        let _ = target.shutdown(Shutdown::Write);
+    });
+    Ok(())
+}

@@ -1,0 +1,152 @@
+//! A slow line: two TUN devices, and threads that carry packets from each to the other.
+//!
+//! ```text
+//! device -> queue, drops when full -> rate -> loss -> delay -> cut? -> other device
+//! ```
+//!
+//! The kernel's netem does the same, but not every kernel has it, and it cannot count what TCP carries.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use cluster::random::Random;
+use cluster::{Problem, problem};
+use tun_rs::{DeviceBuilder, SyncDevice};
+
+const PACKET_BYTES_MAX: usize = 1500;
+/// Packets in the queue and on the line, in one direction.
+const PACKETS_MAX: usize = 8192;
+
+/// What a line does to packets, in each direction.
+#[derive(Clone, Copy, Debug)]
+pub struct Shape {
+    pub kilobits_per_second: u64,
+    /// On an idle line.
+    pub round_trip: Duration,
+    pub loss_percent: u64,
+    /// A packet that would wait longer for its turn is dropped.
+    pub queue: Duration,
+}
+
+impl Shape {
+    /// The worst line that clients and links must work on.
+    pub const SATELLITE: Shape = Shape::new(128, 600, 2, 1000);
+    /// From a node to the router. Two nodes are two such lines apart: 300 ms.
+    pub const FAR: Shape = Shape::new(20_000, 150, 0, 50);
+    /// For a line that is no longer meant to be slow.
+    pub const QUICK: Shape = Shape::new(200_000, 2, 0, 50);
+
+    /// A mobile connection of this rate.
+    pub const fn mobile(kilobits_per_second: u64) -> Shape {
+        Shape::new(kilobits_per_second, 80, 0, 300)
+    }
+
+    const fn new(kilobits_per_second: u64, round_trip_ms: u64, loss_percent: u64, queue_ms: u64) -> Shape {
+        let (round_trip, queue) = (Duration::from_millis(round_trip_ms), Duration::from_millis(queue_ms));
+        Shape { kilobits_per_second, round_trip, loss_percent, queue }
+    }
+
+    /// How long these bytes occupy the line.
+    pub fn time_of(&self, bytes: usize) -> Duration {
+        Duration::from_nanos(bytes as u64 * 8_000_000 / self.kilobits_per_second)
+    }
+}
+
+/// Seen from the host at the end of the line.
+#[derive(Clone, Copy, Debug)]
+pub enum Direction {
+    Up,
+    Down,
+}
+
+/// A line that carries packets until the process ends.
+#[derive(Debug)]
+pub struct Line {
+    shape: Mutex<Shape>,
+    is_cut: AtomicBool,
+    // By direction.
+    crossed: [AtomicU64; 2],
+}
+
+/// A packet, and when it reaches the other end.
+type Flying = (Instant, Vec<u8>);
+
+impl Line {
+    /// Makes both devices in the network of this thread. They may be moved to others.
+    pub fn lay(host_device: &str, router_device: &str, shape: Shape) -> Result<Arc<Line>, Problem> {
+        let open = |name: &str| {
+            let device = DeviceBuilder::new().name(name).mtu(PACKET_BYTES_MAX as u16).build_sync();
+            device.map(Arc::new).map_err(problem(format!("cannot make the device {name}")))
+        };
+        let (host, router) = (open(host_device)?, open(router_device)?);
+        let line = Arc::new(Line { shape: Mutex::new(shape), is_cut: false.into(), crossed: Default::default() });
+        for (direction, source, target) in
+            [(Direction::Up, host.clone(), router.clone()), (Direction::Down, router, host)]
+        {
+            let (entry, exit) = mpsc::sync_channel(PACKETS_MAX);
+            let (taking, giving) = (line.clone(), line.clone());
+            thread::spawn(move || taking.take_packets(&source, &entry, direction));
+            thread::spawn(move || giving.give_packets(&exit, &target, direction));
+        }
+        Ok(line)
+    }
+
+    /// Packets that enter from now on get this shape.
+    pub fn reshape(&self, shape: Shape) {
+        *self.shape.lock().unwrap_or_else(PoisonError::into_inner) = shape;
+    }
+
+    /// All packets vanish silently until `mend`.
+    pub fn cut(&self) {
+        self.is_cut.store(true, Ordering::Release);
+    }
+
+    pub fn mend(&self) {
+        self.is_cut.store(false, Ordering::Release);
+    }
+
+    /// Bytes that reached the other end, without the headers of IP and TCP.
+    pub fn crossed(&self, direction: Direction) -> u64 {
+        self.crossed[direction as usize].load(Ordering::Acquire)
+    }
+
+    fn take_packets(&self, source: &SyncDevice, entry: &SyncSender<Flying>, direction: Direction) {
+        let mut random = Random::new(direction as u64, "loss");
+        let mut packet = [0; PACKET_BYTES_MAX];
+        let mut busy_until = Instant::now();
+        // Reading fails when the device is removed with its host.
+        while let Ok(length) = source.recv(&mut packet) {
+            let (now, shape) = (Instant::now(), *self.shape.lock().unwrap_or_else(PoisonError::into_inner));
+            if busy_until > now + shape.queue {
+                continue;
+            }
+            busy_until = busy_until.max(now) + shape.time_of(length);
+            if !random.percent(shape.loss_percent) {
+                // A full line drops, too.
+                let _ = entry.try_send((busy_until + shape.round_trip / 2, packet[..length].to_vec()));
+            }
+        }
+    }
+
+    fn give_packets(&self, exit: &Receiver<Flying>, target: &SyncDevice, direction: Direction) {
+        for (arrival, packet) in exit {
+            thread::sleep(arrival.saturating_duration_since(Instant::now()));
+            if !self.is_cut.load(Ordering::Acquire) && target.send(&packet).is_ok() {
+                self.crossed[direction as usize].fetch_add(tcp_payload(&packet).unwrap_or(0) as u64, Ordering::AcqRel);
+            }
+        }
+    }
+}
+
+/// The length of the data in an IPv4 packet of TCP. Both headers give their own length in words of four bytes.
+fn tcp_payload(packet: &[u8]) -> Option<usize> {
+    const TCP: u8 = 6;
+    if packet.first()? >> 4 != 4 || *packet.get(9)? != TCP {
+        return None;
+    }
+    let segment = packet.get(usize::from(packet[0] & 0xF) * 4..)?;
+    segment.len().checked_sub(usize::from(segment.get(12)? >> 4) * 4)
+}

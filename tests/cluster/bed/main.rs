@@ -1,0 +1,173 @@
+//! The test bed: nodes and clients on hosts of their own, with keys, joined by lines that are slow, long or lossy.
+//!
+//! ```text
+//! cargo test -p tools --test bed -- --short                  every scenario, side by side
+//! cargo test -p tools --test bed -- --full                   the same with larger pictures
+//! cargo test -p tools --test bed -- --only satellite-send    one scenario; --short --list names them
+//! cargo test --release -p tools --test bed -- --soak         30 minutes on every route at every node
+//! ```
+//!
+//! The exit code is 0 if everything passed, 1 if something failed, and 77 if nothing failed but something could not run.
+//! Without any of these arguments nothing is run, so that `cargo test --workspace` stays short.
+
+mod addresses;
+mod far;
+mod hosts;
+mod line;
+mod nodes;
+mod pictures;
+mod runs;
+mod slow;
+mod soak;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Parser;
+use cluster::Problem;
+
+use crate::line::Shape;
+use crate::slow::{Break, Way};
+
+/// Runs real nodes and clients in network namespaces, and checks each image.
+#[derive(Parser, Debug)]
+#[command(name = "bed")]
+pub struct Arguments {
+    /// Small pictures. This is the default with --only.
+    #[arg(long)]
+    short: bool,
+    /// Larger pictures, and longer loads.
+    #[arg(long, conflicts_with = "short")]
+    full: bool,
+    /// Only the scenarios whose names contain one of these.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    only: Vec<String>,
+    /// Names the scenarios.
+    #[arg(long)]
+    list: bool,
+    /// Runs the soak instead of the scenarios.
+    #[arg(long, conflicts_with_all = ["short", "full", "only"])]
+    soak: bool,
+    /// The length of the soak.
+    #[arg(long, default_value_t = 1800, requires = "soak", value_parser = clap::value_parser!(u64).range(15..=86_400))]
+    seconds: u64,
+    /// What the soak sends at least [default: 20,000 in 30 minutes]
+    #[arg(long, requires = "soak", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
+    megabytes: Option<u64>,
+    /// The program that runs nodes and commands. The soak's native routes use the client library of this build.
+    #[arg(long, value_name = "PROGRAM", default_value = env!("CARGO_BIN_EXE_helio"))]
+    helio: PathBuf,
+    /// What nodes and commands log.
+    #[arg(long, value_name = "FILTER")]
+    log: Option<String>,
+    /// Scenarios that run at the same time [default: all; 4 for an ordinary user, whose lockable memory is scarce]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    jobs: Option<u16>,
+    /// Keeps the logs and data directories, and says where.
+    #[arg(long)]
+    keep: bool,
+    /// Internal: this process runs one scenario, in this folder.
+    #[arg(long, hide = true)]
+    inside: Option<PathBuf>,
+}
+
+/// What a scenario is given.
+pub struct Bed {
+    /// The command line.
+    pub arguments: Arguments,
+    /// For all its files.
+    pub folder: PathBuf,
+}
+
+impl Bed {
+    /// The value for the form that runs.
+    pub fn short_or_full<T>(&self, short: T, full: T) -> T {
+        if self.arguments.full { full } else { short }
+    }
+}
+
+/// One test, with a network of its own.
+pub struct Scenario {
+    name: &'static str,
+    /// Whether it has slow lines, which need `/dev/net/tun`.
+    needs_tun: bool,
+    /// Returns what it saw.
+    run: fn(&Bed) -> Result<String, Problem>,
+}
+
+const fn slow(name: &'static str, run: fn(&Bed) -> Result<String, Problem>) -> Scenario {
+    Scenario { name, needs_tun: true, run }
+}
+
+const fn fast(name: &'static str, run: fn(&Bed) -> Result<String, Problem>) -> Scenario {
+    Scenario { name, needs_tun: false, run }
+}
+
+/// The longest ones come first.
+const SCENARIOS: &[Scenario] = &[
+    slow("satellite-link", |bed| slow::satellite(bed, Way::Link)),
+    slow("satellite-send", |bed| slow::satellite(bed, Way::Send)),
+    slow("satellite-inbox", |bed| slow::satellite(bed, Way::Inbox)),
+    slow("far-nodes", far::far_nodes),
+    slow("512kbit-send", |bed| slow::mobile(bed, Way::Send, Shape::mobile(512))),
+    slow("512kbit-inbox", |bed| slow::mobile(bed, Way::Inbox, Shape::mobile(512))),
+    slow("cut-send", |bed| slow::interrupted(bed, Way::Send, Break::Cut)),
+    slow("cut-inbox", |bed| slow::interrupted(bed, Way::Inbox, Break::Cut)),
+    slow("cut-link", |bed| slow::interrupted(bed, Way::Link, Break::Cut)),
+    slow("1mbit-send", |bed| slow::mobile(bed, Way::Send, Shape::mobile(1000))),
+    slow("1mbit-inbox", |bed| slow::mobile(bed, Way::Inbox, Shape::mobile(1000))),
+    slow("reset-send", |bed| slow::interrupted(bed, Way::Send, Break::Reset)),
+    slow("reset-inbox", |bed| slow::interrupted(bed, Way::Inbox, Break::Reset)),
+    slow("reset-link", |bed| slow::interrupted(bed, Way::Link, Break::Reset)),
+    slow("slow-beside-fast", slow::beside_fast),
+    fast("wildcard-members", addresses::wildcard_members),
+    fast("wildcard-join", addresses::wildcard_join),
+    fast("new-addresses", addresses::new_addresses),
+    fast("one-port", addresses::one_port),
+];
+const SOAK: Scenario = fast("soak", soak::soak);
+
+fn main() -> ExitCode {
+    let ours = ["--full", "--short", "--only", "--soak", "--helio", "--help", "-h"];
+    let is_ours = |argument: String| ours.iter().any(|own| argument.split('=').next() == Some(own));
+    // `cargo test` runs every test program, perhaps with arguments for the usual ones.
+    if !std::env::args().skip(1).any(is_ours) {
+        println!("\nnot run: the test bed runs only on request:");
+        println!("    cargo test -p tools --test bed -- --short   (or --full, --soak, --help)\n");
+        println!("test result: ok. 0 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.00s\n");
+        return ExitCode::SUCCESS;
+    }
+    let arguments = Arguments::parse();
+    if arguments.list {
+        SCENARIOS.iter().for_each(|scenario| println!("{}", scenario.name));
+        return ExitCode::SUCCESS;
+    }
+    let outcome = match arguments.inside.clone() {
+        Some(folder) => {
+            let named = SCENARIOS.iter().chain([&SOAK]).find(|scenario| folder.ends_with(scenario.name));
+            runs::inside(named.expect("the folder has the name of its scenario"), &Bed { arguments, folder })
+        }
+        None => chosen(&arguments).and_then(|scenarios| runs::outside(&scenarios, &arguments)),
+    };
+    outcome.unwrap_or_else(|problem| {
+        eprintln!("bed: {problem}");
+        ExitCode::FAILURE
+    })
+}
+
+fn chosen(arguments: &Arguments) -> Result<Vec<&'static Scenario>, Problem> {
+    if arguments.soak {
+        return Ok(vec![&SOAK]);
+    }
+    for part in &arguments.only {
+        let is_known = SCENARIOS.iter().any(|scenario| scenario.name.contains(part));
+        ensure(is_known, || format!("no scenario has {part:?} in its name; --short --list names them"))?;
+    }
+    let is_named = |scenario: &Scenario| arguments.only.iter().any(|part| scenario.name.contains(part));
+    Ok(SCENARIOS.iter().filter(|scenario| arguments.only.is_empty() || is_named(scenario)).collect())
+}
+
+/// Checks a fact.
+pub fn ensure(is_true: bool, otherwise: impl FnOnce() -> String) -> Result<(), Problem> {
+    if is_true { Ok(()) } else { Err(Problem(otherwise())) }
+}

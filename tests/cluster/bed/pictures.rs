@@ -1,0 +1,125 @@
+//! Pictures that go through `helio send` and `helio inbox`, and the check of every byte and of their order.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use cluster::ledger::{Findings, bytes_of};
+use cluster::{Ledger, Problem, Received, problem};
+use proto::ids::InboxSeq;
+use serde_json::Value;
+
+use crate::ensure;
+use crate::nodes::{PATIENCE, Running, User};
+
+/// No two pictures of a run have the same name or bytes.
+static PICTURES: AtomicU64 = AtomicU64::new(1);
+
+/// Notes a new picture in the ledger, and returns its number there. Names sort in the order in which pictures were made.
+pub fn make(ledger: &mut Ledger, length: usize, receivers: &[String]) -> usize {
+    let number = PICTURES.fetch_add(1, Ordering::Relaxed);
+    ledger.begin(&format!("{number:09}.raw"), receivers, bytes_of(number, length))
+}
+
+/// As `Ledger::judge`, for pictures of one session: they come in the order in which they were made, even if many were in flight.
+/// `before` is the last place that the receiver had before.
+pub fn judge(ledger: &Ledger, receiver: &str, before: InboxSeq, received: &[Received]) -> Findings {
+    let mut found = ledger.judge(receiver, received);
+    if let Some(first) = received.first().filter(|first| first.seq.0 != before.0 + 1) {
+        found.gaps += 1;
+        found.first.get_or_insert_with(|| format!("{receiver}: place {} follows {before}", first.seq));
+    }
+    for pair in received.windows(2).filter(|pair| pair[0].name > pair[1].name) {
+        found.out_of_order += 1;
+        found.first.get_or_insert_with(|| format!("{receiver}: {} came before {}", pair[0].name, pair[1].name));
+    }
+    found
+}
+
+/// What was sent to some receivers, one command after the other, and what they got.
+pub struct Album {
+    ledger: Ledger,
+    receivers: Vec<String>,
+    // By receiver.
+    received: Vec<Vec<Received>>,
+}
+
+impl Album {
+    /// For receivers that are registered, and have not got anything yet.
+    pub fn new(receivers: &[String]) -> Album {
+        let received = receivers.iter().map(|_| Vec::new()).collect();
+        Album { ledger: Ledger::new(), receivers: receivers.to_vec(), received }
+    }
+
+    pub fn count(&self) -> usize {
+        self.ledger.sent().len()
+    }
+
+    /// Starts to send new pictures of these lengths to all receivers. `suffix` follows each name, as "@east" does.
+    pub fn start_send(&mut self, user: &User<'_>, lengths: &[usize], suffix: &str) -> Result<Running, Problem> {
+        let mut files = Vec::new();
+        for &length in lengths {
+            let number = make(&mut self.ledger, length, &self.receivers);
+            let sent = &self.ledger.sent()[number];
+            let file = user.bed.folder.join(&sent.name);
+            fs::write(&file, &*sent.bytes).map_err(problem(file.display()))?;
+            files.push(file.display().to_string());
+        }
+        let to: Vec<String> = self.receivers.iter().map(|name| format!("{name}{suffix}")).collect();
+        let to = to.join(",");
+        user.start(
+            &["send", "--json", "--to", &to].into_iter().chain(files.iter().map(String::as_str)).collect::<Vec<_>>(),
+        )
+    }
+
+    /// Waits for `helio send`. Its success means that all pictures so far must arrive.
+    pub fn finish_send(&mut self, running: Running, patience: Duration) -> Result<(), Problem> {
+        running.finish(patience)?;
+        (0..self.count()).for_each(|number| self.ledger.accepted(number));
+        Ok(())
+    }
+
+    /// Sends new pictures on a fast line.
+    pub fn send(&mut self, user: &User<'_>, lengths: &[usize]) -> Result<(), Problem> {
+        let running = self.start_send(user, lengths, "")?;
+        self.finish_send(running, PATIENCE)
+    }
+
+    /// Starts to receive what waits for the receiver with this index.
+    pub fn start_inbox(&self, user: &User<'_>, receiver: usize) -> Result<Running, Problem> {
+        let name = &self.receivers[receiver];
+        let out = user.bed.folder.join(format!("inbox-{name}"));
+        user.start(&["inbox", name, "--json", "--out", &out.display().to_string()])
+    }
+
+    /// Waits for `helio inbox`, and checks that the receiver now has every picture: once, whole, and in order.
+    pub fn finish_inbox(&mut self, running: Running, receiver: usize, patience: Duration) -> Result<(), Problem> {
+        for line in running.finish(patience)?.lines() {
+            let received = received_of(line).ok_or_else(|| Problem(format!("not a file that was received: {line}")))?;
+            self.received[receiver].push(received);
+        }
+        let found = judge(&self.ledger, &self.receivers[receiver], InboxSeq(0), &self.received[receiver]);
+        ensure(found.wrong() == 0, || format!("{found:?}"))
+    }
+
+    /// Receives for every receiver on a fast line, and checks.
+    pub fn receive(&mut self, user: &User<'_>) -> Result<(), Problem> {
+        (0..self.receivers.len()).try_for_each(|receiver| {
+            let running = self.start_inbox(user, receiver)?;
+            self.finish_inbox(running, receiver, PATIENCE)
+        })
+    }
+}
+
+/// Reads the file that a line of `helio inbox --json` names.
+fn received_of(line: &str) -> Option<Received> {
+    let told: Value = serde_json::from_str(line).ok()?;
+    Some(Received {
+        seq: InboxSeq(told["seq"].as_u64()?),
+        image: told["image"].as_str()?.parse().ok()?,
+        name: told["name"].as_str()?.to_owned(),
+        bytes: fs::read(PathBuf::from(told["path"].as_str()?)).ok()?,
+        at: Instant::now(),
+    })
+}

@@ -1,0 +1,88 @@
+//! Images that wait for long. They are what a lost node's peers must copy, and they are read again and again at the node that
+//! does not store them: whatever a node keeps of such a read piles up, because no acknowledgement frees it.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use client::{Routing, Sender};
+use cluster::{Ledger, Problem, problem};
+use proto::ring::Ring;
+
+use super::meter::{Meter, Route};
+use super::routes::{self, Receiver};
+use crate::ensure;
+use crate::hosts::Site;
+use crate::nodes::{Nodes, User, name_at};
+
+/// A shelf is larger than a node's cache.
+const SHELF_IMAGES: usize = 320;
+const IMAGE_BYTES: usize = 256 << 10;
+
+/// An inbox and what waits in it, from place 1 on.
+pub struct Shelf {
+    pub name: String,
+    pub ledger: Ledger,
+}
+
+/// For each node a shelf that it does not store.
+pub struct Shelves<'a> {
+    user: User<'a>,
+    ring: Ring,
+    // By node. A reader holds the lock, so that a shelf is not emptied under it.
+    shelves: Vec<Arc<Mutex<Shelf>>>,
+}
+
+impl<'a> Shelves<'a> {
+    pub fn fill(nodes: &mut Nodes<'a>, site: &Site, meter: &Meter) -> Result<Shelves<'a>, Problem> {
+        let (user, ring) = (nodes.user(&site.host()?, "archive")?, nodes.wait_ready()?.ring);
+        let mut shelves = Shelves { user, ring, shelves: Vec::new() };
+        for node in nodes.numbers() {
+            shelves.shelves.push(Arc::new(Mutex::new(shelves.make(meter, "first-shelf", node)?)));
+        }
+        Ok(shelves)
+    }
+
+    /// The shelf that `node` does not store.
+    pub fn of(&self, node: u64) -> Arc<Mutex<Shelf>> {
+        self.shelves[node as usize - 1].clone()
+    }
+
+    /// Replaces each shelf by a new one, and receives and checks the old one.
+    pub fn renew(&self, meter: &Meter) -> Result<(), Problem> {
+        (1..).zip(&self.shelves).try_for_each(|(node, shelf)| {
+            let new = self.make(meter, "second-shelf", node)?;
+            let old = std::mem::replace(&mut *lock(shelf), new);
+            self.receive(meter, &old)
+        })
+    }
+
+    /// Receives and checks all shelves.
+    pub fn empty(&self, meter: &Meter) -> Result<(), Problem> {
+        self.shelves.iter().try_for_each(|shelf| self.receive(meter, &lock(shelf)))
+    }
+
+    fn make(&self, meter: &Meter, stem: &str, node: u64) -> Result<Shelf, Problem> {
+        let name = name_at(&self.ring, stem, 2, node);
+        self.user.register(std::slice::from_ref(&name))?;
+        let mut stored = 0;
+        let ledger = self.user.host.inside(|| {
+            let sender = Sender::connect(self.user.options(Routing::Home), "archive").map_err(problem("archive"))?;
+            routes::send(meter, &sender, &name, &[IMAGE_BYTES; SHELF_IMAGES], |_, receipt| {
+                stored += receipt.holders.iter().filter(|holder| holder.address.node.0 == node).count();
+            })
+        })?;
+        // A holder that is slow for a moment may be passed over.
+        ensure(stored <= SHELF_IMAGES / 10, || format!("node {node} stores {stored} images of {name}"))?;
+        Ok(Shelf { name, ledger })
+    }
+
+    fn receive(&self, meter: &Meter, shelf: &Shelf) -> Result<(), Problem> {
+        let home = self.ring.home(&shelf.name).expect("all nodes were up").node.0;
+        self.user
+            .host
+            .inside(|| Receiver::open(&self.user, &shelf.name, Route::Receive, home)?.take(meter, &shelf.ledger))
+    }
+}
+
+pub fn lock(shelf: &Mutex<Shelf>) -> MutexGuard<'_, Shelf> {
+    shelf.lock().unwrap_or_else(PoisonError::into_inner)
+}
