@@ -1,6 +1,7 @@
 //! The pure session of a receiver: from the home's delivery to the committed acknowledgement.
 //!
-//! - It connects to the home that the nodes name, follows when the home moves, and ends when a newer session takes over.
+//! - It connects to the home that the nodes name, follows when the home moves, and ends when a newer session takes over. If it
+//!   cannot reach the home, it opens the inbox at another node, which passes the connection on.
 //! - Images come in the order of the inbox. When a link breaks, the bytes written so far stay, and repeated bytes are
 //!   skipped. An image is finished only if its checksum, combined from its pieces, is the sender's.
 //! - An image that was stored is never given out again. If it is delivered again, it is only acknowledged again.
@@ -491,6 +492,9 @@ impl InboxSession {
                 } else if refusal == Refusal::NotHome {
                     // It is not this node's fault that the home does not answer.
                     self.astray = self.astray.saturating_add(1);
+                    if self.astray > 1 {
+                        self.line.on_not_passed();
+                    }
                     let wait_us = self.line.wait_us(self.astray).min(HOME_LOOK_US_MAX);
                     self.line.pause(now_us, wait_us, actions);
                     self.on_down();

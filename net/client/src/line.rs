@@ -12,6 +12,10 @@
 //!
 //! A node of another cluster is skipped while other nodes may belong to the right one. When none is left, the session
 //! ends: its cluster was re-created, or the addresses are wrong.
+//!
+//! The addresses that the cluster names for its nodes may be out of this client's reach: see `reach`.
+
+mod reach;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +25,7 @@ use proto::guide::{Contact, Guide};
 use proto::ids::{ClusterId, CoreId, NodeId};
 use proto::ring::core_of;
 
+use self::reach::Reach;
 use crate::backoff::Backoff;
 use crate::limits::{
     BACKOFF_FIRST_US, CONNECT_FIRST_US_MAX, CONNECT_US_MAX, GUIDE_UNCONFIRMED_US_MAX, HOME_AGAIN_US, HOME_FAILURES_MAX,
@@ -63,7 +68,8 @@ pub(crate) struct Up {
     target: Target,
     finding: String, // whose home the node was asked for last
     heard_at: u64,
-    asked_at: Option<u64>, // >= heard_at
+    asked_at: Option<u64>,    // >= heard_at
+    missed: BTreeSet<String>, // addresses that failed just before this one answered
 }
 
 /// What is known about an address that failed.
@@ -76,6 +82,7 @@ struct Spot {
 #[derive(Debug)]
 pub(crate) struct Line {
     nodes: Vec<String>,
+    reach: Reach,
     routing: Routing,
     needs_home: bool, // only the home serves this session
     cluster: ClusterId,
@@ -98,6 +105,7 @@ impl Line {
     pub(crate) fn new(options: &SessionOptions, needs_home: bool) -> Line {
         Line {
             nodes: options.nodes.clone(),
+            reach: Reach::new(&options.nodes),
             routing: options.routing,
             needs_home,
             cluster: options.cluster,
@@ -117,6 +125,16 @@ impl Line {
         }
     }
 
+    /// Only the first address came from a user. The cluster named the others.
+    pub(crate) fn with_first_given(self) -> Line {
+        Line { reach: Reach::new(&self.nodes[..self.nodes.len().min(1)]), ..self }
+    }
+
+    /// The present node does not pass the connection on to the home, so the home's own address is worth another try.
+    pub(crate) fn on_not_passed(&mut self) {
+        self.reach.release();
+    }
+
     pub(crate) fn up(&self) -> Option<&Up> {
         match &self.state {
             State::Up(up) => Some(up),
@@ -130,6 +148,10 @@ impl Line {
 
     /// The last problem with each address.
     pub(crate) fn troubles(&self) -> Troubles {
+        if self.reach.is_confined() && self.reach.has_way(&self.failed) {
+            // That the other nodes cannot be reached from here does not mean that they are down.
+            return self.troubles.clone().judge(&Guide::default());
+        }
         self.troubles.clone().judge(&self.guide)
     }
 
@@ -237,6 +259,7 @@ impl Line {
     /// Does what is due: connects (to the home of `client`, if one is given and seems reachable), pings a quiet node,
     /// and gives up a silent one. Then it returns `Down`.
     pub(crate) fn advance<E>(&mut self, now_us: u64, client: Option<&str>, actions: &mut Vec<Action<E>>) -> LineEvent {
+        self.reach.advance(now_us);
         match &mut self.state {
             State::Down { retry_at } if *retry_at > now_us => LineEvent::Nothing,
             State::Down { .. } => {
@@ -291,7 +314,8 @@ impl Line {
         let (Some(up), Some(home)) = (self.up(), self.home(now_us, client)) else { return false };
         if up.node != home.node {
             // The address may lead to another node than the guide says: do not try the same again.
-            return up.address != home.address;
+            // A receiver that has just missed its home asks this node to pass it on.
+            return up.address != home.address && !(self.needs_home && up.missed.contains(&home.address));
         }
         // A node that was asked for this client's core and chose another one knows better.
         up.core != core_of(client, home.cores) && up.target != Target::Client(client.to_owned())
@@ -322,14 +346,16 @@ impl Line {
         }
         self.cluster = welcome.cluster;
         self.answered = true;
-        self.failed.clear();
+        let missed = std::mem::take(&mut self.failed);
+        self.reach.on_answer(now_us, &address);
         self.stranger = None;
         self.cursor = Some(address.clone());
         self.troubles.on_reached(&address);
         self.take_guide(now_us, welcome.guide.clone());
         let (node, core) = (welcome.node, welcome.core);
         let finding = String::new();
-        self.state = State::Up(Up { link, address, node, core, target, finding, heard_at: now_us, asked_at: None });
+        self.state =
+            State::Up(Up { link, address, node, core, target, finding, heard_at: now_us, asked_at: None, missed });
         LineEvent::Up(welcome)
     }
 
@@ -376,6 +402,7 @@ impl Line {
     /// A node could not be reached, or belongs to another cluster. Ends the session if no node is left that may belong
     /// to the right one, and a wrong one answered.
     fn on_failed(&mut self, address: String) -> LineEvent {
+        self.reach.on_failed(&address);
         self.failed.insert(address);
         match &self.stranger {
             Some(stranger) if self.candidates().iter().all(|other| self.failed.contains(other)) => {
@@ -419,7 +446,7 @@ impl Line {
         let link = LinkId(self.link_last);
         self.cursor = Some(address.clone());
         actions.push(Action::Connect { link, address: address.clone(), target: target.clone(), cluster: self.cluster });
-        let until = now_us + self.patience_us(&address);
+        let until = now_us + self.patience_us(&address).min(self.reach.on_dial(now_us, &address, &self.failed));
         self.state = State::Dialing { link, address, target, until };
     }
 
@@ -437,6 +464,11 @@ impl Line {
             return Ok((home.address.clone(), target));
         }
         let all = self.candidates();
+        let failures = |address: &str| self.spots.get(address).map_or(0, |spot| spot.failures);
+        if let Some(address) = self.reach.choose(&all, failures) {
+            let due = self.spots.get(address).map_or(0, |spot| spot.avoid_until);
+            return if due > now_us { Err(due) } else { Ok((address.clone(), target)) };
+        }
         let start = all.iter().position(|other| Some(other) == self.cursor.as_ref()).unwrap_or(0);
         for step in 0..all.len() {
             let address = &all[(start + step) % all.len()];
@@ -463,6 +495,9 @@ impl Line {
     /// The home of `client`, if it seems reachable.
     fn home(&self, now_us: u64, client: &str) -> Option<&Contact> {
         let home = self.known_home(client).filter(|home| home.cores > 0 && !home.address.is_empty())?;
+        if self.reach.excludes(&home.address) {
+            return None;
+        }
         let spot = self.spots.get(&home.address);
         // Any node serves a sender, so an unreachable home is not worth a try at every image.
         let is_hopeless = !self.needs_home

@@ -134,7 +134,7 @@ impl RelaySession {
         let status = RelayStatus { outbox: relay.outbox.clone(), ..RelayStatus::default() };
         RelaySession {
             relay,
-            line: Line::new(&options, false),
+            line: Line::new(&options, false).with_first_given(),
             home: Home::Closed { open_at: 0 },
             phase: Phase::Closed,
             requests: 0,

@@ -1,0 +1,104 @@
+//! Whether this client can reach the addresses that the cluster names for its nodes.
+//!
+//! Behind a tunnel or a balancer it cannot: only the addresses that its user gave it work, and the others may swallow every packet. Any
+//! node serves a sender and passes a receiver on, so the other addresses only save a hop. They get one short try.
+//!
+//! ```text
+//!             a named address fails
+//!   Untried -------------------------> Confined: stays at the given addresses while they work
+//!      |    <-------------------------     |
+//!      |     time passes, or `release`     |
+//!      +------------> Open <---------------+   a named address answers
+//! ```
+
+use std::collections::BTreeSet;
+
+/// Time for the first try of a named address, beyond twice what the last handshake took.
+const TRIAL_US: u64 = 250_000;
+/// After this long, named addresses get another try: the one that failed may have been down.
+const CONFINED_US: u64 = 600_000_000;
+/// A confined client tries a named address only once each given one has failed more than this much more often.
+const NAMED_HANDICAP: u32 = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Untried,
+    Confined { since_us: u64 },
+    Open,
+}
+
+/// See the top of this file.
+#[derive(Debug)]
+pub(super) struct Reach {
+    given: Vec<String>,
+    state: State,
+    dialled_at: u64,
+    handshake_us: Option<u64>, // of the last connection
+}
+
+impl Reach {
+    pub(super) fn new(given: &[String]) -> Reach {
+        Reach { given: given.to_vec(), state: State::Untried, dialled_at: 0, handshake_us: None }
+    }
+
+    pub(super) fn is_confined(&self) -> bool {
+        matches!(self.state, State::Confined { .. })
+    }
+
+    /// Whether `address` is not worth leaving another node for.
+    pub(super) fn excludes(&self, address: &str) -> bool {
+        self.is_confined() && !self.is_given(address)
+    }
+
+    /// Whether a given address is not among those that have `failed`.
+    pub(super) fn has_way(&self, failed: &BTreeSet<String>) -> bool {
+        self.given.iter().any(|address| !failed.contains(address))
+    }
+
+    /// If the client is confined: which of `all` addresses is next, by their failures in a row.
+    pub(super) fn choose<'a>(&self, all: &'a [String], failures: impl Fn(&str) -> u32) -> Option<&'a String> {
+        let handicap = |address: &str| if self.is_given(address) { 0 } else { NAMED_HANDICAP };
+        let all = self.is_confined().then_some(all)?;
+        all.iter().min_by_key(|address| failures(address).saturating_add(handicap(address)))
+    }
+
+    /// An attempt to connect begins. Returns how long it is worth waiting for, as far as it concerns this file.
+    pub(super) fn on_dial(&mut self, now_us: u64, address: &str, failed: &BTreeSet<String>) -> u64 {
+        self.dialled_at = now_us;
+        let is_trial = self.state != State::Open && !self.is_given(address) && self.has_way(failed);
+        self.handshake_us.filter(|_| is_trial).map_or(u64::MAX, |handshake_us| TRIAL_US + 2 * handshake_us)
+    }
+
+    /// A node of the cluster has answered at `address`.
+    pub(super) fn on_answer(&mut self, now_us: u64, address: &str) {
+        self.handshake_us = Some(now_us.saturating_sub(self.dialled_at));
+        if !self.is_given(address) {
+            self.state = State::Open;
+        }
+    }
+
+    /// No node of the cluster has answered at `address`.
+    pub(super) fn on_failed(&mut self, address: &str) {
+        if self.state == State::Untried && self.handshake_us.is_some() && !self.is_given(address) {
+            self.state = State::Confined { since_us: self.dialled_at };
+        }
+    }
+
+    /// Time passes.
+    pub(super) fn advance(&mut self, now_us: u64) {
+        if matches!(self.state, State::Confined { since_us } if now_us >= since_us + CONFINED_US) {
+            self.release();
+        }
+    }
+
+    /// Gives the named addresses another try.
+    pub(super) fn release(&mut self) {
+        if self.is_confined() {
+            self.state = State::Untried;
+        }
+    }
+
+    fn is_given(&self, address: &str) -> bool {
+        self.given.iter().any(|given| given == address)
+    }
+}
