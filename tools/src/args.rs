@@ -130,6 +130,8 @@ also accept K, M and G. An unknown key is an error.
   data                  required                   the data directory
   client                \"127.0.0.1:7400\"           where to listen for clients
   peer                  \"127.0.0.1:7500\"           where to listen for other nodes
+  advertise_client      \"\"                         where clients reach it; see below
+  advertise_peer        \"\"                         where other nodes reach it; see below
   members               []                         the initial nodes, the same list on each node
   join                  \"\"                         any node of the cluster that a new node joins
   cores                 0                          0: half of the CPUs, at most 4; can never change
@@ -152,6 +154,8 @@ also accept K, M and G. An unknown key is an error.
 `copies` (nodes that must store an image before it is accepted) and `image_bytes_max` are read only when the cluster forms. \
 `helio cluster set` changes them later.
 
+Without `advertise_client` and `advertise_peer`, a node is reached as its entry in `members` says, or else where it listens.
+
 By default a node listens on loopback only. To listen elsewhere, it needs a key: see `helio keys init --help`.";
 
 /// `helio node`.
@@ -173,13 +177,19 @@ pub struct NodeArguments {
     /// Where to listen for other nodes [default: from this node's --member, else 127.0.0.1:7500]
     #[arg(long, value_name = "HOST:PORT")]
     pub peer: Option<String>,
+    /// Where clients reach this node [default: from this node's --member, else where it listens]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub advertise_client: Option<String>,
+    /// Where other nodes reach this node [default: from this node's --member, else where it listens]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub advertise_peer: Option<String>,
     /// An initial member of the cluster. Repeat this for each member, this node included, with the same list on every
     /// node. Without it, node 1 forms a cluster alone.
     #[arg(long = "member", value_name = "ID=CLIENT,PEER", value_parser = parse_member)]
     pub members: Vec<node::MemberConfig>,
     /// Add this node to a cluster that runs: where clients reach any of its nodes. Then it needs no --member. It may stay
     /// in the command for later starts.
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "members")]
+    #[arg(long, value_name = "HOST:PORT")]
     pub join: Option<String>,
     /// Cores to use [default: half of the CPUs, at most 4]
     #[arg(long, value_name = "N")]
@@ -1143,8 +1153,13 @@ pub struct TraceArguments {
 Exit code 0 if a node can run, 7 if not.
 
 Example:
-  helio doctor --data /var/lib/heliograph")]
+  helio doctor --data /var/lib/heliograph
+  helio doctor --config /etc/heliograph/node.toml")]
 pub struct DoctorArguments {
+    /// The node's configuration file: its data directory, key file, addresses and cores are checked [default:
+    /// /etc/heliograph/node.toml, if it exists and --data is not given]
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
     /// The data directory that a node would use. Without it, only the machine is checked, and the disk of this folder.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,

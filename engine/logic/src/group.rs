@@ -38,6 +38,7 @@ use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Incarnation, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::{self, LeaderAnswer, PeerMessage};
+use proto::ring::Member;
 
 use self::heard::Heard;
 use self::recovery::FOR_GOOD;
@@ -309,7 +310,7 @@ impl Group {
             (phase, CoreNote::Report(report, relays, counts)) => {
                 let node = self.config.address.node;
                 let status = || match &phase {
-                    Phase::Running(running) => NodeStatus { node, ..running.status() },
+                    Phase::Running(running) => with_own_addresses(running.status(), &self.config),
                     _ => NodeStatus { node, ..NodeStatus::default() },
                 };
                 self.reports.on_report(cx, (from, (report, relays, counts)), status);
@@ -464,6 +465,21 @@ fn identity_of(config: &ShardConfig, start: &GroupStart<'_>) -> Result<Identity,
         return Err(StartError::amnesia(format!("{text}; {FOR_GOOD}")));
     }
     Ok(identity)
+}
+
+/// The status of this node, with its present addresses even if the log has older ones. Nodes that have lost sight of it ask for them.
+fn with_own_addresses(status: NodeStatus, config: &ShardConfig) -> NodeStatus {
+    let node = config.address.node;
+    let ring = match (status.ring.member(node), config.members.iter().find(|member| member.node == node)) {
+        (Some(known), Some(own))
+            if (&known.client_address, &known.peer_address) != (&own.client_address, &own.peer_address) =>
+        {
+            let (client_address, peer_address) = (own.client_address.clone(), own.peer_address.clone());
+            status.ring.with(status.ring.epoch(), Member { client_address, peer_address, ..known.clone() })
+        }
+        _ => status.ring.clone(),
+    };
+    NodeStatus { node, ring, ..status }
 }
 
 /// Some options count only when the cluster forms. Warns if they were configured differently later.

@@ -5,6 +5,8 @@
 //! the core: ClientOpened --> reader: frames -> Input::Client, bodies into chunk buffers      outbox <- Effect::ClientSend
 //!           ClientClosed when either direction has ended
 //! ```
+//! A receiver that opens its inbox at another node than its home is passed on (`passing`).
+//!
 //! Bounds: connections of the node (listener), bytes received and not yet freed (credit of each connection and memory of
 //! the core), frames and bytes queued for a client (outbox). A client that breaks the protocol gets `Failure` and is
 //! closed; the node lives on.
@@ -14,9 +16,9 @@ use std::rc::Rc;
 
 use futures_lite::future::or;
 use glommio::timer::sleep;
-use link::{Accepted, CreditMeter, Frame, FrameReader, Outbox, OutboxLimits, ReadError, ReceivedBody};
+use link::{Accepted, CreditMeter, Frame, FrameReader, Outbox, OutboxLimits, RawStream, ReadError, ReceivedBody};
 
-use logic::seam::io::{ConnId, Input};
+use logic::seam::io::{Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest, Target};
 use proto::codec::decode_client_request;
 use proto::error::Refusal;
@@ -27,8 +29,9 @@ use proto::ring::core_of;
 
 use crate::buffers::{Dues, Filled};
 use crate::core::{Core, MeshItem};
-use crate::keys::caller;
+use crate::keys::{caller, key_id};
 use crate::limits::CLIENT_REST;
+use crate::passing::{Passage, Voucher};
 use crate::shares::{ClientSource, Share, SharedBuffer};
 
 /// On core 0: hands a new connection to the core it belongs to.
@@ -43,11 +46,26 @@ pub(crate) async fn place(core: Rc<Core>, accepted: Accepted) {
         Ok(_) => return refuse(core, accepted, Refusal::BadRequest, "the first message must be a hello").await,
         Err(error) => return refuse(core, accepted, error.refusal(), &error.to_string()).await,
     };
+    hand(core, accepted, hello, None).await;
+}
+
+/// On core 0: the same for a connection that another node passes on, at the port for peers.
+pub(crate) async fn place_passed(core: Rc<Core>, accepted: Accepted, hello: ClientRequest) {
+    let Some(voucher) = Voucher::of(&core, &accepted, &hello) else {
+        return tracing::debug!(peer = %accepted.peer, "closed a client's connection to the port for peers");
+    };
+    if accepted.is_half_full() {
+        return refuse(core, accepted, Refusal::Busy, "the remaining connections are kept for nodes").await;
+    }
+    hand(core, accepted, hello, Some(voucher)).await;
+}
+
+async fn hand(core: Rc<Core>, accepted: Accepted, hello: ClientRequest, voucher: Option<Voucher>) {
     let to = core_for(&core, &hello);
     if to == core.me.core {
-        serve(core, accepted, hello).await;
+        serve(core, accepted, hello, voucher).await;
     } else {
-        core.hand(to, MeshItem::Client(Box::new(accepted), hello));
+        core.hand(to, MeshItem::Client(Box::new(accepted), hello, voucher));
     }
 }
 
@@ -80,10 +98,11 @@ fn failure(refusal: Refusal, text: &str) -> ClientReply {
 }
 
 /// Serves a connection on its core until it ends.
-pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted, hello: ClientRequest) {
+pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted, hello: ClientRequest, voucher: Option<Voucher>) {
     let (conn, peer) = (ConnId(accepted.number), accepted.peer);
     let token = if let ClientRequest::Hello { credentials, .. } = &hello { &credentials[..] } else { &[] };
-    let caller = caller(&accepted, core.keys.is_some(), token);
+    let caller = voucher.map_or_else(|| caller(&accepted, core.keys.is_some(), token), |voucher| voucher.caller);
+    let vouching_key = voucher.and(accepted.certificate()).map(|shown| key_id(shown));
     let share = match core.shares.take(caller) {
         Ok(share) => share,
         Err(why) => return refuse(core, accepted, Refusal::Busy, &why).await,
@@ -97,10 +116,15 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted, hello: ClientReque
     let reader = connection.reader(FrameLimits::CLIENT_REQUEST).with_credit(meter.clone());
     core.inputs.push(Input::ClientOpened { conn, hello, caller });
     let registered = Registered::new(&core, conn, &outbox);
-    let reading = or(read(&core, conn, &outbox, reader, share), grant(&core, &outbox, &meter));
-    let end = connection.serve(&outbox, reading).await;
+    let passable = voucher.is_none().then(|| (connection.raw(), caller));
+    let reading = or(read(&core, registered, &outbox, reader, share, passable), grant(&core, &outbox, &meter));
+    let disowned = async {
+        let Some(voucher) = voucher else { return future::pending().await };
+        voucher.until_void(&core, vouching_key).await;
+        ReadError::Closed
+    };
+    let end = connection.serve(&outbox, or(reading, disowned)).await;
     tracing::debug!(conn = conn.0, %peer, ?end, "a client connection ended");
-    drop(registered);
 }
 
 /// A connection that logic knows. Dropping it for any reason tells logic that it is gone.
@@ -125,12 +149,36 @@ impl Drop for Registered {
 
 /// Passes the client's messages to logic. Ends when the connection ends. If the client breaks the protocol, sends it a
 /// failure and waits for the connection to be closed.
-async fn read(core: &Rc<Core>, conn: ConnId, outbox: &Outbox, mut reader: FrameReader, share: Share) -> ReadError {
+///
+/// `passable` is the connection and who made it, unless another node has passed it on already.
+async fn read(
+    core: &Rc<Core>,
+    registered: Registered,
+    outbox: &Outbox,
+    mut reader: FrameReader,
+    share: Share,
+    mut passable: Option<(RawStream, Caller)>,
+) -> ReadError {
+    let conn = registered.conn;
     let buffers = ClientSource { pool: core.pools.of_clients().clone(), share };
     loop {
         let breach = match reader.next(&buffers).await {
             Ok(frame) => match understand(core, conn, frame) {
                 Ok(input) => {
+                    // Only at the first request: after that, logic may have something to say on this connection.
+                    if let Some((client, caller)) = passable.take()
+                        && core.outboxes.take_welcome(conn)
+                        && let Input::Client { message: first @ ClientRequest::OpenInbox { name, .. }, .. } = &input
+                        && let Some(passage) = Box::pin(Passage::open(core, &client, name, caller)).await
+                    {
+                        drop(registered);
+                        outbox.drained_below(1).await;
+                        if !outbox.is_closed() {
+                            Box::pin(passage.carry(core, first.clone(), &mut reader, &client)).await;
+                        }
+                        outbox.close();
+                        return future::pending().await;
+                    }
                     if let Input::Client { message: ClientRequest::Peek { .. }, .. } = input {
                         // One piece at a time: who does not read must not fill the memory.
                         outbox.drained_below(1).await;

@@ -26,6 +26,8 @@ use proto::ids::{ClusterId, NodeId};
 use proto::limits::{CHUNK_BYTES_MAX, CORES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, IMAGE_BYTES_MAX_DEFAULT, NODES_MAX};
 use proto::name::is_address;
 
+use crate::advertise;
+
 /// Default address for clients. Without keys, only programs on this machine may connect.
 pub const CLIENT_ADDRESS_DEFAULT: &str = "127.0.0.1:7400";
 /// Default address for peers.
@@ -101,7 +103,13 @@ pub struct NodeConfig {
     /// Where to listen for other nodes.
     #[serde(default = "peer_address_default")]
     pub peer: String,
-    /// The initial members, this node among them. Empty: a cluster of this node alone.
+    /// Where clients reach this node, "host:port". Empty: as in its entry of `members`, or else where it listens.
+    #[serde(default)]
+    pub advertise_client: String,
+    /// Where other nodes reach this node, "host:port". Empty: as in its entry of `members`, or else where it listens.
+    #[serde(default)]
+    pub advertise_peer: String,
+    /// The initial members, this node among them. Later it only says where to look for nodes that have moved. Empty: a cluster of this node alone.
     #[serde(default)]
     pub members: Vec<MemberConfig>,
     /// Cores to use; 0: see `cores_or_default`.
@@ -261,6 +269,8 @@ impl NodeConfig {
             data: data.into(),
             client: client_address_default(),
             peer: peer_address_default(),
+            advertise_client: String::new(),
+            advertise_peer: String::new(),
             members: Vec::new(),
             cores: 0,
             copies: 0,
@@ -312,6 +322,15 @@ impl NodeConfig {
         if self.client == self.peer && !self.client.ends_with(":0") {
             return Err(value("peer", &self.peer, "is the client address too; give each its own port"));
         }
+        check_advertised("advertise_client", &self.advertise_client)?;
+        check_advertised("advertise_peer", &self.advertise_peer)?;
+        if !self.advertise_peer.is_empty() && self.advertise_peer == self.advertise_client {
+            return Err(value(
+                "advertise_peer",
+                &self.advertise_peer,
+                "is advertise_client too; give each its own port",
+            ));
+        }
         if !self.join.is_empty() {
             check_address("join", &self.join)?;
         }
@@ -353,7 +372,7 @@ impl NodeConfig {
                 }
             }
         }
-        if !nodes.contains(&self.node) {
+        if !nodes.contains(&self.node) && self.join.is_empty() {
             return Err(value("node", self.node, "is not among the members; add it there, the same on every node"));
         }
         Ok(())
@@ -364,14 +383,21 @@ impl NodeConfig {
         NodeId(self.node)
     }
 
-    /// The initial members, sorted by id: as configured, or this node alone.
+    /// The initial members and this node, sorted by id, with the addresses at which they are reached. None of these is a wildcard.
     pub fn members_or_self(&self) -> Vec<MemberConfig> {
-        if self.members.is_empty() {
-            return vec![MemberConfig { node: self.node, client: self.client.clone(), peer: self.peer.clone() }];
-        }
-        let mut members = self.members.clone();
+        let others = self.members.iter().filter(|member| member.node != self.node).map(|member| MemberConfig {
+            node: member.node,
+            client: advertise::of_other(&member.client),
+            peer: advertise::of_other(&member.peer),
+        });
+        let mut members: Vec<MemberConfig> = others.chain([advertise::own(self)]).collect();
         members.sort_by_key(|member| member.node);
         members
+    }
+
+    /// What may keep other machines from reaching this node, each in one line with its remedy. Resolves host names.
+    pub fn address_warnings(&self) -> Vec<String> {
+        advertise::warnings(self)
     }
 
     /// How many cores the node uses: as configured, or as many as its data directory was made for. A new one is made for half of
@@ -430,6 +456,21 @@ fn check_node(key: &'static str, node: u64) -> Result<(), ConfigError> {
 fn check_address(key: &'static str, address: &str) -> Result<(), ConfigError> {
     if !is_address(address) {
         return Err(value(key, address, "must be \"host:port\", for example \"127.0.0.1:7400\""));
+    }
+    Ok(())
+}
+
+fn check_advertised(key: &'static str, address: &str) -> Result<(), ConfigError> {
+    if address.is_empty() {
+        return Ok(());
+    }
+    check_address(key, address)?;
+    if advertise::wildcard(address).is_some() || address.ends_with(":0") {
+        return Err(value(
+            key,
+            address,
+            "nobody can connect there; name the host and the port at which others reach this node",
+        ));
     }
     Ok(())
 }

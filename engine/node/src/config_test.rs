@@ -50,6 +50,15 @@ fn values_have_bounds_and_a_remedy() {
     check(&with("client = \"[::1]:7400\""), "ok");
     check(&with("peer = \"a:70000\""), "peer = a:70000: must be \"host:port\"");
     check(&with("peer = \"127.0.0.1:7400\""), "peer = 127.0.0.1:7400: is the client address too");
+    check(&with("advertise_peer = \"a:1\"\nadvertise_client = \"a:2\""), "ok");
+    check(
+        &with("advertise_peer = \"a:1\"\nadvertise_client = \"a:1\""),
+        "advertise_peer = a:1: is advertise_client too",
+    );
+    check(&with("advertise_peer = \"a\""), "advertise_peer = a: must be \"host:port\"");
+    check(&with("advertise_peer = \"0.0.0.0:1\""), "advertise_peer = 0.0.0.0:1: nobody can connect there");
+    check(&with("advertise_client = \"[::]:1\""), "advertise_client = [::]:1: nobody can connect there");
+    check(&with("advertise_client = \"a:0\""), "advertise_client = a:0: nobody can connect there");
     check(&with("cores = 257"), "cores = 257: must be 0 to 256");
     check(&with("copies = 8"), "copies = 8: must be 0 to 7");
     check(&with("image_bytes_max = 0"), "image_bytes_max = 0: must be 1 to 1073741824");
@@ -73,6 +82,7 @@ fn members_are_distinct_and_name_this_node() {
     check(&pair(member(2, "b:1", "a:1")), "members.peer = a:1: appears twice");
     check(&pair(member(0, "b:1", "b:2")), "members.node = 0: must be at least 1");
     check(&with(&member(2, "b:1", "b:2")), "node = 1: is not among the members");
+    check(&with(&format!("join = \"b:1\"\n{}", member(2, "b:1", "b:2"))), "ok");
 }
 
 #[test]

@@ -12,6 +12,7 @@ use disk::{ChunkFiles, LogDevice, SnapshotFiles};
 use link::{Accepted, Keys, MeshSeat, Peers, Tasks};
 
 use logic::seam::io::{CoreNote, Ticket};
+use logic::seam::view::View;
 use proto::client::ClientRequest;
 use proto::grants::KeyId;
 use proto::ids::{Address, ClusterId, CoreId, Incarnation, LogIndex, NodeId};
@@ -24,7 +25,9 @@ use crate::ending::Ending;
 use crate::error::NodeError;
 use crate::hanging::Writes;
 use crate::inputs::Inputs;
+use crate::members::Members;
 use crate::outboxes::Outboxes;
+use crate::passing::Voucher;
 use crate::pools::Pools;
 use crate::queue::Queue;
 use crate::relays::Relays;
@@ -37,14 +40,16 @@ pub(crate) enum MeshItem {
     Note(CoreNote),
     /// A message without body from a shard of this node.
     Peer(PeerMessage),
-    /// A client that asked to be served by that core.
-    Client(Box<Accepted>, ClientRequest),
+    /// A client that asked to be served by that core, with the voucher of the node that has passed it on.
+    Client(Box<Accepted>, ClientRequest, Option<Voucher>),
     /// A peer's link to that core.
     Link(Box<Accepted>),
     /// From core 0: the cluster, and this node's incarnation.
     Cluster(ClusterId, Incarnation),
     /// From core 0: the address at which peers reach a node.
     PeerAddress(NodeId, Arc<str>),
+    /// To core 0, at the start: the client address of a node that knows where the members are.
+    Seek(String),
 }
 
 /// The files of the consensus group, on core 0, and their queued changes, which are made one after the other.
@@ -91,8 +96,8 @@ pub(crate) struct Core {
     pub(crate) relays: Relays,
     pub(crate) next_core: Cell<u16>, // on core 0: serves the next client that does not ask for a certain core
     pub(crate) peers: Peers,
-    pub(crate) waiting: Rc<Waiting>,          // for room in the queues of `peers`
-    pub(crate) members: RefCell<Vec<NodeId>>, // those whose links are accepted
+    pub(crate) waiting: Rc<Waiting>, // for room in the queues of `peers`
+    pub(crate) members: RefCell<Members>,
     pub(crate) belonging: Cell<Belonging>,
     pub(crate) belonging_changed: link::Event,
     pub(crate) refused: RefCell<Vec<NodeId>>, // whose refused links were reported to the operator
@@ -136,7 +141,19 @@ impl Core {
 
     /// Whether links from that node are accepted.
     pub(crate) fn is_member(&self, node: NodeId) -> bool {
-        self.members.borrow().contains(&node)
+        self.members.borrow().accepted.contains(&node)
+    }
+
+    /// What logic knows about the cluster.
+    pub(crate) fn view(&self) -> Arc<View> {
+        Arc::clone(&self.members.borrow().view)
+    }
+
+    /// Looks at a note that is on its way to this core's logic.
+    pub(crate) fn on_note(&self, note: &CoreNote) {
+        if let CoreNote::View(view) = note {
+            self.members.borrow_mut().view = Arc::clone(view);
+        }
     }
 
     /// Sets the address at which the cores of this node reach each other: its own listener, whatever address others
@@ -147,9 +164,12 @@ impl Core {
 
     /// Sets the address at which peers reach a node. From now on, the node counts as a member.
     pub(crate) fn set_peer_address(&self, node: NodeId, address: &str) {
+        if node == self.me.node {
+            return self.peers.advertise(address);
+        }
         self.peers.set_address(node, address);
-        if node != self.me.node && !self.is_member(node) {
-            self.members.borrow_mut().push(node);
+        if !self.is_member(node) {
+            self.members.borrow_mut().accepted.push(node);
         }
     }
 

@@ -1,16 +1,25 @@
-//! A start with `--join`: a new node asks one of the cluster for the others, before any core starts.
+//! A start with `--join`: a new node asks one of the cluster for the others, before any core starts. A member asks it again while
+//! it has no leader, since the others may have moved.
 
 use std::net::TcpListener;
+use std::rc::Rc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use client::KeySource;
-use proto::ids::ClusterId;
+use glommio::timer::sleep;
+use link::{Expected, MeshSeat, connect, within};
+use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
+use proto::frame::FrameLimits;
+use proto::ids::{ClusterId, CoreId, NodeId, RequestId};
+use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 
-use crate::beginning;
 use crate::config::{CLIENT_ADDRESS_DEFAULT, MemberConfig, NodeConfig, PEER_ADDRESS_DEFAULT};
+use crate::core::{Core, MeshItem};
 use crate::error::NodeError;
+use crate::limits::{SEEK_INTERVAL, SEEK_PATIENCE};
 use crate::stop::StopHandle;
+use crate::{advertise, asking, beginning};
 
 /// How long the cluster may take to answer. A service manager starts the node again after that.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -26,7 +35,7 @@ pub(crate) fn find_ports(config: &mut NodeConfig) {
     }
 }
 
-/// Completes the configuration with the cluster at `join`: its id and its members, and this node with the addresses where it listens.
+/// Completes the configuration with the cluster at `join`: its id and its members.
 pub(crate) fn find_cluster(config: &mut NodeConfig, stop: &StopHandle) -> Result<(), NodeError> {
     let address = config.join.clone();
     let key = config.key_file().map(|path| KeySource::File(path.to_owned()));
@@ -48,9 +57,14 @@ pub(crate) fn find_cluster(config: &mut NodeConfig, stop: &StopHandle) -> Result
                 let others = others.map(|member| MemberConfig {
                     node: member.node.0,
                     client: member.client_address.clone(),
-                    peer: member.peer_address.clone(),
+                    peer: match member.node == status.node {
+                        true => advertise::seen_from(&address, &member.peer_address),
+                        false => member.peer_address.clone(),
+                    },
                 });
-                let own = MemberConfig { node: config.node, client: config.client.clone(), peer: config.peer.clone() };
+                let own = config.members.iter().find(|member| member.node == config.node).cloned();
+                let (client, peer) = (config.client.clone(), config.peer.clone());
+                let own = own.unwrap_or(MemberConfig { node: config.node, client, peer });
                 (config.cluster, config.members) = (status.cluster, others.chain([own]).collect());
                 return Ok(());
             }
@@ -63,5 +77,48 @@ pub(crate) fn find_cluster(config: &mut NodeConfig, stop: &StopHandle) -> Result
         }
         tracing::debug!(address, error, "asking again for the members of the cluster");
         thread::sleep(PAUSE);
+    }
+}
+
+/// Has core 0 `seek` once it runs, if the configuration names a node to ask.
+#[allow(dead_code)]
+pub(crate) fn seek_later(config: &NodeConfig, seat: &MeshSeat<MeshItem>) {
+    if !config.join.is_empty() {
+        // Cannot fail: nothing was sent yet.
+        let _ = seat.send(CoreId(0), MeshItem::Seek(config.join.clone()));
+    }
+}
+
+/// On core 0: while this node has no leader, learns from the node at `address` where the members are.
+pub(crate) async fn seek(core: Rc<Core>, address: String) {
+    loop {
+        sleep(SEEK_INTERVAL).await;
+        let (view, cluster) = (core.view(), core.belonging.get().cluster);
+        if view.contact || cluster == ClusterId::UNKNOWN {
+            continue;
+        }
+        let Some(status) = within(SEEK_PATIENCE, status_at(&core, &address, cluster)).await.flatten() else { continue };
+        // Without a leader, that node is sure only of its own address.
+        let sure =
+            status.ring.members().iter().filter(|member| member.node == status.node || status.leader != NodeId(0));
+        for member in sure.filter(|member| member.node != core.me.node) {
+            if view.ring.member(member.node).is_none_or(|known| known.peer_address != member.peer_address) {
+                core.peers.learn_address(member.node, &member.peer_address);
+            }
+        }
+    }
+}
+
+async fn status_at(core: &Core, address: &str, cluster: ClusterId) -> Option<Box<NodeStatus>> {
+    let expected = core.keys.as_ref().map(|keys| Expected::any_node(keys.pair().client));
+    let connection = connect(address, SEEK_PATIENCE, expected.as_ref()).await.ok()?;
+    let mut reader = connection.reader(FrameLimits::CLIENT_REPLY);
+    let (version_min, version_max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MAX);
+    let hello =
+        ClientRequest::Hello { version_min, version_max, cluster, target: Target::Any, credentials: Vec::new() };
+    asking::ask(&connection, &mut reader, &hello).await.ok()?;
+    match asking::ask(&connection, &mut reader, &ClientRequest::Status { request: RequestId(1) }).await {
+        Ok(ClientReply::Status { status, .. }) => Some(status),
+        _ => None,
     }
 }

@@ -9,6 +9,8 @@
     reason = "they panic where nothing can be written, and end the node"
 )]
 
+mod advertise;
+mod asking;
 mod beginning;
 mod buffers;
 mod clients;
@@ -26,8 +28,10 @@ mod join;
 pub mod keys;
 pub mod limits;
 mod links;
+mod members;
 mod mesh;
 mod outboxes;
+mod passing;
 mod pools;
 mod queue;
 mod rejoin;

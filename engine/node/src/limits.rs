@@ -64,6 +64,19 @@ pub const RELAY_CONNECT: Duration = Duration::from_secs(3);
 pub const RELAY_WAIT: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(3600));
 /// A relay reports at most this often.
 pub const RELAY_REPORT_US: u64 = 500_000;
+/// Longest time to reach the home of a receiver whose connection is passed on. The receiver hears nothing meanwhile, and must not give up
+/// on this node.
+pub const PASS_CONNECT: Duration = Duration::from_secs(2);
+/// A connection that is passed on ends when one side takes no byte for this long. The home has a shorter limit of its own.
+pub const PASS_STALL: Duration = Duration::from_secs(300);
+/// How often such a connection checks that the other node is still up and trusted.
+pub const PASS_LOOK: Duration = Duration::from_millis(100);
+/// Other nodes whose names are resolved to learn from which address this machine reaches them.
+pub const NEIGHBOURS_RESOLVED_MAX: usize = 3;
+/// A node without a leader asks the node of its `join` this often where the members are.
+pub const SEEK_INTERVAL: Duration = Duration::from_secs(1);
+/// Longest time for that question.
+pub const SEEK_PATIENCE: Duration = Duration::from_secs(5);
 /// Pieces in which checksums over a chunk are computed, so that no task computes for much longer than 100 us at a time.
 pub const SUM_PIECE_BYTES: usize = 256 << 10;
 const _: () = assert!(TURN_INPUTS_MAX <= QUEUED_INPUTS_MAX);

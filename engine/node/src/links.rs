@@ -4,6 +4,7 @@
 //! both sides know their cluster, only `Bootstrap` messages pass. Once this node's cluster becomes known, older links
 //! end, and the other side opens them again.
 
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use disk::ChunkBuffer;
@@ -11,7 +12,7 @@ use futures_lite::future::or;
 use link::{Accepted, IncomingLink, LinkError, LinkMessage};
 
 use logic::seam::io::Input;
-use proto::codec::decode_peer_hello;
+use proto::codec::{decode_client_request, decode_peer_hello};
 use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, NodeId};
 use proto::limits::{LANE_CREDIT_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
@@ -21,10 +22,13 @@ use proto::tunnel::{has_name, name_of_node};
 use crate::core::{Core, MeshItem};
 use crate::keys::key_id;
 use crate::limits::REFUSALS_TOLD_MAX;
-use crate::pools;
+use crate::{clients, pools};
 
 /// On core 0: passes a new link to the core that it asks for.
 pub(crate) async fn place(core: Rc<Core>, accepted: Accepted) {
+    if let Ok(hello) = decode_client_request(&accepted.header, &accepted.meta) {
+        return clients::place_passed(core, accepted, hello).await;
+    }
     let to = match decode_peer_hello(&accepted.header, &accepted.meta) {
         Ok(hello) => hello.target.core,
         Err(error) => return tracing::debug!(peer = %accepted.peer, %error, "closed a connection that is not a link"),
@@ -69,7 +73,10 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
         Err(error) => return tracing::debug!(%peer, %error, "lost a new link"),
     };
     let hello = link.hello().clone();
-    core.peers.learn_address(hello.source.node, &hello.address);
+    if hello.source.node != core.me.node {
+        core.members.borrow_mut().has_visitor = true;
+        core.peers.learn_address(hello.source.node, &announced(&hello.address, peer));
+    }
     let only_bootstrap = ours == ClusterId::UNKNOWN || hello.cluster == ClusterId::UNKNOWN;
     let pool = core.pools.of_lane(hello.lane);
     let carried = async {
@@ -79,6 +86,17 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
     let outdated =
         core.belonging_changed.until(|| (core.belonging.get().cluster != ours || is_revoked()).then_some(()));
     or(carried, outdated).await;
+}
+
+/// Where a node is that names `address` and connects from `peer`. A wildcard or loopback means its own machine.
+fn announced(address: &str, peer: SocketAddr) -> String {
+    let machine = peer.ip().to_canonical();
+    match address.parse::<SocketAddr>() {
+        Ok(named) if named.ip().is_unspecified() || named.ip().is_loopback() && !machine.is_loopback() => {
+            SocketAddr::new(machine, named.port()).to_string()
+        }
+        _ => address.to_owned(),
+    }
 }
 
 /// Whether this is the first refusal of that node's link. The node tries again and again, and so may anyone.

@@ -7,7 +7,7 @@ use logic::seam::io::Input;
 use proto::ids::CoreId;
 
 use crate::core::{Core, MeshItem};
-use crate::{clients, links, route};
+use crate::{clients, join, links, route};
 
 /// Takes the items of the other cores, each core's in order, as fast as the shard takes its inputs.
 pub(crate) async fn receive(core: Rc<Core>) {
@@ -22,15 +22,19 @@ pub(crate) async fn receive(core: Rc<Core>) {
 
 async fn take(core: &Rc<Core>, from: CoreId, item: MeshItem) {
     match item {
-        MeshItem::Note(note) => core.inputs.push_when_room(Input::Core { from, note }).await,
+        MeshItem::Note(note) => {
+            core.on_note(&note);
+            core.inputs.push_when_room(Input::Core { from, note }).await;
+        }
         MeshItem::Peer(message) => {
             let input = route::from_own_node(core, from, message, None);
             core.inputs.push_when_room(input).await;
         }
-        MeshItem::Client(accepted, hello) => {
-            core.connections.spawn("client", clients::serve(core.clone(), *accepted, hello));
+        MeshItem::Client(accepted, hello, voucher) => {
+            core.connections.spawn("client", clients::serve(core.clone(), *accepted, hello, voucher));
         }
         MeshItem::Link(accepted) => core.connections.spawn("link", links::serve(core.clone(), *accepted)),
+        MeshItem::Seek(address) => core.attend("seek", join::seek(core.clone(), address)),
         MeshItem::Cluster(cluster, incarnation) => core.set_cluster(cluster, incarnation),
         MeshItem::PeerAddress(node, address) => core.set_peer_address(node, &address),
     }

@@ -13,7 +13,8 @@ use proto::codec::{Encoder, encode_client_reply};
 #[derive(Default)]
 pub(crate) struct Outboxes {
     open: RefCell<HashMap<ConnId, Outbox>>,
-    resting: RefCell<BTreeSet<ConnId>>, // from which nothing is read for a moment
+    resting: RefCell<BTreeSet<ConnId>>,  // from which nothing is read for a moment
+    welcomed: RefCell<BTreeSet<ConnId>>, // by logic, and they have not asked for anything yet
     encoder: RefCell<Encoder>,
 }
 
@@ -25,6 +26,7 @@ impl Outboxes {
 
     pub(crate) fn remove(&self, conn: ConnId) {
         self.resting.borrow_mut().remove(&conn);
+        self.welcomed.borrow_mut().remove(&conn);
         let outbox = self.open.borrow_mut().remove(&conn);
         // Dropped after the borrow has ended, since its content may wake tasks.
         drop(outbox);
@@ -33,6 +35,9 @@ impl Outboxes {
     /// `Effect::ClientSend`. A client that does not read its replies is disconnected.
     pub(crate) fn send(&self, conn: ConnId, reply: &ClientReply, body: Option<OutBody>) {
         let Some(outbox) = self.of(conn) else { return };
+        if matches!(reply, ClientReply::Welcome { .. }) {
+            self.welcomed.borrow_mut().insert(conn);
+        }
         if self.queue(&outbox, reply, body) == Err(SendError::Full) {
             let (bytes, frames) = (outbox.queued_bytes(), outbox.queued_frames());
             tracing::warn!(conn = conn.0, bytes, frames, "closed a client that does not read its answers");
@@ -64,6 +69,11 @@ impl Outboxes {
     pub(crate) fn take_rest(&self, conn: ConnId) -> bool {
         let mut resting = self.resting.borrow_mut();
         !resting.is_empty() && resting.remove(&conn)
+    }
+
+    /// Whether logic has admitted the client. Ask once, at its first request.
+    pub(crate) fn take_welcome(&self, conn: ConnId) -> bool {
+        self.welcomed.borrow_mut().remove(&conn)
     }
 
     /// The node stops: every connection ends once all its replies are sent.

@@ -87,6 +87,7 @@ pub(crate) async fn send_waiting(core: Rc<Core>) {
 /// `Effect::Tell`.
 pub(crate) fn tell(core: &Core, to: CoreId, note: CoreNote) {
     if to == core.me.core {
+        core.on_note(&note);
         core.inputs.push(Input::Core { from: to, note });
     } else {
         assert!(to.0 < core.cores, "core {} of {}", to.0, core.cores);

@@ -5,6 +5,7 @@ use std::io::{self, IoSlice};
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::Poll;
 
 use proto::frame::FrameLimits;
@@ -14,6 +15,7 @@ use crate::limits::{LINGER_BYTES_MAX, LINGER_TIMEOUT};
 use crate::listen::Slot;
 use crate::local::{breathe, within};
 use crate::outbox::{Outbox, WriteEnd, WriteError};
+use crate::raw::RawStream;
 use crate::reader::{FrameReader, ReadError};
 use crate::stream::Stream;
 
@@ -21,7 +23,7 @@ use crate::stream::Stream;
 pub struct Connection {
     stream: Stream,
     peer: SocketAddr,
-    _slot: Option<Slot>, // counts as one of the listener's connections until dropped
+    slot: Option<Slot>, // counts as one of the listener's connections until dropped
 }
 
 /// Why a connection ended.
@@ -49,7 +51,7 @@ impl Connection {
         tunnel: Option<Box<Tunnel>>,
         slot: Option<Slot>,
     ) -> io::Result<Connection> {
-        Ok(Connection { stream: Stream::adopt(descriptor, tunnel)?, peer, _slot: slot })
+        Ok(Connection { stream: Stream::adopt(descriptor, tunnel)?, peer, slot })
     }
 
     /// The other end's address.
@@ -60,6 +62,16 @@ impl Connection {
     /// The reader of this connection. Make only one.
     pub fn reader(&self, limits: FrameLimits) -> FrameReader {
         FrameReader::new(self.stream.clone(), limits)
+    }
+
+    /// Its bytes without regard to frames.
+    pub fn raw(&self) -> RawStream {
+        RawStream { stream: self.stream.clone(), slots: self.slot.as_ref().map(|slot| Arc::clone(&slot.slots)) }
+    }
+
+    /// Counts it as one of a listener's connections.
+    pub(crate) fn counted(self, slot: Slot) -> Connection {
+        Connection { slot: Some(slot), ..self }
     }
 
     /// Writes the frames of `outbox` while `reading` runs. The connection ends when either ends.

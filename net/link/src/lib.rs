@@ -20,9 +20,11 @@ pub mod measure;
 pub mod mesh;
 pub mod outbox;
 pub mod peers;
+pub mod raw;
 pub mod reader;
 pub mod secure;
 mod stream;
+mod whereabouts;
 
 pub use connection::{Connection, ConnectionEnd};
 pub use credit::{CreditGuard, CreditMeter};
@@ -34,5 +36,6 @@ pub use local::{Event, Tasks, breathe, guarded, within};
 pub use mesh::{MeshError, MeshSeat, mesh};
 pub use outbox::{OutBody, Outbox, SendError};
 pub use peers::{PeerEvent, PeerIdentity, PeerStats, Peers};
+pub use raw::RawStream;
 pub use reader::{BufferSource, Frame, FrameReader, FreshBuffers, ReadError, ReadStats, ReceivedBody};
 pub use secure::{Expected, KeyPair, Keys};

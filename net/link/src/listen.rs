@@ -239,13 +239,13 @@ impl Drop for Greeting {
 }
 
 /// Counts the open connections of a listener against its maximum.
-struct Slots {
+pub(crate) struct Slots {
     taken: AtomicUsize,
     max: usize,
 }
 
 impl Slots {
-    fn take(self: &Arc<Slots>) -> Option<Slot> {
+    pub(crate) fn take(self: &Arc<Slots>) -> Option<Slot> {
         let taken = self.taken.fetch_add(1, Ordering::Relaxed);
         let slot = Slot { slots: Arc::clone(self) };
         (taken < self.max).then_some(slot)
@@ -254,7 +254,7 @@ impl Slots {
 
 /// One counted connection. It is dropped together with the connection, on any core.
 pub(crate) struct Slot {
-    slots: Arc<Slots>,
+    pub(crate) slots: Arc<Slots>,
 }
 
 impl Drop for Slot {
@@ -302,6 +302,11 @@ impl Accepted {
     /// Moves the connection into this core's executor.
     pub fn into_connection(self) -> io::Result<Connection> {
         Connection::of(OwnedFd::from(self.stream), self.peer, self.tunnel, Some(self.slot))
+    }
+
+    /// Whether its listener has more than half of the connections that it may have.
+    pub fn is_half_full(&self) -> bool {
+        self.slot.slots.taken.load(Ordering::Relaxed) > self.slot.slots.max / 2
     }
 
     /// Whether the connection is encrypted.

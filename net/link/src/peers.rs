@@ -14,20 +14,23 @@ use std::collections::HashMap;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
+use futures_lite::future::or;
 use glommio::timer::sleep;
 use proto::codec::{Encoder, decode_link_credit, encode_peer_message};
 use proto::error::Refusal;
-use proto::ids::{Address, ClusterId, Incarnation, NodeId};
+use proto::ids::{Address, ClusterId, CoreId, Incarnation, NodeId};
 use proto::limits::{NODES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Lane, PeerHello, PeerMessage};
 
-use crate::connection::ConnectionEnd;
-use crate::dial::{DialError, Opened, open};
+use crate::connection::{Connection, ConnectionEnd};
+use crate::dial::{DialError, Opened, connect, open};
 use crate::limits::{OutboxLimits, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN};
-use crate::local::Tasks;
+use crate::local::{Event, Tasks};
 use crate::outbox::{OutBody, Outbox, SendError};
+use crate::raw::RawStream;
 use crate::reader::{FrameReader, FreshBuffers, ReadError};
 use crate::secure::{Expected, Keys};
+use crate::whereabouts::Whereabouts;
 
 /// How this core identifies itself when it dials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +103,9 @@ pub struct Peers {
 
 struct Inner {
     identity: Cell<PeerIdentity>,
-    addresses: RefCell<HashMap<NodeId, String>>,
+    addresses: RefCell<HashMap<NodeId, Whereabouts>>,
+    advertised: RefCell<String>, // where others reach this node
+    announced: Rc<Event>,        // a node has said where it is
     links: RefCell<HashMap<(Address, Lane), Rc<Link>>>,
     encoder: RefCell<Encoder>,
     stats: Cell<PeerStats>,
@@ -120,6 +125,8 @@ impl Peers {
         let inner = Inner {
             identity: Cell::new(identity),
             addresses: RefCell::default(),
+            advertised: RefCell::default(),
+            announced: Rc::new(Event::new()),
             links: RefCell::default(),
             encoder: RefCell::new(Encoder::new()),
             stats: Cell::default(),
@@ -129,17 +136,37 @@ impl Peers {
         Peers { inner: Rc::new(inner), tasks: Tasks::new() }
     }
 
-    /// Sets the address of `node`, "host:port". It is used from the next dial on. That of this node is told to the others.
+    /// Sets the address of `node`, "host:port". It is used from the next dial on. While dials fail, the first address that was set and
+    /// the one that the node names itself are tried, too.
     pub fn set_address(&self, node: NodeId, address: &str) {
-        self.inner.addresses.borrow_mut().insert(node, address.to_owned());
+        self.inner.addresses.borrow_mut().entry(node).or_default().set(address);
     }
 
-    /// Notes where a node says that it is, if nothing is known about it.
+    /// Sets the address at which others reach this node. Each new link tells it to them.
+    pub fn advertise(&self, address: &str) {
+        address.clone_into(&mut self.inner.advertised.borrow_mut());
+    }
+
+    /// Notes where a node says that it is.
     pub fn learn_address(&self, node: NodeId, address: &str) {
         let mut known = self.inner.addresses.borrow_mut();
-        if !address.is_empty() && known.len() < 2 * NODES_MAX {
-            known.entry(node).or_insert_with(|| address.to_owned());
+        if !address.is_empty() && (known.len() < 2 * NODES_MAX || known.contains_key(&node)) {
+            known.entry(node).or_default().announce(address);
+            drop(known);
+            self.inner.announced.notify();
         }
+    }
+
+    /// Opens a connection to the port for peers of `node` that is not a link, on behalf of `client`. It counts as one more connection of
+    /// the listener that accepted the client. `None` if that is full, or the node cannot be reached.
+    pub async fn connect_for(&self, client: &RawStream, node: NodeId, patience: Duration) -> Option<Connection> {
+        let (slot, address) = (client.take_slot()?, self.inner.address_of(node)?);
+        let expected = self.inner.keys.as_ref().map(|keys| Expected::node(keys, node));
+        let connected = connect(&address, patience, expected.as_ref()).await;
+        connected
+            .inspect_err(|error| self.inner.on_failed_at(node, &address, error))
+            .ok()
+            .map(|opened| opened.counted(slot))
     }
 
     /// Queues a message, with its body if it has one, and dials if there is no connection. After `Full`,
@@ -147,7 +174,7 @@ impl Peers {
     /// links were stopped.
     pub fn send(&self, to: Address, lane: Lane, message: &PeerMessage, body: Option<OutBody>) -> Result<(), SendError> {
         let inner = &self.inner;
-        if !inner.addresses.borrow().contains_key(&to.node) {
+        if inner.addresses.borrow().get(&to.node).is_none_or(|known| known.current().is_empty()) {
             inner.count(|stats| stats.refused_unknown += 1);
             return Err(SendError::Closed);
         }
@@ -237,7 +264,28 @@ impl Inner {
             start: identity.start,
             target: link.to,
             lane: link.lane,
-            address: self.addresses.borrow().get(&identity.source.node).cloned().unwrap_or_default(),
+            address: match self.advertised.borrow().as_str() {
+                "" => self.address_of(identity.source.node).unwrap_or_default(),
+                advertised => advertised.to_owned(),
+            },
+        }
+    }
+
+    fn address_of(&self, node: NodeId) -> Option<String> {
+        self.addresses.borrow().get(&node).map(|known| known.current().to_owned())
+    }
+
+    /// The next dial tries another address, if there is one.
+    fn on_failed_at(&self, node: NodeId, address: &str, error: &DialError) {
+        let mut addresses = self.addresses.borrow_mut();
+        let Some(known) = addresses.get_mut(&node) else { return };
+        if known.on_failed(address, Instant::now()) && self.identity.get().source.core == CoreId(0) {
+            tracing::warn!(
+                %error,
+                "{node} cannot be reached at {}. If it runs, that address is the cause: correct advertise_peer or members on \
+                 that node, or open the way to it",
+                known.all().join(" or ")
+            );
         }
     }
 
@@ -282,7 +330,7 @@ async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
         }
         let Some(inner_now) = inner.upgrade() else { return };
         let hello = inner_now.hello(&link);
-        let address = inner_now.addresses.borrow().get(&link.to.node).cloned();
+        let address = inner_now.address_of(link.to.node);
         let expected = inner_now.keys.as_ref().map(|keys| Expected::node(keys, link.to.node));
         // Do not keep the links alive while waiting: their owner may drop them.
         drop(inner_now);
@@ -293,16 +341,25 @@ async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
             Err(error) => {
                 was_connected = false;
                 pause = (pause * 2).clamp(REDIAL_PAUSE_MIN, REDIAL_PAUSE_MAX);
+                inner_now.on_failed_at(link.to.node, &address, &error);
                 inner_now.on_dial_failed(&link, error);
             }
             Ok(_) if link.outbox.is_closed() => return,
             Ok(opened) => {
                 (was_connected, pause) = (true, Duration::ZERO);
+                if let Some(known) = inner_now.addresses.borrow_mut().get_mut(&link.to.node) {
+                    known.on_reached(&address);
+                }
+                let announced = Rc::clone(&inner_now.announced);
                 inner_now.count(|stats| stats.connected += 1);
                 (inner_now.on_event)(PeerEvent::Connected { to: link.to, lane: link.lane });
                 drop(inner_now);
                 let begun = Instant::now();
-                let end = carry(opened, &link.outbox).await;
+                let is_wrong = |inner: Rc<Inner>| {
+                    inner.addresses.borrow().get(&link.to.node).is_some_and(|known| known.rules_out(&address))
+                };
+                let moved = announced.until(|| inner.upgrade().is_some_and(is_wrong).then_some(ReadError::Closed));
+                let end = carry(opened, &link.outbox, moved).await;
                 if begun.elapsed() < REDIAL_PAUSE_MAX {
                     // Do not dial in a tight loop if the other end welcomes and closes at once.
                     pause = REDIAL_PAUSE_MIN;
@@ -315,10 +372,11 @@ async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
     }
 }
 
-async fn carry(opened: Opened, outbox: &Outbox) -> ConnectionEnd {
+/// Ends with the connection, or when the node has `moved`.
+async fn carry(opened: Opened, outbox: &Outbox, moved: impl Future<Output = ReadError>) -> ConnectionEnd {
     let Opened { connection, mut reader, credit } = opened;
     outbox.restart(credit);
-    connection.carry(outbox, hear_credit(&mut reader, outbox)).await
+    connection.carry(outbox, or(hear_credit(&mut reader, outbox), moved)).await
 }
 
 /// Applies the credit that the listener grants, until the link ends.

@@ -1,11 +1,12 @@
 //! Tells the operator which nodes a starting node waits for: once after a while, then rarely, until it has a cluster
-//! and reaches another node.
+//! and reaches another node. Also tells if no other node gets through to this one.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_lite::future::zip;
 use glommio::timer::sleep;
 
 use logic::group::membership::bootstrap::voters_of;
@@ -24,6 +25,27 @@ pub(super) type Reached = Rc<RefCell<BTreeSet<NodeId>>>;
 
 /// On core 0: reports until the node waits for no other.
 pub(super) async fn tell(core: Rc<Core>, members: Vec<InitialMember>, reached: Reached, is_admitted: bool) {
+    let own = members.iter().find(|member| member.node == core.me.node).map_or("", |own| &own.peer_address);
+    zip(tell_missing(&core, &members, &reached, is_admitted), tell_unreached(&core, own, &reached)).await;
+}
+
+/// Nodes answer over links of their own. So a node that reaches others and is never dialled has most likely given a wrong address.
+async fn tell_unreached(core: &Core, address: &str, reached: &Reached) {
+    let has_visitor = || core.members.borrow().has_visitor;
+    while !has_visitor() {
+        let other = reached.borrow().iter().copied().find(|node| *node != core.me.node);
+        sleep(FIRST).await;
+        if let Some(other) = other.filter(|_| !has_visitor()) {
+            tracing::warn!(
+                "this node reaches {other}, but no node has connected to it: check that they can reach it at {address}. If they \
+                 reach it at another address, set advertise_peer"
+            );
+            sleep(AGAIN).await;
+        }
+    }
+}
+
+async fn tell_missing(core: &Core, members: &[InitialMember], reached: &Reached, is_admitted: bool) {
     let mut wait = FIRST;
     loop {
         sleep(wait).await;
@@ -31,7 +53,7 @@ pub(super) async fn tell(core: Rc<Core>, members: Vec<InitialMember>, reached: R
         let text = if is_admitted && !is_formed {
             Some("waiting for the leader to admit this node: check that a majority of the voters run".to_owned())
         } else {
-            words(&members, core.me.node, &reached.borrow(), is_formed)
+            words(members, core.me.node, &reached.borrow(), is_formed)
         };
         let Some(text) = text else { return };
         tracing::warn!("{text}");

@@ -1,0 +1,212 @@
+//! Where others reach this node, which need not be where it listens.
+//!
+//! For each of its two ports, the first of these counts: `advertise_client` or `advertise_peer`, the node's own entry in `members`,
+//! where it listens. A wildcard such as `0.0.0.0` says nothing to another machine, so an address of this machine takes its place:
+//! the one from which it reaches the other nodes.
+
+use std::fs;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+use crate::config::{MemberConfig, NodeConfig, resolve};
+use crate::limits::NEIGHBOURS_RESOLVED_MAX;
+
+/// One of the two ports of a node.
+struct Port<'a> {
+    /// Its name in the configuration.
+    key: &'static str,
+    listens: &'a str,
+    /// What the operator said about how it is reached. It may be a wildcard.
+    named: &'a str,
+}
+
+/// This node as the cluster is to record it. Neither address is a wildcard. May wait for the resolver.
+pub(crate) fn own(config: &NodeConfig) -> MemberConfig {
+    let [client, peer] = ports(config).map(|port| port.reached_at(config));
+    MemberConfig { node: config.node, client, peer }
+}
+
+/// What may keep other machines from reaching this node, each with its remedy. May wait for the resolver.
+pub(crate) fn warnings(config: &NodeConfig) -> Vec<String> {
+    ports(config).iter().filter_map(|port| port.warning(config)).collect()
+}
+
+/// The parts of "host:port" if the host is `0.0.0.0` or `[::]`.
+pub(crate) fn wildcard(address: &str) -> Option<SocketAddr> {
+    address.parse::<SocketAddr>().ok().filter(|socket| socket.ip().to_canonical().is_unspecified())
+}
+
+/// The address of another node. Whoever dials a wildcard reaches its own machine, so that is what it means.
+pub(crate) fn of_other(address: &str) -> String {
+    wildcard(address).map_or_else(|| address.to_owned(), |any| SocketAddr::new(loopback(any), any.port()).to_string())
+}
+
+/// The address that a node names for itself, as seen from a machine that reached it at `asked`. If it only holds on the node's own
+/// machine, the host that worked takes its place.
+pub(crate) fn seen_from(asked: &str, address: &str) -> String {
+    let is_local = |socket: &SocketAddr| socket.ip().is_loopback() || socket.ip().is_unspecified();
+    match address.parse().ok().filter(is_local) {
+        Some(socket) if loopback_of(asked).is_none() => format!("{}:{}", host_of(asked), socket.port()),
+        _ => of_other(address),
+    }
+}
+
+fn ports(config: &NodeConfig) -> [Port<'_>; 2] {
+    let entry = config.members.iter().find(|member| member.node == config.node);
+    let client = ("client", &config.client, &config.advertise_client, entry.map(|entry| &entry.client));
+    let peer = ("peer", &config.peer, &config.advertise_peer, entry.map(|entry| &entry.peer));
+    [client, peer].map(|(key, listens, advertised, listed)| {
+        let named = if advertised.is_empty() { listed.unwrap_or(listens) } else { advertised };
+        Port { key, listens, named }
+    })
+}
+
+impl Port<'_> {
+    fn reached_at(&self, config: &NodeConfig) -> String {
+        let Some(named) = wildcard(self.named) else { return self.named.to_owned() };
+        match wildcard(self.listens) {
+            Some(any) => SocketAddr::new(machine_address(config, any), named.port()).to_string(),
+            None => format!("{}:{}", host_of(self.listens), named.port()),
+        }
+    }
+
+    fn warning(&self, config: &NodeConfig) -> Option<String> {
+        let (Port { key, listens, named }, reached_at) = (self, self.reached_at(config));
+        if wildcard(named).is_some() && wildcard(listens).is_some() {
+            return Some(format!(
+                "{key} = {listens} stands for all addresses of this machine, so others are told to reach it at {reached_at}. If they \
+                 cannot, set advertise_{key}"
+            ));
+        }
+        let is_elsewhere = || neighbours(config).any(|neighbour| !neighbour.ip().is_loopback());
+        // A proxy on this machine may stand in front of a port on loopback. Then the node is reached at another address.
+        let ip = loopback_of(&reached_at)?;
+        let host = host_of(&reached_at);
+        let is_name = reached_at.parse::<SocketAddr>().is_err() && host != "localhost";
+        match is_name {
+            true if loopback_of(listens).is_some() => Some(format!(
+                "{key} = {listens}: on this machine {host} resolves to {ip}, so the node listens on loopback, where other machines \
+                 cannot reach it. Set {key} to an address of this machine or to 0.0.0.0, and advertise_{key} to {reached_at}"
+            )),
+            false if is_elsewhere() => Some(format!(
+                "others are told to reach this node at {reached_at}, which other machines cannot: set {key} or advertise_{key} to \
+                 an address that they can reach"
+            )),
+            _ => None,
+        }
+    }
+}
+
+/// The address of this machine that others most likely reach, for a listener at `any`.
+fn machine_address(config: &NodeConfig, any: SocketAddr) -> IpAddr {
+    let routes = fs::read_to_string("/proc/net/route").unwrap_or_default();
+    let routed = route_targets(&routes).into_iter().map(|target| SocketAddr::from((target, any.port())));
+    // A listener at `[::]` takes both families.
+    let mut targets = neighbours(config).chain(routed).filter(|target| target.is_ipv4() || any.is_ipv6());
+    targets.find_map(source_toward).unwrap_or_else(|| loopback(any))
+}
+
+/// Where some other nodes are, as far as their names resolve.
+fn neighbours(config: &NodeConfig) -> impl Iterator<Item = SocketAddr> {
+    let others = config.members.iter().filter(|member| member.node != config.node).map(|member| &member.peer);
+    let named = Some(&config.join).into_iter().filter(|join| !join.is_empty()).chain(others);
+    named.take(NEIGHBOURS_RESOLVED_MAX).flat_map(|address| resolve(&of_other(address)).unwrap_or_default())
+}
+
+/// An address on each route of the kernel's table, the default route first.
+fn route_targets(table: &str) -> Vec<Ipv4Addr> {
+    let address = |hex: &str| u32::from_str_radix(hex, 16).ok().map(|raw| u32::from_be_bytes(raw.to_ne_bytes()));
+    let route = |line: &str| {
+        let mut columns = line.split_whitespace().skip(1).map(address);
+        let (network, gateway) = (columns.next()??, columns.next()??);
+        Some((network != 0, Ipv4Addr::from(if gateway == 0 { network | 1 } else { gateway })))
+    };
+    let mut routes: Vec<_> = table.lines().filter_map(route).collect();
+    routes.sort_by_key(|(is_not_default, _)| *is_not_default);
+    routes.into_iter().map(|(_, target)| target).collect()
+}
+
+/// The address from which this machine would send to `target`. Nothing is sent.
+fn source_toward(target: SocketAddr) -> Option<IpAddr> {
+    let any: IpAddr = if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect(target).ok()?;
+    Some(socket.local_addr().ok()?.ip()).filter(|source| !source.is_unspecified())
+}
+
+/// What `address` resolves to, if that is loopback. A listener takes the first result, too.
+fn loopback_of(address: &str) -> Option<IpAddr> {
+    resolve(address).ok()?.first().map(SocketAddr::ip).filter(IpAddr::is_loopback)
+}
+
+fn loopback(like: SocketAddr) -> IpAddr {
+    if like.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() }
+}
+
+fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    /// Node 1 with these settings for peers, and node 2 at `other`.
+    fn config(listens: &str, listed: &str, advertised: &str, other: &str) -> NodeConfig {
+        let mut config = NodeConfig::new(1, "/tmp/a");
+        (config.peer, config.advertise_peer) = (listens.to_owned(), advertised.to_owned());
+        let member = |node, peer: &str| MemberConfig { node, client: "192.0.2.9:1".to_owned(), peer: peer.to_owned() };
+        config.members = vec![member(2, other)];
+        config.members.extend((!listed.is_empty()).then(|| member(1, listed)));
+        config.advertise_client = "192.0.2.1:1".to_owned();
+        config
+    }
+
+    #[test]
+    fn setting_goes_before_the_list_of_members_and_that_before_the_listener() {
+        let check = |listens, listed, advertised, expected: &str| {
+            assert_eq!(own(&config(listens, listed, advertised, "127.0.0.1:9")).peer, expected);
+        };
+        check("0.0.0.0:1", "listed:2", "advertised:3", "advertised:3");
+        check("0.0.0.0:1", "listed:2", "", "listed:2");
+        check("listens:1", "", "", "listens:1");
+        check("listens:1", "0.0.0.0:2", "", "listens:2");
+        check("0.0.0.0:1", "0.0.0.0:2", "", "127.0.0.1:2");
+        check("0.0.0.0:1", "", "", "127.0.0.1:1");
+        check("[::]:1", "", "", "127.0.0.1:1");
+    }
+
+    #[test]
+    fn address_that_other_machines_cannot_use_is_named() {
+        let check = |listens, advertised, other, expected: &str| {
+            let said = warnings(&config(listens, "", advertised, other)).join("\n");
+            assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{said:?}, not {expected:?}");
+        };
+        check("0.0.0.0:1", "", "127.0.0.1:9", "told to reach it at 127.0.0.1:1. If they cannot, set advertise_peer");
+        check("0.0.0.0:1", "192.0.2.1:1", "192.0.2.2:9", "");
+        check("127.0.0.1:1", "", "127.0.0.1:9", "");
+        check("localhost:1", "", "127.0.0.1:9", "");
+        check("127.0.0.1:1", "", "192.0.2.2:9", "at 127.0.0.1:1, which other machines cannot");
+        check("127.0.0.1:1", "192.0.2.1:1", "192.0.2.2:9", "");
+        // To the resolver, "127.1" is a name for 127.0.0.1.
+        check("127.1:1", "", "192.0.2.2:9", "on this machine 127.1 resolves to 127.0.0.1");
+        check("0.0.0.0:1", "127.1:1", "192.0.2.2:9", "");
+    }
+
+    #[test]
+    fn host_that_answered_replaces_an_address_that_holds_only_there() {
+        assert_eq!(seen_from("192.0.2.1:1", "0.0.0.0:2"), "192.0.2.1:2");
+        assert_eq!(seen_from("192.0.2.1:1", "127.0.0.1:2"), "192.0.2.1:2");
+        assert_eq!(seen_from("192.0.2.1:1", "192.0.2.7:2"), "192.0.2.7:2");
+        assert_eq!(seen_from("127.0.0.1:1", "127.0.0.5:2"), "127.0.0.5:2");
+        assert_eq!(seen_from("127.0.0.1:1", "0.0.0.0:2"), "127.0.0.1:2");
+    }
+
+    #[test]
+    fn default_route_is_tried_first() {
+        let hex = |address: [u8; 4]| format!("{:08X}", u32::from_ne_bytes(address));
+        let (network, gateway) = (hex([10, 1, 0, 0]), hex([192, 0, 2, 1]));
+        let table = format!("Iface\tDestination\tGateway\neth1\t{network}\t00000000\neth0\t00000000\t{gateway}\n");
+        assert_eq!(route_targets(&table), [Ipv4Addr::new(192, 0, 2, 1), Ipv4Addr::new(10, 1, 0, 1)]);
+    }
+}

@@ -1,0 +1,195 @@
+//! Passes the connection of a receiver on to its home, for a client that cannot reach the home itself.
+//!
+//! ```text
+//! receiver                 this node                            home, at its port for peers
+//! Hello -----------------> Welcome
+//! OpenInbox -------------> Hello, with a voucher -------------> Welcome
+//!          requests ------------------------------------------>
+//!          <-------------- bytes, unread ----------------------- replies and images
+//! ```
+//! The home serves the connection like any other: it alone decides which session of an inbox is the newest, and judges each request by
+//! the client's key. It never passes the connection on again. If passing fails, logic answers `NotHome`.
+//!
+//! The voucher stands in the `credentials` of the hello, and says whom this node has authenticated. With keys, the home believes it only
+//! if the connection shows the certificate of that member.
+//!
+//! ```text
+//! "pass" | node, u64 little-endian | 0 anyone, 1 client, 2 administrator, 3 node | id of the key, 32 bytes
+//! ```
+//! Bounds: a passed connection counts twice at this node's port for clients and has one buffer. The home takes none while its port for
+//! peers is half full.
+
+use std::future;
+
+use futures_lite::future::or;
+use glommio::timer::sleep;
+use link::{Accepted, Connection, FrameReader, FreshBuffers, RawStream, ReadError, within};
+
+use logic::seam::io::Caller;
+use logic::seam::view::View;
+use proto::client::{ClientReply, ClientRequest, Target};
+use proto::codec::decode_client_request;
+use proto::frame::FrameLimits;
+use proto::grants::KeyId;
+use proto::ids::NodeId;
+use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use proto::links::is_outbox;
+use proto::tunnel::{has_name, name_of_node};
+
+use crate::asking;
+use crate::core::Core;
+use crate::keys::key_id;
+use crate::limits::{PASS_CONNECT, PASS_LOOK, PASS_STALL};
+
+const MAGIC: &[u8; 4] = b"pass";
+
+/// The word of a member about who has connected to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Voucher {
+    node: NodeId,
+    pub(crate) caller: Caller,
+}
+
+impl Voucher {
+    /// The voucher in the hello of a connection to the port for peers, if there is one and it can be believed.
+    pub(crate) fn of(core: &Core, accepted: &Accepted, hello: &ClientRequest) -> Option<Voucher> {
+        let ClientRequest::Hello { credentials, .. } = hello else { return None };
+        let voucher = Voucher::decode(credentials)?;
+        let is_proven = match (&core.keys, voucher.caller) {
+            (None, caller) => caller == Caller::Anyone,
+            (Some(_), Caller::Anyone) => false,
+            (Some(_), _) => accepted.certificate().is_some_and(|shown| has_name(shown, &name_of_node(voucher.node))),
+        };
+        let key = accepted.certificate().map(|shown| key_id(shown));
+        (is_proven && voucher.holds(core, key)).then_some(voucher)
+    }
+
+    /// Ends when its node is removed, or that node's `key` is revoked.
+    pub(crate) async fn until_void(&self, core: &Core, key: Option<KeyId>) {
+        while self.holds(core, key) {
+            sleep(PASS_LOOK).await;
+        }
+    }
+
+    fn holds(&self, core: &Core, key: Option<KeyId>) -> bool {
+        core.view().ring.member(self.node).is_some() && !key.is_some_and(|key| core.is_revoked(&key))
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let (kind, KeyId(key)) = match self.caller {
+            Caller::Anyone => (0, KeyId([0; 32])),
+            Caller::Client(key) => (1, key),
+            Caller::Administrator(key) => (2, key),
+            Caller::Node(key) => (3, key),
+        };
+        [&MAGIC[..], &self.node.0.to_le_bytes(), &[kind], &key].concat()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Voucher> {
+        let (node, rest) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let (kind, key) = rest.split_first()?;
+        let key = KeyId(key.try_into().ok()?);
+        let callers = [Caller::Anyone, Caller::Client(key), Caller::Administrator(key), Caller::Node(key)];
+        Some(Voucher { node: NodeId(u64::from_le_bytes(*node)), caller: *callers.get(usize::from(*kind))? })
+    }
+}
+
+/// A connection to the home of a receiver, which has welcomed it.
+pub(crate) struct Passage {
+    home: NodeId,
+    connection: Connection,
+}
+
+impl Passage {
+    /// Connects to the home of `name` for `caller`. `None` if that is this node, or it cannot be reached.
+    pub(crate) async fn open(core: &Core, client: &RawStream, name: &str, caller: Caller) -> Option<Passage> {
+        let home = home_elsewhere(&core.view(), core.me.node, name)?;
+        let hello = ClientRequest::Hello {
+            version_min: PROTOCOL_VERSION_MIN,
+            version_max: PROTOCOL_VERSION_MAX,
+            cluster: core.belonging.get().cluster,
+            target: Target::Client(name.to_owned()),
+            credentials: Voucher { node: core.me.node, caller }.encode(),
+        };
+        let connect = async {
+            let connection = core.peers.connect_for(client, home, PASS_CONNECT).await?;
+            // The home says nothing after its welcome until it is asked, so the reader takes no further byte.
+            let mut reader = connection.reader(FrameLimits::CLIENT_REPLY);
+            match asking::ask(&connection, &mut reader, &hello).await {
+                Ok(ClientReply::Welcome { node, .. }) if node == home => Some(Passage { home, connection }),
+                answer => {
+                    tracing::debug!(%home, name, ?answer, "the home does not take a connection that is passed on");
+                    None
+                }
+            }
+        };
+        let given_up = async {
+            until_down(core, home).await;
+            None
+        };
+        within(PASS_CONNECT, or(connect, given_up)).await.flatten()
+    }
+
+    /// Carries `first`, further requests and all replies, until either end closes or the home counts as down. Nothing else may write to
+    /// `client` meanwhile.
+    pub(crate) async fn carry(self, core: &Core, first: ClientRequest, reader: &mut FrameReader, client: &RawStream) {
+        let replies = async {
+            let end = self.connection.raw().pour_into(client, PASS_STALL).await;
+            tracing::debug!(home = %self.home, ?end, "a connection that was passed on ended");
+        };
+        or(or(replies, self.carry_requests(first, reader)), until_down(core, self.home)).await;
+    }
+
+    async fn carry_requests(&self, mut request: ClientRequest, reader: &mut FrameReader) {
+        loop {
+            match within(PASS_STALL, asking::write(&self.connection, &request)).await {
+                Some(Ok(())) => {}
+                // The home has closed. Its last reply says why, and may still be under way.
+                Some(Err(_)) => return future::pending().await,
+                None => return,
+            }
+            request = match next_request(reader).await {
+                // Uploads are not passed on, and `Begin` is the only way to one.
+                Ok(ClientRequest::Begin(_) | ClientRequest::Chunk(_)) | Err(_) => return,
+                Ok(request) => request,
+            };
+        }
+    }
+}
+
+async fn next_request(reader: &mut FrameReader) -> Result<ClientRequest, ReadError> {
+    let frame = reader.next(&FreshBuffers).await?;
+    Ok(decode_client_request(&frame.header, frame.meta)?)
+}
+
+/// The home of `name`, if it is another node. Without a leader, the ring may be out of date.
+fn home_elsewhere(view: &View, own: NodeId, name: &str) -> Option<NodeId> {
+    let home = view.ring.home(name).filter(|_| view.contact && !is_outbox(name))?;
+    (home.node != own).then_some(home.node)
+}
+
+/// A machine that loses power closes no connection.
+async fn until_down(core: &Core, node: NodeId) {
+    while core.view().ring.member(node).is_some_and(|member| member.up) {
+        sleep(PASS_LOOK).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn voucher_is_read_back_and_nothing_else_is_one() {
+        let key = KeyId([7; 32]);
+        for caller in [Caller::Anyone, Caller::Client(key), Caller::Administrator(key), Caller::Node(key)] {
+            let voucher = Voucher { node: NodeId(3), caller };
+            let mut bytes = voucher.encode();
+            assert_eq!(Voucher::decode(&bytes), Some(voucher));
+            assert!((0..bytes.len()).all(|end| Voucher::decode(&bytes[..end]).is_none()));
+            assert_eq!(Voucher::decode(&[&bytes[..], &[0]].concat()), None);
+            bytes[12] = 4;
+            assert_eq!(Voucher::decode(&bytes), None);
+        }
+    }
+}
