@@ -81,7 +81,6 @@ pub(crate) fn find_cluster(config: &mut NodeConfig, stop: &StopHandle) -> Result
 }
 
 /// Has core 0 `seek` once it runs, if the configuration names a node to ask.
-#[allow(dead_code)]
 pub(crate) fn seek_later(config: &NodeConfig, seat: &MeshSeat<MeshItem>) {
     if !config.join.is_empty() {
         // Cannot fail: nothing was sent yet.

@@ -107,6 +107,7 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
             tracing::warn!(address, "whoever reaches this address can read and delete all images: the node has no key");
         }
     }
+    config.address_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     if let Err(error) = descriptors::raise() {
         tracing::warn!(%error, "the limit of open files cannot be raised");
     }
@@ -187,7 +188,9 @@ fn start_cores(
         peers_max: usize::try_from(connections.peers).unwrap_or(usize::MAX),
     });
     let (mut threads, mut goes) = (Vec::new(), Vec::new());
-    for (seat, core) in mesh(cores).into_iter().zip(0..) {
+    let seats = mesh(cores);
+    join::seek_later(config, &seats[0]);
+    for (seat, core) in seats.into_iter().zip(0..) {
         let (go_sender, go) = mpsc::channel();
         let core_start = CoreStart {
             config: shard_config(config, core, cores)?,

@@ -55,6 +55,8 @@ fn configuration(arguments: NodeArguments) -> Result<NodeConfig, NodeError> {
     }
     replace(&mut config.client, arguments.client);
     replace(&mut config.peer, arguments.peer);
+    replace(&mut config.advertise_client, arguments.advertise_client);
+    replace(&mut config.advertise_peer, arguments.advertise_peer);
     replace(&mut config.cores, arguments.cores);
     replace(&mut config.copies, arguments.copies);
     replace(&mut config.image_bytes_max, arguments.image_bytes_max);
