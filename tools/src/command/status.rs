@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use client::{ClientError, Look, Options};
+use client::{Client, ClientError, Look, Options, Routing};
 use node::keys::valid_until_ms;
 use proto::client::{NodeStatus, RelayStatus, RoleKind};
 use proto::error::Refusal;
@@ -53,9 +53,11 @@ struct Picture {
     silent: Vec<Silent>,
     // The newest ring.
     ring: Ring,
+    // Few voters answered, but a record was committed: the others are only out of this machine's reach.
+    commits: bool,
 }
 
-/// Asks and prints. Fails if no majority of the voters answered.
+/// Asks and prints. Fails unless a majority of the voters runs.
 pub fn run(arguments: &StatusArguments) -> Result<(), Failure> {
     let mut options = connect::options(&arguments.nodes)?;
     options.deadline = options.deadline.map(|patience| patience.min(PATIENCE_MAX));
@@ -107,7 +109,16 @@ fn look(options: &Options) -> Picture {
         let unseen = picture.ring.members().iter().filter(|member| !picture.nodes.contains_key(&member.node));
         next = unseen.map(|member| member.client_address.clone()).filter(|address| !address.is_empty()).collect();
     }
+    picture.commits = !picture.has_majority() && commits(options, &picture);
     picture
+}
+
+/// Whether a node that answered and knows a leader gets a record committed.
+fn commits(options: &Options, picture: &Picture) -> bool {
+    let led = picture.nodes.values().filter(|(_, status)| status.leader.0 > 0);
+    let nodes: Vec<String> = led.map(|(address, _)| address.clone()).collect();
+    let options = Options { nodes, routing: Routing::Fixed, ..options.clone() };
+    !options.nodes.is_empty() && Client::new(options).and_then(|mut client| client.probe(&[])).is_ok()
 }
 
 fn ask_all(options: &Options, addresses: &[String]) -> Vec<Told> {
@@ -135,7 +146,8 @@ fn ask_all(options: &Options, addresses: &[String]) -> Vec<Told> {
 
 fn silent(address: &str, error: &ClientError) -> Silent {
     let Failure { cause, text } = connect::failure(error);
-    let is_forming = matches!(error, ClientError::Refused { refusal: Refusal::NotReady, .. });
+    let is_forming =
+        matches!(error, ClientError::Refused { refusal: Refusal::NotReady, text } if text.contains("not formed"));
     let failure = match error {
         ClientError::Connection { text, .. } => Failure::new(cause, text), // The address is printed beside it.
         ClientError::Refused { text, .. } if is_forming => Failure::new(cause, text),
@@ -206,7 +218,7 @@ impl Picture {
         }
         match self.voters() {
             (_, 0) => Err(Failure::new(Cause::Unreachable, NOT_FORMED)),
-            (answered, all) if answered * 2 > all => Ok(()),
+            _ if self.has_majority() => Ok(()),
             (answered, all) => Err(Failure::new(
                 Cause::Unreachable,
                 format!(
@@ -263,7 +275,7 @@ impl Picture {
 
     fn has_majority(&self) -> bool {
         let (answered, all) = self.voters();
-        answered * 2 > all
+        answered * 2 > all || self.commits
     }
 
     /// The leader, if a majority answered. Otherwise the nodes that answered may be out of date, or there may be no leader.
@@ -400,6 +412,19 @@ impl Picture {
         // Without any answer, the error lists them.
         for silent in self.silent.iter().filter(|_| !self.nodes.is_empty()) {
             say!("{} does not answer: {}", silent.address, silent.failure.text);
+        }
+        for member in self.ring.members().iter().filter(|_| self.has_majority()) {
+            let (node, client, peer) = (member.node, &member.client_address, &member.peer_address);
+            match (member.up, self.nodes.contains_key(&node)) {
+                (true, false) => say!(
+                    "{node} counts as up, but is not reached at {client} from here; if it should be, check its advertise_client"
+                ),
+                (false, true) => say!(
+                    "{node} runs, but counts as down; if that lasts, the other nodes may not reach it at {peer}: check its \
+                     advertise_peer"
+                ),
+                _ => {}
+            }
         }
     }
 
