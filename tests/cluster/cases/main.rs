@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod addresses;
 mod basics;
 mod crashes;
 mod crowd;
@@ -21,6 +22,7 @@ mod logs;
 mod majority;
 mod members;
 mod mistakes;
+mod one_address;
 mod pauses;
 mod receiving;
 mod rejoin;

@@ -383,6 +383,39 @@ fn first_connection_to_another_node_goes_on_to_the_home() {
 }
 
 #[test]
+fn receiver_that_cannot_reach_its_home_stays_at_the_given_address() {
+    // A round trip takes 600 ms, and the home's address swallows every packet. Later the home changes, and the connection breaks.
+    let name = client_of(2);
+    let session = InboxSession::new(options(&["a"], Routing::Home), &name, None).unwrap();
+    check(
+        Script { session, links: Links::default(), name, text: String::new() },
+        "0 start
+         900 up 1
+         2950 tick
+         3800 up 3
+         4400 opened 0
+         4500 moved 2 2
+         4700 tick
+         5500 up 1
+         6100 opened 0
+         6200 drop
+         6300 tick",
+        "connect a for ME
+         close
+         connect b for ME
+         close
+         connect a for ME
+         open inbox of ME
+         ! opened b4 acked 0
+         close
+         connect a for ME
+         open inbox of ME
+         ! opened b4 acked 0
+         connect a for ME",
+    );
+}
+
+#[test]
 fn while_the_home_is_down_others_are_asked_until_the_ring_names_a_new_one() {
     let name = client_of(2);
     let session = InboxSession::new(options(&["a"], Routing::Home), &name, None).unwrap();

@@ -1,0 +1,137 @@
+//! Nodes that come back at other addresses, and addresses at which they cannot be reached.
+
+use std::fs;
+
+use client::{Routing, Sender};
+use cluster::address::{free_ports, own_address};
+use cluster::{Cluster, Ledger, Problem, Setup};
+use tempfile::TempDir;
+
+use crate::setup::{HELIO, PATIENCE, helio, receive_and_check, register, send};
+
+/// Gives the nodes of `setup` keys, which last as long as the folder.
+pub fn add_keys(setup: &mut Setup) -> TempDir {
+    let (keys, nodes) = (tempfile::tempdir().unwrap(), (setup.nodes + setup.spare).to_string());
+    helio("", &["keys", "init", "--nodes", &nodes, "--dir", keys.path().to_str().unwrap()]).ok();
+    setup.keys = Some(keys.path().to_owned());
+    keys
+}
+
+/// Sends one more image.
+fn send_one(cluster: &Cluster, ledger: &mut Ledger, name: &str) {
+    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    send(&sender, ledger, name, &["gallery"], 100_000);
+}
+
+/// Waits until every node is up, and all know each one by the addresses in its configuration.
+fn wait_recorded(cluster: &mut Cluster) {
+    cluster.wait_ready(PATIENCE).unwrap();
+    let recorded = |cluster: &mut Cluster| {
+        for number in cluster.running() {
+            for member in cluster.status(number)?.ring.members() {
+                let config = fs::read_to_string(cluster.config_path(member.node.0)).unwrap();
+                let own = format!("client = {:?}\npeer = {:?}\n", member.client_address, member.peer_address);
+                if !config.split("[[members]]").next().unwrap().contains(&own) {
+                    return Err(Problem(format!("node {number} knows {member:?}")));
+                }
+            }
+        }
+        Ok(())
+    };
+    cluster.wait_for("the addresses are recorded", PATIENCE, recorded).unwrap();
+}
+
+/// Stops all nodes, and starts them at new addresses. Each list of members has the new addresses only of the nodes up to its own.
+fn move_all(cluster: &mut Cluster) {
+    let all = cluster.running();
+    cluster.stop_all().unwrap();
+    all.iter().for_each(|&number| cluster.move_node(number, true).unwrap());
+    all.iter().for_each(|&number| cluster.start_node(number).unwrap());
+    wait_recorded(cluster);
+}
+
+#[test]
+fn cluster_works_again_when_all_nodes_have_moved_and_a_stale_list_does_no_harm() {
+    let mut setup = Setup { spare: 1, ..Setup::new(HELIO) };
+    let _keys = add_keys(&mut setup);
+    let (mut cluster, mut ledger) = (Cluster::start(setup).unwrap(), Ledger::default());
+    cluster.join_node(4).unwrap();
+    cluster.wait_ready(PATIENCE).unwrap();
+    register(&cluster, &["gallery"]);
+    send_one(&cluster, &mut ledger, "before");
+    move_all(&mut cluster);
+    send_one(&cluster, &mut ledger, "moved");
+    // The list of node 1 has the old addresses of nodes 2 and 3.
+    cluster.stop(1).unwrap();
+    cluster.start_node(1).unwrap();
+    wait_recorded(&mut cluster);
+    send_one(&cluster, &mut ledger, "stale");
+    receive_and_check(&cluster, &ledger, "gallery");
+}
+
+#[test]
+fn voters_that_joined_later_find_the_moved_cluster_by_their_join_address() {
+    let mut cluster = Cluster::start(Setup { nodes: 1, spare: 2, ..Setup::new(HELIO) }).unwrap();
+    [2, 3].into_iter().for_each(|number| cluster.join_node(number).unwrap());
+    let all_vote = |cluster: &mut Cluster| {
+        let voters = cluster.status(1)?.ring.members().iter().filter(|member| member.voter && member.up).count();
+        if voters == 3 { Ok(()) } else { Err(Problem(format!("{voters} vote"))) }
+    };
+    cluster.wait_for("all vote", PATIENCE, all_vote).unwrap();
+    let mut ledger = Ledger::default();
+    register(&cluster, &["gallery"]);
+    send_one(&cluster, &mut ledger, "before");
+    move_all(&mut cluster);
+    send_one(&cluster, &mut ledger, "moved");
+    receive_and_check(&cluster, &ledger, "gallery");
+}
+
+#[test]
+fn nodes_may_swap_their_addresses() {
+    let (mut cluster, mut ledger) = (crate::setup::cluster_with(&[]), Ledger::default());
+    register(&cluster, &["gallery"]);
+    send_one(&cluster, &mut ledger, "before");
+    cluster.stop_all().unwrap();
+    // Each node gets the addresses of the next one.
+    let lines = |number: u64| {
+        let address = cluster.address(number);
+        format!("client = {:?}\npeer = {:?}\n", address.client, address.peer)
+    };
+    for number in cluster.numbers() {
+        let text = fs::read_to_string(cluster.config_path(number)).unwrap();
+        let text = (1..=3).fold(text, |text, node| text.replace(&lines(node), &format!("<{node}>")));
+        let text = (1..=3).fold(text, |text, node| text.replace(&format!("<{node}>"), &lines(node % 3 + 1)));
+        fs::write(cluster.config_path(number), text).unwrap();
+    }
+    cluster.start_all().unwrap();
+    wait_recorded(&mut cluster);
+    send_one(&cluster, &mut ledger, "swapped");
+    receive_and_check(&cluster, &ledger, "gallery");
+}
+
+#[test]
+fn address_at_which_a_node_is_not_reached_is_named_on_both_sides() {
+    let mut cluster = Cluster::start(Setup { nodes: 1, spare: 1, ..Setup::new(HELIO) }).unwrap();
+    cluster.join_node(2).unwrap();
+    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.stop_all().unwrap();
+    // Node 2 moves, and says that it is where nothing listens.
+    cluster.move_node(2, true).unwrap();
+    let ip = own_address();
+    let wrong = format!("{ip}:{}", free_ports(ip, 1).unwrap()[0]);
+    cluster.start_node(1).unwrap();
+    cluster.start_node_with(2, &["--advertise-peer", &wrong]).unwrap();
+    let named = |cluster: &mut Cluster| {
+        for (number, words) in [(1, "n2 cannot be reached at"), (2, "no node has connected to it")] {
+            let log = fs::read_to_string(cluster.log_path(number)).unwrap();
+            let is_it = |line: &str| [words, &wrong, "advertise_peer"].iter().all(|part| line.contains(part));
+            if !log.lines().any(is_it) {
+                return Err(Problem(log));
+            }
+        }
+        let status = helio(&cluster.client_addresses().join(","), &["status"]).stdout;
+        let is_named = status.contains(&format!("may not reach it at {wrong}"));
+        if is_named { Ok(()) } else { Err(Problem(status)) }
+    };
+    cluster.wait_for("the address is named", PATIENCE, named).unwrap();
+}
