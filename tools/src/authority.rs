@@ -12,6 +12,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use client::warn_if_public;
 use proto::ids::NodeId;
 use proto::tunnel::{ADMINISTRATOR, ANY_NODE, name_of_node};
 use rcgen::{
@@ -94,6 +95,7 @@ impl Folder {
             }
             Err(error) => return Err(KeysError::File { path: file, error }),
         };
+        warn_if_public(&file);
         let blocks = blocks(&text);
         let authorities: Vec<Authority> = blocks
             .chunks_exact(2)

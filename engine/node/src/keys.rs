@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use client::{Credentials, KeyError};
+use client::{Credentials, KeyError, read_key_file};
 use link::{Accepted, KeyPair, Keys};
 use ring::digest::{SHA256, digest};
 
@@ -20,21 +20,22 @@ use crate::limits::{KEY_LOOK, KEY_WARN, KEY_WARN_AGAIN};
 pub(crate) struct KeyFile {
     node: NodeId,
     path: PathBuf,
-    changed: Option<SystemTime>,
+    text: String,            // of which the keys in use were made
+    refused: Option<String>, // why the file could not be used at the last look
     looked: Instant,
     until_ms: Option<u64>,
-    warned: Option<Instant>, // that it expires soon
+    warned: Option<(Instant, bool)>, // that it expires soon; or, if true, that it has
     keys: Keys,
 }
 
 impl KeyFile {
-    /// Reads the file for the first time.
+    /// Reads the file for the first time. Fails for a key that nobody would accept now.
     pub(crate) fn open(node: NodeId, path: &Path) -> Result<KeyFile, NodeError> {
-        let changed = changed_at(path);
         let unusable = |text: String| NodeError::Data { text: format!("key = {}: {text}", path.display()) };
-        let (pair, until_ms) = load(node, path).map_err(unusable)?;
-        let (looked, warned, keys) = (Instant::now(), None, Keys::new(pair));
-        let mut file = KeyFile { node, path: path.to_owned(), changed, looked, until_ms, warned, keys };
+        let text = read_key_file(path).map_err(|error| unusable(error.to_string()))?;
+        let (pair, until_ms) = parse(node, &text).map_err(unusable)?;
+        let (path, looked, keys) = (path.to_owned(), Instant::now(), Keys::new(pair));
+        let mut file = KeyFile { node, path, text, refused: None, looked, until_ms, warned: None, keys };
         file.warn();
         Ok(file)
     }
@@ -44,18 +45,23 @@ impl KeyFile {
         self.keys.clone()
     }
 
-    /// Says once a day that the key expires soon.
+    /// Says once a day that the key expires soon, or has expired.
     fn warn(&mut self) {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let left = self.until_ms.map(|until_ms| Duration::from_millis(until_ms).saturating_sub(now));
-        let is_due = self.warned.is_none_or(|warned| warned.elapsed() >= KEY_WARN_AGAIN);
-        if let Some(left) = left.filter(|left| *left < KEY_WARN && is_due) {
-            self.warned = Some(Instant::now());
-            let days = left.as_secs() / 86_400;
-            tracing::warn!(
-                days,
-                "this node's key expires soon: make a new one with `helio keys renew`, and copy it over the old one"
-            );
+        let Some(left) = self.until_ms.map(|until_ms| Duration::from_millis(until_ms).saturating_sub(now)) else {
+            return;
+        };
+        let is_due =
+            self.warned.is_none_or(|(at, was_over)| at.elapsed() >= KEY_WARN_AGAIN || was_over != left.is_zero());
+        if left >= KEY_WARN || !is_due {
+            return;
+        }
+        self.warned = Some((Instant::now(), left.is_zero()));
+        let remedy = "make a new one with `helio keys renew`, and copy it over the old one";
+        if left.is_zero() {
+            tracing::error!("this node's key has expired, so new connections fail: {remedy}");
+        } else {
+            tracing::warn!(days = left.as_secs() / 86_400, "this node's key expires soon: {remedy}");
         }
     }
 
@@ -65,24 +71,30 @@ impl KeyFile {
             return;
         }
         self.looked = Instant::now();
+        // It may be half written, or become valid later, so every look tries again.
+        let refused = self.reload().err();
+        if let Some(error) = refused.as_ref().filter(|_| refused != self.refused) {
+            let path = self.path.display();
+            tracing::warn!(%path, error, "the key file changed and cannot be used; the former key stays in use");
+        }
+        self.refused = refused;
         self.warn();
-        let changed = changed_at(&self.path);
-        if changed == self.changed {
-            return;
+    }
+
+    /// Compares the text: a file that is moved, copied or linked into place may have any time, size and inode.
+    fn reload(&mut self) -> Result<(), String> {
+        // A pipe can be read only once.
+        if fs::metadata(&self.path).is_ok_and(|found| !found.is_file()) {
+            return Ok(());
         }
-        self.changed = changed;
-        let path = self.path.display();
-        match load(self.node, &self.path) {
-            Ok((pair, until_ms)) => {
-                (self.until_ms, self.warned) = (until_ms, None);
-                self.keys.replace(pair);
-                tracing::info!(%path, "new connections use the new key");
-            }
-            // It may be half written. The next change is noticed, too.
-            Err(error) => {
-                tracing::warn!(%path, error, "the key file changed and cannot be used; the former key stays in use")
-            }
+        let text = read_key_file(&self.path).map_err(|error| error.to_string())?;
+        if text != self.text {
+            let (pair, until_ms) = parse(self.node, &text)?;
+            (self.text, self.until_ms, self.warned) = (text, until_ms, None);
+            self.keys.replace(pair);
+            tracing::info!(path = %self.path.display(), "new connections use the new key");
         }
+        Ok(())
     }
 }
 
@@ -108,18 +120,15 @@ pub fn valid_until_ms(certificate: &[u8]) -> Option<u64> {
     u64::try_from(parsed.validity().not_after.timestamp()).ok()?.checked_mul(1000)
 }
 
-fn changed_at(path: &Path) -> Option<SystemTime> {
-    fs::metadata(path).and_then(|found| found.modified()).ok()
-}
-
-fn load(node: NodeId, path: &Path) -> Result<(KeyPair, Option<u64>), String> {
-    let credentials = Credentials::load(path).map_err(|error| error.to_string())?;
+fn parse(node: NodeId, text: &str) -> Result<(KeyPair, Option<u64>), String> {
+    let credentials = Credentials::parse(text).map_err(|error| error.to_string())?;
     let pair = || -> Result<KeyPair, KeyError> {
         Ok(KeyPair { server: credentials.server_config()?, client: credentials.client_config()? })
     };
     let pair = pair().map_err(|error| error.to_string())?;
-    match credentials.certificate() {
-        Some(certificate) if has_name(certificate, &name_of_node(node)) => Ok((pair, valid_until_ms(certificate))),
-        _ => Err(format!("this key is not of node {0}: make one with `helio keys node {0}`", node.0)),
-    }
+    let Some(certificate) = credentials.certificate().filter(|certificate| has_name(certificate, &name_of_node(node)))
+    else {
+        return Err(format!("this key is not of node {0}: make one with `helio keys node {0}`", node.0));
+    };
+    credentials.fault_of_certificate().map_or(Ok((pair, valid_until_ms(certificate))), Err)
 }

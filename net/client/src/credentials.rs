@@ -9,23 +9,29 @@
 //! ```
 //! Other lines are for people. A file is read again for each connection, so it may be replaced at any time.
 
+use std::collections::BTreeSet;
 use std::fmt;
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::{self, cipher_suite, kx_group};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 
 /// Bytes of a client's token.
 pub const TOKEN_BYTES: usize = 32;
 /// A key file has less.
 const FILE_BYTES_MAX: u64 = 256 << 10;
+/// Files that are remembered as reported by `warn_if_public`. Further ones are not reported.
+const PUBLIC_FILES_MAX: usize = 64;
 
 /// Where a key comes from.
 #[derive(Clone, PartialEq, Eq)]
@@ -50,7 +56,7 @@ impl KeySource {
     /// The key of a client of the same cluster that has this token, 64 hex digits.
     pub fn of_client(&self, token: &str) -> Result<KeySource, KeyError> {
         let text = match self {
-            KeySource::File(path) => std::fs::read_to_string(path)?,
+            KeySource::File(path) => read_key_file(path)?,
             KeySource::Text(text) => text.to_string(),
         };
         let begin = "-----BEGIN CERTIFICATE-----";
@@ -101,11 +107,7 @@ pub enum KeyError {
 impl Credentials {
     /// Reads a key file.
     pub fn load(path: &Path) -> Result<Credentials, KeyError> {
-        let bytes = std::fs::metadata(path)?.len();
-        if bytes > FILE_BYTES_MAX {
-            return Err(KeyError::Malformed(format!("it has {bytes} bytes")));
-        }
-        Credentials::parse(&std::fs::read_to_string(path)?)
+        Credentials::parse(&read_key_file(path)?)
     }
 
     /// Reads the text of a key file.
@@ -169,17 +171,44 @@ impl Credentials {
         let Some((certificate, private)) = &self.identity else {
             return Err(KeyError::Malformed("it is a client's, not a node's".to_owned()));
         };
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots()?), provider());
-        let verifier = verifier.allow_unauthenticated().build();
-        let verifier = verifier.map_err(|error| KeyError::Malformed(error.to_string()))?;
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])
             .map_err(malformed)?
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(self.verifier()?)
             .with_single_cert(vec![certificate.clone()], private.clone_key())
             .map_err(malformed)?;
         config.send_tls13_tickets = 0; // Connections last, and each one shows its certificate.
         Ok(Arc::new(config))
+    }
+
+    /// Why those who trust the same authorities would refuse the own certificate now, with the remedy.
+    pub fn fault_of_certificate(&self) -> Option<String> {
+        let (certificate, verifier) = (self.certificate()?, self.verifier());
+        let error = match verifier {
+            Ok(verifier) => verifier.verify_client_cert(certificate, &[], UnixTime::now()).err()?,
+            Err(error) => return Some(error.to_string()),
+        };
+        let hours = |from: UnixTime, to: UnixTime| to.as_secs().saturating_sub(from.as_secs()).div_ceil(3600);
+        Some(match error {
+            rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { time, not_after }) => format!(
+                "this key has expired, {} h ago by this machine's clock: make a new one with `helio keys renew`, and copy it \
+                 over this file",
+                hours(not_after, time)
+            ),
+            rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { time, not_before }) => format!(
+                "this key is not valid yet, only in {} h: correct the clock of this machine, or of the one that made the key",
+                hours(time, not_before)
+            ),
+            error => format!(
+                "no authority in this file vouches for its certificate ({error}): copy the whole file again, or make a new one \
+                 with `helio keys renew`"
+            ),
+        })
+    }
+
+    fn verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, KeyError> {
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots()?), provider());
+        verifier.allow_unauthenticated().build().map_err(|error| KeyError::Malformed(error.to_string()))
     }
 
     fn roots(&self) -> Result<RootCertStore, KeyError> {
@@ -188,6 +217,32 @@ impl Credentials {
             roots.add(authority.clone()).map_err(malformed)?;
         }
         Ok(roots)
+    }
+}
+
+/// The text of a key file. Warns if it has a secret that everybody can read.
+pub fn read_key_file(path: &Path) -> Result<String, KeyError> {
+    let mut text = String::new();
+    File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)?;
+    if text.len() as u64 > FILE_BYTES_MAX {
+        return Err(KeyError::Malformed(format!("it has more than {FILE_BYTES_MAX} bytes")));
+    }
+    if text.contains("PRIVATE KEY") || text.contains("Token:") {
+        warn_if_public(path);
+    }
+    Ok(text)
+}
+
+/// Logs a warning if every user of this machine may read a file that has a secret. It does so once, until that is mended.
+pub fn warn_if_public(path: &Path) {
+    static REPORTED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+    let is_public = fs::metadata(path).is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o004 != 0);
+    let mut reported = REPORTED.lock().unwrap_or_else(PoisonError::into_inner);
+    if !is_public {
+        reported.remove(path);
+    } else if reported.len() < PUBLIC_FILES_MAX && reported.insert(path.to_owned()) {
+        let path = path.display();
+        tracing::warn!("everybody on this machine can read the private key in {path}: run `chmod o-rwx {path}`");
     }
 }
 

@@ -58,7 +58,7 @@ pub mod session;
 pub mod shell;
 pub mod troubles;
 
-pub use credentials::{Credentials, KeyError, KeySource};
+pub use credentials::{Credentials, KeyError, KeySource, read_key_file, warn_if_public};
 pub use error::{ClientError, SendError};
 pub use session::Routing;
 pub use shell::client::{Client, Look, look_at, status_of};

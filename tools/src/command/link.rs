@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use client::{Client, ClientError, find_link};
+use client::{Client, ClientError, find_link, warn_if_public};
 use proto::client::RelayStatus;
 use proto::error::Refusal;
 use proto::ids::ClusterId;
@@ -42,6 +42,7 @@ fn client(nodes: &Nodes) -> Result<Client, Failure> {
 fn add(arguments: &LinkAddArguments, action: LinkAction) -> Result<(), Failure> {
     let LinkAddArguments { name, address, access, nodes, json } = arguments;
     let unreadable = |error| Failure::new(Cause::File, format!("--access: {error}"));
+    access.iter().for_each(|path| warn_if_public(path));
     let access = access.as_ref().map(std::fs::read_to_string).transpose().map_err(unreadable)?.unwrap_or_default();
     let _watch = Watch::start(nodes, |text| note!("{text}"))?;
     let mut client = client(nodes)?;

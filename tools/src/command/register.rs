@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use client::{Client, ClientError};
+use client::{Client, ClientError, warn_if_public};
 use proto::name::{check_name, check_receiver};
 use seal::Keys;
 use serde_json::json;
@@ -66,6 +66,7 @@ fn load_or_make(path: &Path) -> Result<Keys, Failure> {
     let failed = |error: io::Error| Failure::new(Cause::File, format!("{}: {error}", path.display()));
     match fs::read_to_string(path) {
         Ok(text) => {
+            warn_if_public(path);
             Keys::parse(&text).map_err(|error| Failure::new(Cause::File, format!("{}: {error}", path.display())))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

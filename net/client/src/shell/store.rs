@@ -25,6 +25,7 @@ use proto::ids::Fingerprint;
 use rustix::fs::OFlags;
 use seal::{Keys, OpenError};
 
+use crate::credentials::warn_if_public;
 use crate::error::ClientError;
 use crate::file_name::safe_name;
 use crate::limits::{FILE_NAMES_TRIED_MAX, READ_BUFFER_BYTES};
@@ -141,41 +142,60 @@ impl Store {
     /// Replaces the received file by the picture in it, if it is a sealed image. Returns the fingerprint of what is there then.
     fn unseal(&mut self) -> Result<Fingerprint, ClientError> {
         let (head, sealed) = self.current.as_ref().expect("`begin` was first");
+        let (fingerprint, is_ours) = (head.fingerprint, head.name == seal::OUTER_NAME);
         let mut start = [0; seal::MAGIC.len()];
         let is_sealed = sealed.read_exact_at(&mut start, 0).is_ok() && start == seal::MAGIC;
+        if is_sealed && self.keys.is_none() {
+            self.reload_keys();
+        }
         // Without keys, a file that was encrypted by hand is a file like any other.
-        if !is_sealed || self.keys.is_none() && head.name != seal::OUTER_NAME {
-            return Ok(head.fingerprint);
+        if !is_sealed || self.keys.is_none() && !is_ours {
+            return Ok(fingerprint);
         }
         let (head, mut sealed) = self.current.take().expect("looked at above");
+        let mut opened = self.open_sealed(&mut sealed)?;
+        if matches!(opened, Some(Err(_))) && self.reload_keys() {
+            opened = self.open_sealed(&mut sealed)?;
+        }
+        let error = match opened.transpose() {
+            Ok(Some((name, picture))) => {
+                self.current = Some((opened_head(head, name), picture.file));
+                return Ok(Fingerprint { length: picture.length, checksum: picture.sums.finish().1 });
+            }
+            Ok(None) => None,
+            Err(error) => Some(error),
+        };
         let directory = &self.directory;
         let failed = |error| directory.at(PARTIAL, error);
-        sealed.rewind().map_err(failed)?;
-        let error = match &self.keys {
-            Some(keys) => {
-                // The file that was there loses its name, and stays readable.
-                let file = directory.create(PARTIAL).map_err(failed)?;
-                let mut picture = Summing { file, sums: Sums::new(), length: 0 };
-                match seal::open(keys, BufReader::new(&sealed), &mut picture) {
-                    Ok(name) => {
-                        self.current = Some((opened_head(head, name), picture.file));
-                        return Ok(Fingerprint { length: picture.length, checksum: picture.sums.finish().1 });
-                    }
-                    Err(OpenError::Io(error)) => return Err(failed(error)),
-                    Err(error) => Some(error),
-                }
-            }
-            None => None,
-        };
         if !self.seals.keeps_unopened {
             let (seq, sender, own) = (head.seq, head.sender, self.seals.own.clone());
             return Err(ClientError::Unopened { seq, sender, own, error });
         }
         let mut file = directory.create(PARTIAL).map_err(failed)?;
         sealed.rewind().and_then(|()| io::copy(&mut sealed, &mut file)).map_err(failed)?;
-        let fingerprint = head.fingerprint;
         self.current = Some((head, file));
         Ok(fingerprint)
+    }
+
+    /// Writes the picture in a sealed image to a new partial file; `None` without keys.
+    fn open_sealed(&self, sealed: &mut File) -> Result<Option<Opened>, ClientError> {
+        let Some(keys) = &self.keys else { return Ok(None) };
+        let failed = |error| self.directory.at(PARTIAL, error);
+        sealed.rewind().map_err(failed)?;
+        // The file that was there loses its name, and stays readable.
+        let file = self.directory.create(PARTIAL).map_err(failed)?;
+        let mut picture = Summing { file, sums: Sums::new(), length: 0 };
+        match seal::open(keys, BufReader::new(&*sealed), &mut picture) {
+            Err(OpenError::Io(error)) => Err(failed(error)),
+            opened => Ok(Some(opened.map(|name| (name, picture)))),
+        }
+    }
+
+    /// Reads the keys again, since their file may have been renewed. Returns whether it could.
+    fn reload_keys(&mut self) -> bool {
+        let Some(Ok(Some(keys))) = self.seals.own.as_deref().map(load_keys) else { return false };
+        self.keys = Some(keys);
+        true
     }
 
     /// Whether the file of `entry` exists with the right content. If so, it is durable on return.
@@ -240,6 +260,9 @@ impl ImageSink for Store {
     }
 }
 
+/// The name and the file of a picture, or why it stays sealed.
+type Opened = Result<(Option<String>, Summing), OpenError>;
+
 /// A file that is written, and its checksum.
 struct Summing {
     file: File,
@@ -264,6 +287,7 @@ impl Write for Summing {
 fn load_keys(path: &Path) -> Result<Option<Keys>, ClientError> {
     match fs::read_to_string(path) {
         Ok(text) => {
+            warn_if_public(path);
             let unusable = |error| ClientError::SealKeyUnusable { path: path.to_owned(), error };
             Keys::parse(&text).map(Some).map_err(unusable)
         }
