@@ -2,6 +2,11 @@
 
 use std::fmt;
 
+use crate::links::is_outbox;
+
+/// What others than administrators are told about a link that does not work.
+pub const TEXT_OF_HIDDEN_TROUBLE: &str = "images do not get through; `helio status` tells an administrator why";
+
 /// The SHA-256 of a client's token, or of a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct KeyId(pub [u8; 32]);
@@ -33,14 +38,30 @@ pub struct Grant {
     pub receive: Vec<String>,
     /// It may do everything.
     pub administer: bool,
-    /// When it expires, in milliseconds since the Unix epoch; 0 for never.
+    /// When it expires, in milliseconds since the Unix epoch; 0 for never. Of a revoked token: when it was revoked.
     pub until_ms: u64,
 }
 
 impl Grant {
-    /// A certificate that was revoked allows nothing.
+    /// What the cluster remembers of a certificate that was revoked.
+    pub fn revoked(key: KeyId) -> Grant {
+        Grant { key, name: "revoked".to_owned(), ..Grant::default() }
+    }
+
+    /// A key that was revoked allows nothing.
     pub fn is_revoked(&self) -> bool {
         !self.administer && [&self.send_as, &self.send_to, &self.receive].into_iter().all(Vec::is_empty)
+    }
+
+    /// Whether it is a token that was revoked. The cluster may forget it, since an unknown token allows nothing either. An
+    /// unknown certificate does.
+    pub fn is_revoked_token(&self) -> bool {
+        self.is_revoked() && self.until_ms > 0
+    }
+
+    /// Whether a key that is not an administrator's may see and read the inbox of `name`.
+    pub fn may_read(&self, name: &str) -> bool {
+        !is_outbox(name) && self.receive.iter().any(|pattern| matches(pattern, name))
     }
 }
 

@@ -318,9 +318,10 @@ impl Stages {
             }
             return;
         }
-        let fault = self.clients.fault(cx.now, conn, &message);
+        let fault = self.clients.fault(cx, conn, &message);
+        let must_wait = fault.as_ref().is_some_and(|(refusal, _)| refusal.is_transient());
         match message {
-            ClientRequest::Begin(begin) => {
+            ClientRequest::Begin(begin) if !must_wait => {
                 let payer = self.clients.payer(conn);
                 self.ingest.on_begin(cx, (conn, payer), begin, fault, &mut self.clients.shares);
             }
@@ -331,6 +332,7 @@ impl Stages {
                     cx.out.push(Effect::ClientRest { conn });
                 }
             }
+            ClientRequest::Begin(_) => unreachable!("one that must wait has a fault"),
             ClientRequest::Hello { .. } => cx.dismiss(conn, Refusal::BadRequest, "a connection has one hello"),
             ClientRequest::Register { request, name, seal } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::Register { name, seal });
@@ -373,7 +375,7 @@ impl Stages {
             | ClientRequest::Links { .. }
             | ClientRequest::Seals { .. }
             | ClientRequest::Grants { .. }) => {
-                cx.tell(CoreId(0), CoreNote::ClientAsk { conn, message });
+                cx.tell(CoreId(0), CoreNote::ClientAsk { conn, message, grant: self.clients.grant(conn) });
             }
         }
     }
@@ -477,11 +479,9 @@ impl Stages {
             cx.requests.on_leader(cx.me, cx.now, cx.out);
             self.holder.on_leader(cx);
         }
-        if !Arc::ptr_eq(&cx.view.grants, &older.grants) {
+        if !Arc::ptr_eq(&cx.view.grants, &older.grants) || !Arc::ptr_eq(&cx.view.revoking, &older.revoking) {
             self.clients.look(cx);
-            let revoked = cx.view.grants.values().filter(|grant| grant.is_revoked());
-            let keys = revoked.map(|grant| grant.key).collect();
-            cx.out.push(Effect::Revoked { keys });
+            cx.out.push(Effect::Revoked { keys: cx.view.revoked() });
         }
         self.delivery.on_view(cx);
         self.relays.look(cx);
@@ -510,11 +510,8 @@ impl Stages {
                 self.delivery.on_entries(cx, &mut self.holder, conn, entries);
             }
             CoreNote::InboxEndTold { conn, request, result } => self.clients.on_inbox_end(cx, conn, request, result),
-            CoreNote::StatusTold { conn, request, status } => {
-                if self.clients.knows(conn) {
-                    cx.reply(conn, ClientReply::Status { request, status });
-                }
-            }
+            CoreNote::StatusTold { conn, request, status } => self.clients.on_status(cx, conn, request, status),
+            CoreNote::GrantsTold { round, grants } => self.clients.on_grants(cx, round, &grants),
             CoreNote::InboxDropped { conn, upto } => self.delivery.on_dropped(cx, conn, upto),
             CoreNote::ClientTold { conn, message } => {
                 if self.clients.knows(conn) {
@@ -535,6 +532,7 @@ impl Stages {
             | CoreNote::InboxEndAsk { .. }
             | CoreNote::Report(..)
             | CoreNote::ClientAsk { .. }
+            | CoreNote::GrantsAsk { .. }
             | CoreNote::StatusAsk { .. } => {
                 self.group.as_mut().expect("sent to core 0 only").on_note(cx, from, note);
             }
@@ -568,6 +566,7 @@ impl Stages {
         for (conn, request) in cx.requests.on_tick(cx.me, cx.now, cx.out) {
             self.clients.on_late(cx, conn, request);
         }
+        self.clients.on_tick(cx);
         self.ingest.on_tick(cx, self.holder.upload_idle_us());
         self.holder.on_tick(cx);
         self.delivery.on_tick(cx, &mut self.holder);

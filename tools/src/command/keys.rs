@@ -1,5 +1,7 @@
 //! `helio keys`: who may use a cluster.
 
+mod twin;
+
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,6 +13,7 @@ use proto::name::check_name;
 use ring::digest::{SHA256, digest};
 use serde_json::json;
 
+use self::twin::twin_of;
 use crate::args::{
     AuthorityStep, KeysClientArguments, KeysCommand, KeysInitArguments, KeysListArguments, KeysNodeArguments,
     KeysRenewArguments, KeysRevokeArguments,
@@ -175,8 +178,10 @@ fn short(key: &KeyId) -> String {
 fn revoke(arguments: &KeysRevokeArguments) -> Result<(), Failure> {
     let KeysRevokeArguments { keys, file, nodes } = arguments;
     let mut client = Client::new(administrator(nodes)?.0).map_err(|error| connect::failure(&error))?;
+    // Fails without a leader. A node that has one lists every key that was made before.
+    client.probe(&[]).map_err(|error| connect::failure(&error))?;
     let known = client.grants().map_err(|error| connect::failure(&error))?;
-    let mut changes: Vec<(String, ClusterChange)> = Vec::new();
+    let mut revocations: Vec<(String, Vec<ClusterChange>)> = Vec::new();
     for wanted in keys {
         let is_meant =
             |grant: &&Grant| grant.name == *wanted || wanted.len() >= 8 && grant.key.to_string().starts_with(wanted);
@@ -184,33 +189,38 @@ fn revoke(arguments: &KeysRevokeArguments) -> Result<(), Failure> {
         if found.is_empty() {
             return Err(Failure::new(Cause::Refused, format!("there is no key {wanted:?}: see `helio keys list`")));
         }
-        changes.extend(
-            found
-                .iter()
-                .map(|grant| (format!("{} {}", grant.name, short(&grant.key)), ClusterChange::Revoke(grant.key))),
-        );
+        for grant in found {
+            // For a leader of an older version, `Revoke` of a revoked certificate makes it valid again.
+            let changes = if grant.is_revoked() { Vec::new() } else { vec![ClusterChange::Revoke(grant.key)] };
+            revocations.push((format!("{} {}", grant.name, short(&grant.key)), changes));
+        }
     }
     for path in file {
-        let unusable = |error| Failure::new(Cause::Usage, format!("{}: {error}", path.display()));
-        let credentials = Credentials::load(path).map_err(unusable)?;
-        let (name, change) = match credentials.certificate() {
-            // Nothing else knows the certificates, so it is noted that this one allows nothing.
-            Some(certificate) => {
-                let grant = Grant { key: key_id(certificate), name: "revoked".to_owned(), ..Grant::default() };
-                (short(&grant.key), ClusterChange::Grant(grant))
-            }
-            None => {
-                let key = key_id(credentials.token());
-                (short(&key), ClusterChange::Revoke(key))
-            }
-        };
-        changes.push((name, change));
+        revocations.push(revocation_of(path)?);
     }
-    for (name, change) in changes {
-        client.change_cluster(change).map_err(|error| connect::failure(&error))?;
+    for (name, changes) in revocations {
+        for change in changes {
+            client.change_cluster(change).map_err(|error| connect::failure(&error))?;
+        }
         say!("{name}: revoked");
     }
     Ok(())
+}
+
+/// The id of the key in a file, and what revokes it.
+fn revocation_of(path: &Path) -> Result<(String, Vec<ClusterChange>), Failure> {
+    let unusable = |error: &dyn std::fmt::Display| Failure::new(Cause::Usage, format!("{}: {error}", path.display()));
+    let credentials = Credentials::load(path).map_err(|error| unusable(&error))?;
+    match (credentials.certificate(), credentials.token()) {
+        // Nothing else knows the certificates, so it is noted that this one allows nothing, in both of its forms.
+        (Some(certificate), _) => {
+            let keys = [Some(key_id(certificate)), twin_of(certificate).map(|twin| key_id(&twin))];
+            let changes = keys.into_iter().flatten().map(|key| ClusterChange::Grant(Grant::revoked(key)));
+            Ok((short(&key_id(certificate)), changes.collect()))
+        }
+        (None, []) => Err(unusable(&"this file has neither a token nor a private key: name the key file itself")),
+        (None, token) => Ok((short(&key_id(token)), vec![ClusterChange::Revoke(key_id(token))])),
+    }
 }
 
 /// What a grant allows, in words.

@@ -3,9 +3,10 @@
 //! All records of a turn go to raft in one batch. Everything here is only in memory: a new leader starts empty, and
 //! whoever waits for an answer asks again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::error::Refusal;
+use proto::grants::{Grant, KeyId};
 use proto::ids::{
     Address, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, RequestId, SessionId, Term,
 };
@@ -42,6 +43,7 @@ pub(crate) struct Admission {
 struct Waiter {
     term: Term, // set when proposed
     origin: Option<(Address, RequestId)>,
+    revokes: Option<Box<KeyId>>, // the key that the record revokes or forgets
 }
 
 /// The `Desk` for one request.
@@ -251,12 +253,35 @@ impl LeaderDesk<'_> {
                 RecordBody::Gone { node, incarnation }
             }
             ClusterChange::Set(settings) => RecordBody::Set(settings),
-            ClusterChange::Grant(grant) => RecordBody::Grant(grant),
-            ClusterChange::Revoke(key) => RecordBody::Revoke { key },
+            ClusterChange::Grant(grant) if grant.is_revoked() => {
+                return self.change_key(asker, Grant { until_ms: 0, ..grant });
+            }
+            ClusterChange::Grant(grant) => return self.change_key(asker, grant),
+            ClusterChange::Revoke(key) => return self.change_key(asker, self.state.revocation(key, self.now.wall_ms)),
             ClusterChange::Seat(seat) => RecordBody::Seat(seat),
             ClusterChange::Leave(node, leaving) => RecordBody::Leave { node, leaving },
         };
         self.admission.propose(Some(asker), body);
+    }
+
+    /// Gives a key rights, or revokes it. Only the leader ensures that a revoked key stays revoked: every version must apply
+    /// a record in the same way, and `RecordBody::Revoke` removes whatever grant it finds.
+    fn change_key(&mut self, asker: Asker, grant: Grant) {
+        let revoking = self.admission.revoking();
+        if !grant.is_revoked() && revoking.contains(&grant.key) {
+            return refuse(
+                self.out,
+                asker,
+                Refusal::Busy,
+                "this key is being revoked; make a new one with `helio keys`",
+            );
+        }
+        if self.state.lacks_room_for(grant.key)
+            && let Some(key) = self.state.oldest_revoked_token(|key| !revoking.contains(key))
+        {
+            self.admission.propose(None, RecordBody::Revoke { key });
+        }
+        self.admission.propose(Some(asker), RecordBody::Grant(grant));
     }
 
     /// A link gets its outboxes first.
@@ -299,7 +324,14 @@ impl LeaderDesk<'_> {
 impl Admission {
     /// Adds a record to the batch of this turn.
     pub fn propose(&mut self, asker: Option<(Address, RequestId)>, body: RecordBody) {
-        self.due.push((Waiter { term: Term(0), origin: asker }, body));
+        let revokes = revoked_by(&body).map(Box::new);
+        self.due.push((Waiter { term: Term(0), origin: asker, revokes }, body));
+    }
+
+    /// The keys that are revoked or forgotten by records that are not applied yet.
+    fn revoking(&self) -> BTreeSet<KeyId> {
+        let waiters = self.pending.values().chain(self.due.iter().map(|(waiter, _)| waiter));
+        waiters.filter_map(|waiter| waiter.revokes.as_deref().copied()).collect()
     }
 
     /// Proposes to mark a node as down.
@@ -504,8 +536,8 @@ impl Admission {
     }
 }
 
-/// Whether a record may use the log space that is reserved for a full disk: it frees space, or keeps the cluster
-/// running.
+/// Whether a record may use the log space that is reserved for a full disk: it frees space, keeps the cluster
+/// running, or shuts somebody out.
 fn may_use_reserve(body: &RecordBody) -> bool {
     match body {
         RecordBody::Acked { .. }
@@ -525,6 +557,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::ExpireSessions { .. }
         | RecordBody::RingChange { .. }
         | RecordBody::Genesis { .. } => true,
+        RecordBody::Grant(grant) => grant.is_revoked(),
         _ => body.is_mark(),
     }
 }
@@ -535,6 +568,15 @@ fn answer(out: &mut Vec<Effect>, (to, request): (Address, RequestId), body: Lead
 
 fn refuse(out: &mut Vec<Effect>, asker: (Address, RequestId), refusal: Refusal, text: &str) {
     answer(out, asker, LeaderAnswer::Refused { refusal, text: text.to_owned() });
+}
+
+/// The key that a record revokes or forgets.
+pub(super) fn revoked_by(record: &RecordBody) -> Option<KeyId> {
+    match record {
+        RecordBody::Grant(grant) if grant.is_revoked() => Some(grant.key),
+        RecordBody::Revoke { key } => Some(*key),
+        _ => None,
+    }
 }
 
 /// The image that a record decides.

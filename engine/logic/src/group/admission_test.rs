@@ -1,11 +1,15 @@
+use proto::grants::{Grant, KeyId};
 use proto::ids::{
-    Address, CoreId, Fingerprint, ImageId, Incarnation, LogIndex, NodeId, RequestId, Sequence, SessionId,
+    Address, CoreId, Fingerprint, ImageId, Incarnation, LogIndex, NodeId, RequestId, Sequence, SessionId, Term,
 };
+use proto::limits::GRANTS_MAX;
+use proto::members::ClusterChange;
 use proto::peer::{Intent, LeaderRequest};
-use proto::record::RecordBody;
+use proto::record::{Record, RecordBody};
 
 use super::{Admission, LeaderDesk};
-use crate::group::consensus::{Desk, Request};
+use crate::group::consensus::{Desk, LogRoom, Request};
+use crate::group::state::State;
 use crate::group::undecided::tests::cluster;
 use crate::seam::io::Now;
 
@@ -81,4 +85,96 @@ fn image_in_the_session_of_somebody_else_is_refused() {
     };
     let is_refused = |key: u128| admit(LeaderRequest::Intent(intent(key))) == (Vec::new(), 1);
     assert!(!is_refused(1) && is_refused(2));
+}
+
+/// A leader gets these changes one turn after the other, and then applies its records. Returns how many it refused.
+fn change(state: &mut State, room: LogRoom, changes: &[ClusterChange]) -> usize {
+    let (mut admission, mut out, mut log) = (Admission::default(), Vec::new(), Vec::new());
+    for change in changes {
+        let now = Now { mono_us: 1, wall_ms: state.applied().0 };
+        let mut desk = LeaderDesk { admission: &mut admission, state, now, out: &mut out };
+        let body = LeaderRequest::ChangeCluster(change.clone());
+        desk.admit(Request { origin: Address::default(), request: RequestId(1), hops: 0, body });
+        admission.turn(&mut out, room, |bodies| {
+            let first = LogIndex(state.applied().0 + 1 + log.len() as u64);
+            log.extend(bodies);
+            Ok((Term(1), first))
+        });
+    }
+    log.into_iter().for_each(|body| apply(state, body));
+    out.len()
+}
+
+fn apply(state: &mut State, body: RecordBody) {
+    state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1000, behind_s: 0, body });
+}
+
+fn key(number: usize) -> KeyId {
+    let mut key = KeyId::default();
+    key.0[..size_of::<usize>()].copy_from_slice(&number.to_be_bytes());
+    key
+}
+
+fn rights(number: usize) -> Grant {
+    Grant { key: key(number), name: "camera".into(), administer: true, ..Grant::default() }
+}
+
+fn is_revoked(state: &State, number: usize) -> bool {
+    state.grants().get(&key(number)).is_some_and(|grant| grant.is_revoked())
+}
+
+#[test]
+fn no_request_undoes_a_revocation() {
+    // Key 1 is a token, key 2 a certificate.
+    for number in [1, 2] {
+        let revocations = [ClusterChange::Revoke(key(number)), ClusterChange::Grant(Grant::revoked(key(number)))];
+        for first in &revocations {
+            for second in revocations.iter().chain([&ClusterChange::Grant(rights(number))]) {
+                let both = [first.clone(), second.clone()];
+                // The second comes before the first is applied, or after it.
+                for at_once in [2, 1] {
+                    let (mut state, _) = cluster();
+                    apply(&mut state, RecordBody::Grant(rights(1)));
+                    let refused: usize =
+                        both.chunks(at_once).map(|some| change(&mut state, LogRoom::Enough, some)).sum();
+                    assert!(is_revoked(&state, number), "{both:?}");
+                    assert_eq!(refused, usize::from(!revocations.contains(second)), "{both:?}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn key_can_be_revoked_on_a_full_disk() {
+    let (mut state, _) = cluster();
+    apply(&mut state, RecordBody::Grant(rights(1)));
+    let changes =
+        [ClusterChange::Revoke(key(1)), ClusterChange::Grant(Grant::revoked(key(2))), ClusterChange::Grant(rights(3))];
+    assert_eq!(change(&mut state, LogRoom::ReserveForLong, &changes), 1);
+    assert!(is_revoked(&state, 1) && is_revoked(&state, 2) && state.grants().len() == 2);
+}
+
+#[test]
+fn only_revoked_tokens_make_room_for_other_keys() {
+    let (mut state, _) = cluster();
+    apply(&mut state, RecordBody::Grant(Grant::revoked(key(0))));
+    (1..GRANTS_MAX).for_each(|number| apply(&mut state, RecordBody::Grant(rights(number))));
+    let mut refused = |one: ClusterChange| change(&mut state, LogRoom::Enough, &[one]);
+    assert_eq!(refused(ClusterChange::Grant(rights(GRANTS_MAX))), 1);
+    assert_eq!(refused(ClusterChange::Revoke(key(9))) + refused(ClusterChange::Revoke(key(5))), 0);
+    assert_eq!(refused(ClusterChange::Grant(rights(GRANTS_MAX))), 0);
+    assert!(is_revoked(&state, 0) && is_revoked(&state, 5));
+    assert!(!state.grants().contains_key(&key(9)) && state.grants().contains_key(&key(GRANTS_MAX)));
+}
+
+/// Replicas of different versions must not diverge.
+#[test]
+fn records_of_older_leaders_keep_their_meaning() {
+    let (mut state, _) = cluster();
+    apply(&mut state, RecordBody::Grant(Grant::revoked(key(1))));
+    apply(&mut state, RecordBody::Grant(rights(1)));
+    assert!(!is_revoked(&state, 1));
+    apply(&mut state, RecordBody::Revoke { key: key(1) });
+    assert!(state.grants().is_empty());
 }

@@ -5,9 +5,11 @@
 //! received waits here until the record ends; it need not poll.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use proto::client::{ClientReply, ClientRequest};
 use proto::error::Refusal;
+use proto::grants::Grant;
 use proto::ids::{CoreId, InboxSeq, LogIndex, RequestId};
 use proto::inboxes::InboxPage;
 use proto::limits::RECEIVED_WAIT_MS_MAX;
@@ -21,6 +23,14 @@ use crate::seam::limits::{RECEIPTS_MAX, RECEIPTS_TICK_MAX};
 /// Deadline of a question, and its number.
 type Due = (u64, u64);
 
+/// A client that asks.
+#[derive(Debug)]
+pub(super) struct Asker {
+    pub core: CoreId,
+    pub conn: ConnId,
+    pub grant: Option<Arc<Grant>>, // what it may see; everything if there is none
+}
+
 /// Questions that wait until an image is received.
 #[derive(Debug, Default)]
 pub(super) struct Receipts {
@@ -32,16 +42,25 @@ pub(super) struct Receipts {
 /// Who asks about which records.
 #[derive(Debug)]
 struct Question {
-    core: CoreId,
-    conn: ConnId,
+    asker: Asker,
     request: RequestId,
     records: Vec<LogIndex>,
 }
 
 impl Question {
-    fn answer(&self, cx: &mut Context<'_>, missing: u32) {
-        let request = self.request;
+    /// Whether it asks about an image that is none of its business.
+    fn pries(&self, state: &State) -> bool {
+        let Some(grant) = &self.asker.grant else { return false };
+        self.records.iter().any(|&record| state.is_hidden_from(grant, record))
+    }
+
+    fn answer(&self, cx: &mut Context<'_>, state: &State) {
+        let (request, missing) = (self.request, state.missing(&self.records));
         let message = match missing {
+            _ if self.pries(state) => {
+                let text = "this key may neither send as the image's sender, nor receive it";
+                failure(request, Refusal::NotPermitted, text)
+            }
             0 => ClientReply::Received { request, missing },
             _ if !cx.view.contact => {
                 let text = "this node has no leader and may not know yet that the image was received; ask another";
@@ -49,7 +68,7 @@ impl Question {
             }
             _ => ClientReply::Received { request, missing },
         };
-        cx.tell(self.core, CoreNote::ClientTold { conn: self.conn, message });
+        cx.tell(self.asker.core, CoreNote::ClientTold { conn: self.asker.conn, message });
     }
 }
 
@@ -57,13 +76,14 @@ impl Receipts {
     /// Answers now if there is nothing to wait for.
     fn ask(&mut self, cx: &mut Context<'_>, state: &State, until_us: u64, question: Question) {
         let open = question.records.iter().find(|&&record| state.missing(&[record]) > 0);
-        let Some(&open) = open.filter(|_| cx.view.contact && cx.now.mono_us < until_us) else {
-            return question.answer(cx, state.missing(&question.records));
+        let Some(&open) = open.filter(|_| cx.view.contact && cx.now.mono_us < until_us && !question.pries(state))
+        else {
+            return question.answer(cx, state);
         };
         if self.waiting.len() >= RECEIPTS_MAX {
             let text = "too many clients already wait at this node for an image to be received; try again";
             let message = failure(question.request, Refusal::Busy, text);
-            return cx.tell(question.core, CoreNote::ClientTold { conn: question.conn, message });
+            return cx.tell(question.asker.core, CoreNote::ClientTold { conn: question.asker.conn, message });
         }
         self.asked += 1;
         let due = (until_us, self.asked);
@@ -95,7 +115,7 @@ impl Receipts {
             };
             let (due, (open, question)) = first.remove_entry();
             self.by_record.remove(&(open, due));
-            question.answer(cx, state.missing(&question.records));
+            question.answer(cx, state);
         }
     }
 }
@@ -104,35 +124,42 @@ impl Running {
     /// A client asks something that the replicated state answers.
     ///
     /// `is_fresh` tells that the state has everything that was committed when the client asked.
-    pub(super) fn on_client(
-        &mut self,
-        cx: &mut Context<'_>,
-        (core, conn): (CoreId, ConnId),
-        message: ClientRequest,
-        is_fresh: bool,
-    ) {
+    pub(super) fn on_client(&mut self, cx: &mut Context<'_>, asker: Asker, message: ClientRequest, is_fresh: bool) {
+        let (core, conn) = (asker.core, asker.conn);
         match message {
             ClientRequest::Waiting { is_fresh: true, .. }
             | ClientRequest::Links { is_fresh: true, .. }
             | ClientRequest::Seals { .. }
                 if !is_fresh =>
             {
-                self.ask_later(cx, (core, conn), message);
+                self.ask_later(cx, asker, message);
+            }
+            // Whoever revokes the keys of a name must find all of them.
+            ClientRequest::Grants { after: None, .. } if !is_fresh && cx.view.contact => {
+                self.ask_later(cx, asker, message)
             }
             ClientRequest::Inboxes { request, prefix, after } => {
-                let (inboxes, more) = self.state.inboxes_after(&prefix, &after);
+                let found = match &asker.grant {
+                    Some(grant) => self.state.readable_after(grant, &prefix, &after),
+                    None => Some(self.state.inboxes_after(&prefix, &after)),
+                };
+                let Some((inboxes, more)) = found else {
+                    let text = "too many names must be searched for those that this key may read: give a longer prefix";
+                    let message = failure(request, Refusal::BadRequest, text);
+                    return cx.tell(core, CoreNote::ClientTold { conn, message });
+                };
                 let page = InboxPage { applied: self.state.applied(), contact: cx.view.contact, inboxes, more };
                 cx.tell(core, CoreNote::ClientTold { conn, message: ClientReply::Inboxes { request, page } });
             }
             ClientRequest::Received { request, records, wait_ms } => {
                 let until_us = cx.now.mono_us + u64::from(wait_ms.min(RECEIVED_WAIT_MS_MAX)) * 1000;
-                self.receipts.ask(cx, &self.state, until_us, Question { core, conn, request, records });
+                self.receipts.ask(cx, &self.state, until_us, Question { asker, request, records });
             }
             ClientRequest::Waiting { request, ref name, after, .. } => match self.state.waiting_after(name, after) {
                 Some(page) => {
                     cx.tell(core, CoreNote::ClientTold { conn, message: ClientReply::Waiting { request, page } });
                 }
-                None if !is_fresh => self.ask_later(cx, (core, conn), message),
+                None if !is_fresh => self.ask_later(cx, asker, message),
                 None => {
                     let message = not_there(request, Refusal::UnknownReceiver, name, after);
                     cx.tell(core, CoreNote::ClientTold { conn, message });
@@ -140,7 +167,7 @@ impl Running {
             },
             ClientRequest::Peek { request, ref name, seq, offset } => match self.state.waiting_at(name, seq) {
                 Ok(entry) => cx.tell(core, CoreNote::Peek { conn, request, offset, entry: Box::new(entry) }),
-                Err(_) if !is_fresh => self.ask_later(cx, (core, conn), message),
+                Err(_) if !is_fresh => self.ask_later(cx, asker, message),
                 Err(refusal) => {
                     let message = not_there(request, refusal, name, seq);
                     cx.tell(core, CoreNote::ClientTold { conn, message });

@@ -1,18 +1,20 @@
-//! Answers questions of receivers about the state. The state must have everything that was committed when they asked.
-//! Otherwise acknowledged images would come again, a new name would be unknown, and images would be missed.
+//! Answers questions about the state. The state must have everything that was committed when they asked.
+//! Otherwise acknowledged images would come again, a new name or key would be unknown, and images would be missed.
 //!
 //! So a question first sets a mark in the log, an empty `Probe` (a read through the log, as in section 6.4 of Ongaro's
 //! thesis, without its shortcuts), and waits until the mark is applied. Only one mark is under way at a time. It serves
 //! everybody who asked before it was requested; the others wait for the next one.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use proto::client::ClientRequest;
 use proto::error::Refusal;
+use proto::grants::Grant;
 use proto::ids::{CoreId, LogIndex, RequestId};
 use proto::peer::{LeaderAnswer, LeaderRequest};
 
-use super::inboxes::failure;
+use super::inboxes::{Asker, failure};
 use super::running::Running;
 use crate::seam::context::Context;
 use crate::seam::io::{ConnId, CoreNote};
@@ -27,6 +29,14 @@ struct Question {
     opens: Option<String>,      // the inbox of that name
     end: Option<RequestId>,     // the last place in its open inbox; a newer question replaces an older one
     others: Vec<ClientRequest>, // see `Running::on_client`; at most `QUESTIONS_MAX`
+    grant: Option<Arc<Grant>>,  // what their answers may show
+}
+
+/// The questions that one mark serves.
+#[derive(Debug, Default)]
+struct Batch {
+    conns: BTreeMap<ConnId, Question>,
+    cores: BTreeMap<CoreId, u64>, // the round of each core that asks for the grants
 }
 
 #[derive(Debug, Default)]
@@ -40,19 +50,20 @@ enum Mark {
 /// See the top of this file. Bounded by the connections of the node.
 #[derive(Debug, Default)]
 pub(super) struct Questions {
-    waiting: BTreeMap<ConnId, Question>, // for the next mark
-    marked: BTreeMap<ConnId, Question>,  // asked before the mark under way was requested
+    waiting: Batch, // for the next mark
+    marked: Batch,  // asked before the mark under way was requested
     mark: Mark,
 }
 
 impl Questions {
     fn ask(&mut self, core: CoreId, conn: ConnId) -> &mut Question {
-        self.waiting.entry(conn).or_insert(Question { core, ..Question::default() })
+        self.waiting.conns.entry(conn).or_insert(Question { core, ..Question::default() })
     }
 
     /// Whether to request a mark now.
     fn begin(&mut self) -> bool {
-        let is_due = matches!(self.mark, Mark::None) && !self.waiting.is_empty();
+        let is_due =
+            matches!(self.mark, Mark::None) && !(self.waiting.conns.is_empty() && self.waiting.cores.is_empty());
         if is_due {
             self.marked = std::mem::take(&mut self.waiting);
             self.mark = Mark::Requested;
@@ -61,15 +72,15 @@ impl Questions {
     }
 
     /// Takes the questions that can be answered, now that everything up to `applied` is applied.
-    fn take_ripe(&mut self, applied: LogIndex) -> BTreeMap<ConnId, Question> {
+    fn take_ripe(&mut self, applied: LogIndex) -> Batch {
         match self.mark {
             Mark::At(index) if index <= applied => self.end(),
             _ if Mutant::AnswerFromOldState.is_planted() => std::mem::take(&mut self.waiting),
-            _ => BTreeMap::new(),
+            _ => Batch::default(),
         }
     }
 
-    fn end(&mut self) -> BTreeMap<ConnId, Question> {
+    fn end(&mut self) -> Batch {
         self.mark = Mark::None;
         std::mem::take(&mut self.marked)
     }
@@ -86,11 +97,18 @@ impl Running {
         self.questions.ask(core, conn).end = Some(request);
     }
 
+    /// A core asks what keys allow.
+    pub(super) fn on_grants_ask(&mut self, core: CoreId, round: u64) {
+        self.questions.waiting.cores.insert(core, round);
+    }
+
     /// A client asks something that the state can answer only once it has everything that is committed now.
-    pub(super) fn ask_later(&mut self, cx: &mut Context<'_>, (core, conn): (CoreId, ConnId), message: ClientRequest) {
-        let others = &mut self.questions.ask(core, conn).others;
-        if others.len() < QUESTIONS_MAX {
-            return others.push(message);
+    pub(super) fn ask_later(&mut self, cx: &mut Context<'_>, asker: Asker, message: ClientRequest) {
+        let Asker { core, conn, grant } = asker;
+        let question = self.questions.ask(core, conn);
+        if question.others.len() < QUESTIONS_MAX {
+            question.grant = grant;
+            return question.others.push(message);
         }
         if let Some(request) = message.request() {
             let text = "too many questions of this connection wait; try again";
@@ -101,8 +119,8 @@ impl Running {
 
     /// The connection is gone.
     pub(super) fn on_unsubscribe(&mut self, conn: ConnId) {
-        self.questions.waiting.remove(&conn);
-        self.questions.marked.remove(&conn);
+        self.questions.waiting.conns.remove(&conn);
+        self.questions.marked.conns.remove(&conn);
         self.subscriptions.on_unsubscribe(conn);
     }
 
@@ -112,7 +130,8 @@ impl Running {
             self.questions.mark = Mark::At(*index);
             return;
         }
-        for (conn, Question { core, opens, end, others }) in self.questions.end() {
+        // Cores ask for the grants again by themselves.
+        for (conn, Question { core, opens, end, others, .. }) in self.questions.end().conns {
             for request in others.iter().filter_map(ClientRequest::request) {
                 let text = "this node hears no leader; try again";
                 let message = failure(request, Refusal::NotReady, text);
@@ -129,9 +148,13 @@ impl Running {
 
     /// Answers the questions that can be answered, and requests a mark for the others.
     pub(super) fn answer_questions(&mut self, cx: &mut Context<'_>) {
-        for (conn, Question { core, opens, end, others }) in self.questions.take_ripe(self.state.applied()) {
+        let Batch { conns, cores } = self.questions.take_ripe(self.state.applied());
+        for (core, round) in cores {
+            cx.tell(core, CoreNote::GrantsTold { round, grants: Arc::clone(self.state.grants()) });
+        }
+        for (conn, Question { core, opens, end, others, grant }) in conns {
             for message in others {
-                self.on_client(cx, (core, conn), message, true);
+                self.on_client(cx, Asker { core, conn, grant: grant.clone() }, message, true);
             }
             if let Some(name) = opens {
                 self.subscriptions.on_subscribe(&self.state, core, &name, conn, cx.out);
@@ -154,7 +177,7 @@ mod tests {
     use super::*;
 
     fn ripe(questions: &mut Questions, applied: u64) -> Vec<u64> {
-        questions.take_ripe(LogIndex(applied)).into_keys().map(|conn| conn.0).collect()
+        questions.take_ripe(LogIndex(applied)).conns.into_keys().map(|conn| conn.0).collect()
     }
 
     #[test]

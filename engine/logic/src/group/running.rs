@@ -19,9 +19,10 @@ use proto::peer::{self, LeaderRequest, PeerMessage};
 use proto::record::{Copies, Ready, Record, RecordBody};
 use proto::ring::Member;
 
+use self::revoking::Revoking;
 use super::copying::Copying;
 use super::heard::Heard;
-use super::inboxes::Receipts;
+use super::inboxes::{Asker, Receipts};
 use super::incoming::{Failed, Incoming};
 use super::questions::Questions;
 use super::recovery::{Recovered, apply};
@@ -45,7 +46,9 @@ use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::Purpose;
 use crate::seam::start::{GroupStart, InitialMember, ShardConfig, StartError};
-use crate::seam::view::View;
+use crate::seam::view::{View, revoked};
+
+mod revoking;
 
 /// Ticks without a leader before a node campaigns: the least, and the most (exclusive).
 const ELECTION_TICKS: (usize, usize) = (10, 20);
@@ -65,6 +68,7 @@ pub(super) struct Running {
     pub(super) subscriptions: Subscriptions,
     pub(super) questions: Questions,
     pub(super) receipts: Receipts,
+    revoking: Revoking,
     snapshots: Snapshots,
     incoming: Option<Incoming>,
     scrub: Scrub,
@@ -106,8 +110,10 @@ impl Running {
             heartbeat_ticks: HEARTBEAT_TICKS,
             seed: config.entropy[2],
         };
+        let manager = RaftManager::new(manager_config, log, vote, state.applied());
         let running = Running {
-            manager: RaftManager::new(manager_config, log, vote, state.applied()),
+            revoking: Revoking::of(&manager.ahead()),
+            manager,
             state,
             admission: Admission::default(),
             subscriptions: Subscriptions::default(),
@@ -132,6 +138,11 @@ impl Running {
     fn tell_recovered(&self, config: &ShardConfig, out: &mut Vec<Effect>) {
         let Membership { cluster, incarnation, .. } = self.membership;
         out.push(Effect::ClusterKnown { cluster, incarnation });
+        // The first view comes only with a tick, and messages of other nodes may come before it.
+        let keys = revoked(self.state.grants(), self.revoking.keys());
+        if !keys.is_empty() {
+            out.push(Effect::Revoked { keys });
+        }
         let mut found: BTreeMap<CoreId, Vec<_>> = BTreeMap::new();
         for (core, claim) in self.state.claims(config.address.node, incarnation) {
             let claims = found.entry(core).or_default();
@@ -236,7 +247,10 @@ impl Running {
             CoreNote::InboxEndAsk { conn, request } => self.on_end_ask(from, conn, request),
             CoreNote::InboxPull { conn, after, .. } => self.subscriptions.on_pull(&self.state, conn, after, cx.out),
             CoreNote::InboxUnsubscribe { conn } => self.on_unsubscribe(conn),
-            CoreNote::ClientAsk { conn, message } => self.on_client(cx, (from, conn), message, false),
+            CoreNote::ClientAsk { conn, message, grant } => {
+                self.on_client(cx, Asker { core: from, conn, grant }, message, false);
+            }
+            CoreNote::GrantsAsk { round } => self.on_grants_ask(from, round),
             _ => {}
         }
     }
@@ -326,6 +340,7 @@ impl Running {
         changed |= self.try_install(cx);
         let after = self.manager.state();
         self.note_leading(after.serving, cx.now);
+        changed |= self.revoking.on_applied(self.state.applied(), after.last);
         changed || before.leader != after.leader || before.role != after.role
     }
 
@@ -873,7 +888,8 @@ impl Running {
             && (known.leader, known.contact, known.log_growth_bytes) == (leader, contact, log_growth_bytes)
             && (known.copies, known.image_bytes_max) == (self.state.copies(), self.state.image_bytes_max())
             && Arc::ptr_eq(&known.links, self.state.links())
-            && Arc::ptr_eq(&known.grants, self.state.grants());
+            && Arc::ptr_eq(&known.grants, self.state.grants())
+            && Arc::ptr_eq(&known.revoking, self.revoking.keys());
         (!is_known).then(|| View {
             cluster: self.state.cluster(),
             incarnation: self.membership.incarnation,
@@ -885,6 +901,7 @@ impl Running {
             log_growth_bytes,
             links: Arc::clone(self.state.links()),
             grants: Arc::clone(self.state.grants()),
+            revoking: Arc::clone(self.revoking.keys()),
             shut_out: known.shut_out.clone(),
         })
     }

@@ -365,6 +365,42 @@ fn inboxes_are_listed_by_name_page_by_page() {
     assert_eq!(page("x", "").0, Vec::<String>::new());
 }
 
+#[test]
+fn key_is_shown_the_inboxes_that_it_may_read_page_by_page() {
+    let mut feed = Feed::new();
+    let mut names: Vec<String> = (0..3 * INBOXES_MAX).map(|number| format!("cam-{number}")).collect();
+    names.extend(["cam", "camera-1", "gallery", "gallery-1"].map(str::to_owned));
+    names.sort();
+    for name in &names {
+        feed.register(name);
+    }
+    let grant = |patterns: &[&str]| proto::grants::Grant {
+        receive: patterns.iter().map(|&pattern| pattern.to_owned()).collect(),
+        ..Default::default()
+    };
+    for patterns in [&["cam"][..], &["ca"], &[], &["*"], &["*-1", "gallery"], &["cam-1*", "cam-*", "cam"], &["c*1*"]] {
+        for prefix in ["", "c", "cam", "cam-2", "gallery-", "x"] {
+            let (grant, mut found) = (grant(patterns), Vec::<String>::new());
+            loop {
+                let (page, more) =
+                    feed.state.readable_after(&grant, prefix, found.last().map_or("", |last| last)).unwrap();
+                assert!(found.is_empty() || !page.is_empty(), "only what the key may read counts as more");
+                found.extend(page.into_iter().map(|inbox| inbox.name));
+                if !more {
+                    break;
+                }
+            }
+            let expected = names.iter().filter(|name| name.starts_with(prefix) && grant.may_read(name));
+            assert!(found.iter().eq(expected), "{patterns:?} {prefix:?}: {found:?}");
+        }
+    }
+    for number in 0..crate::seam::limits::LIST_LOOKS_MAX {
+        feed.register(&format!("other-{number}"));
+    }
+    assert_eq!(feed.state.readable_after(&grant(&["*-x"]), "", ""), None, "a search has a bound");
+    assert_eq!(feed.state.readable_after(&grant(&["other-1"]), "", "").unwrap().0.len(), 1);
+}
+
 /// A node ended when a client asked for what comes after the last possible place.
 #[test]
 fn clients_may_ask_for_any_place_of_an_inbox() {

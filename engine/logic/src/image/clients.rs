@@ -3,24 +3,30 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto::client::{ClientReply, ClientRequest, Target};
+use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
 use proto::error::Refusal;
 use proto::grants::Grant;
-use proto::ids::{ClusterId, InboxSeq, RequestId, RingEpoch, SessionId};
+use proto::ids::{ClusterId, CoreId, InboxSeq, RequestId, RingEpoch, SessionId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
 use proto::peer::{LeaderAnswer, LeaderRequest};
 
-use crate::image::rights::{fault, grant_of};
+use crate::image::rights::{fault, grant_of, key_of, shown_inbox, trim_status};
 use crate::image::shares::{Payer, Shares};
+use crate::image::strangers::Strangers;
 use crate::seam::context::Context;
-use crate::seam::io::{Caller, ConnId, Now};
+use crate::seam::io::{Caller, ConnId, CoreNote};
 use crate::seam::limits::CONNECTIONS_MAX;
 use crate::seam::requests::Purpose;
+use crate::seam::view::Grants;
+
+const TEXT_OF_UNSURE: &str =
+    "this node cannot tell what the key allows until it has caught up with a leader; try again";
 
 /// The client connections of one core.
 #[derive(Debug, Default)]
 pub(crate) struct Clients {
     conns: BTreeMap<ConnId, Guest>,
+    strangers: Strangers,
     pub shares: Shares,
 }
 
@@ -50,9 +56,22 @@ impl Clients {
         if let Some(why) = cx.view.not_ready() {
             return cx.dismiss(conn, Refusal::NotReady, why);
         }
+        let key = key_of(caller);
+        let is_revoked = key.and_then(|key| cx.view.grants.get(&key)).is_some_and(|grant| grant.is_revoked());
         let grant = match grant_of(&cx.view.grants, caller, cx.now) {
+            Ok(_) if key.is_some_and(|key| cx.view.revoking.contains(&key)) => {
+                return cx.dismiss(conn, Refusal::NotReady, TEXT_OF_UNSURE);
+            }
             Ok(grant) => grant,
-            Err(why) => return cx.dismiss(conn, Refusal::NotPermitted, why),
+            // No later record can change that.
+            Err(why) if is_revoked => return cx.dismiss(conn, Refusal::NotPermitted, why),
+            Err(_) if !cx.view.contact || !self.strangers.has_room() => {
+                return cx.dismiss(conn, Refusal::NotReady, TEXT_OF_UNSURE);
+            }
+            Err(_) => {
+                self.strangers.add(cx.now.mono_us, conn, hello.clone(), caller);
+                return self.ask_for_grants(cx);
+            }
         };
         if *cluster != ClusterId::UNKNOWN && *cluster != cx.view.cluster {
             let text = format!("this node is of cluster {}, the client asked for {cluster}", cx.view.cluster);
@@ -75,9 +94,39 @@ impl Clients {
         cx.reply(conn, welcome);
     }
 
+    fn ask_for_grants(&mut self, cx: &mut Context<'_>) {
+        if let Some(round) = self.strangers.ask(cx.now.mono_us) {
+            cx.tell(CoreId(0), CoreNote::GrantsAsk { round });
+        }
+    }
+
+    /// Core 0 has caught up. Strangers whom `grants` admit are welcomed with the view that has them.
+    pub fn on_grants(&mut self, cx: &mut Context<'_>, round: u64, grants: &Grants) {
+        let now = cx.now;
+        let why = |caller| grant_of(grants, caller, now).err();
+        let refused = self.strangers.take(|stranger| stranger.is_answered_by(round) && why(stranger.caller).is_some());
+        for (conn, stranger) in refused {
+            cx.dismiss(conn, Refusal::NotPermitted, why(stranger.caller).expect("it was taken for that"));
+        }
+    }
+
+    /// Time passes.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>) {
+        for (conn, _) in self.strangers.take(|stranger| stranger.is_late(cx.now.mono_us)) {
+            cx.dismiss(conn, Refusal::NotReady, TEXT_OF_UNSURE);
+        }
+        self.ask_for_grants(cx);
+    }
+
     /// A client says something, so it is told if the ring has changed. `false` if its handshake did not succeed, or it was dismissed.
     pub fn greet(&mut self, cx: &mut Context<'_>, conn: ConnId) -> bool {
-        let Some(guest) = self.conns.get_mut(&conn) else { return false };
+        let Some(guest) = self.conns.get_mut(&conn) else {
+            if self.strangers.remove(conn) {
+                // It did not wait for its welcome, and this message is lost.
+                cx.dismiss(conn, Refusal::NotReady, TEXT_OF_UNSURE);
+            }
+            return false;
+        };
         if guest.epoch != cx.view.ring.epoch() {
             guest.epoch = cx.view.ring.epoch();
             cx.reply(conn, ClientReply::Guide(cx.view.ring.guide(&guest.name)));
@@ -86,13 +135,24 @@ impl Clients {
     }
 
     /// Why a client may not ask for that, or not now; `None` if it may.
-    pub fn fault(&mut self, now: Now, conn: ConnId, request: &ClientRequest) -> Option<(Refusal, String)> {
+    pub fn fault(&mut self, cx: &Context<'_>, conn: ConnId, request: &ClientRequest) -> Option<(Refusal, String)> {
         let guest = self.conns.get(&conn)?;
         if let Some(why) = guest.grant.as_deref().and_then(|grant| fault(grant, request)) {
-            return Some((Refusal::NotPermitted, why));
+            // The key may have got more rights since this node lost its leader.
+            return Some(match cx.view.contact {
+                true => (Refusal::NotPermitted, why),
+                false => {
+                    (Refusal::NotReady, format!("{why}, as far as this node knows; it has no leader, so try again"))
+                }
+            });
         }
         let payer = Payer::of(guest.caller, conn);
-        self.shares.take(payer, now.mono_us, request).map(|why| (Refusal::Busy, why))
+        self.shares.take(payer, cx.now.mono_us, request).map(|why| (Refusal::Busy, why))
+    }
+
+    /// What a client may do; everything if `None`.
+    pub fn grant(&self, conn: ConnId) -> Option<Arc<Grant>> {
+        self.conns.get(&conn)?.grant.clone()
     }
 
     /// Whose account a connection uses.
@@ -108,19 +168,29 @@ impl Clients {
         message: &ClientRequest,
         (refusal, why): (Refusal, &str),
     ) {
-        match message.request() {
-            Some(request) => fail(cx, conn, request, refusal, why),
-            None => cx.dismiss(conn, refusal, why),
+        match (message, message.request()) {
+            (ClientRequest::Begin(begin), _) => {
+                cx.reply(conn, ClientReply::Refused { image: begin.image, refusal, text: why.to_owned() });
+            }
+            (_, Some(request)) => fail(cx, conn, request, refusal, why),
+            (_, None) => cx.dismiss(conn, refusal, why),
         }
     }
 
-    /// Grants have changed, or time has passed: closes the connections of those who are not admitted any more.
+    /// Grants have changed, or time has passed: closes the connections of those whose rights are not the same any more, and
+    /// welcomes strangers who have some now.
     pub fn look(&mut self, cx: &mut Context<'_>) {
-        for (&conn, guest) in &mut self.conns {
+        // Not for good: the client may have a new key file by now. If not, its next hello is refused.
+        for (&conn, guest) in &self.conns {
             match grant_of(&cx.view.grants, guest.caller, cx.now) {
-                Ok(grant) => guest.grant = grant,
-                Err(why) => cx.dismiss(conn, Refusal::NotPermitted, why),
+                Ok(grant) if grant == guest.grant => {}
+                Ok(_) => cx.dismiss(conn, Refusal::NotReady, "the rights of this key have changed; connect again"),
+                Err(why) => cx.dismiss(conn, Refusal::NotReady, why),
             }
+        }
+        let known = self.strangers.take(|stranger| grant_of(&cx.view.grants, stranger.caller, cx.now).is_ok());
+        for (conn, stranger) in known {
+            self.on_opened(cx, conn, &stranger.hello, stranger.caller);
         }
     }
 
@@ -166,6 +236,15 @@ impl Clients {
         }
     }
 
+    /// The status that a client asked for.
+    pub fn on_status(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId, mut status: Box<NodeStatus>) {
+        let Some(guest) = self.conns.get(&conn) else { return };
+        if guest.grant.is_some() && !matches!(guest.caller, Caller::Node(_)) {
+            trim_status(&mut status);
+        }
+        cx.reply(conn, ClientReply::Status { request, status });
+    }
+
     /// The leader's answer.
     pub fn on_answer(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId, answer: LeaderAnswer) {
         if !self.knows(conn) {
@@ -177,7 +256,12 @@ impl Clients {
                 cx.reply(conn, ClientReply::SessionOpened { request, session: SessionId(session.0), next });
             }
             LeaderAnswer::Probed { index } => cx.reply(conn, ClientReply::ProbeDone { request, index }),
-            LeaderAnswer::Dropped(dropped) => cx.reply(conn, ClientReply::Dropped { request, dropped }),
+            LeaderAnswer::Dropped(mut dropped) => {
+                if let Some(grant) = self.grant(conn) {
+                    dropped.left = shown_inbox(&grant, dropped.left);
+                }
+                cx.reply(conn, ClientReply::Dropped { request, dropped });
+            }
             LeaderAnswer::Refused { refusal, text } => fail(cx, conn, request, refusal, &text),
             other => tracing::warn!(?other, "the leader answered a client's request with something else"),
         }
@@ -192,6 +276,7 @@ impl Clients {
     /// The connection is gone.
     pub fn on_closed(&mut self, conn: ConnId) {
         self.conns.remove(&conn);
+        self.strangers.remove(conn);
     }
 }
 

@@ -8,3 +8,4 @@ pub(crate) mod relays;
 pub(crate) mod rights;
 pub(crate) mod shares;
 pub mod store;
+mod strangers;

@@ -1,19 +1,31 @@
-//! What the holder of a key may ask for. The table is `fault`; a connection without a grant may do everything.
+//! What the holder of a key may ask for. The table is `fault`; `shown_inbox` and `trim_status` trim answers. A connection without a grant may do everything.
 
 use std::sync::Arc;
 
-use proto::client::{Begin, ClientRequest};
-use proto::grants::{Grant, matches};
+use proto::client::{Begin, ClientRequest, NodeStatus};
+use proto::grants::{Grant, KeyId, TEXT_OF_HIDDEN_TROUBLE, matches};
 use proto::ids::InboxId;
-use proto::links::{is_link, is_outbox};
+use proto::inboxes::InboxStatus;
+use proto::links::is_link;
 
 use crate::seam::io::{Caller, Now};
 use crate::seam::view::Grants;
 
+/// By what the cluster knows a caller; `None` without keys.
+pub(crate) fn key_of(caller: Caller) -> Option<KeyId> {
+    match caller {
+        Caller::Anyone => None,
+        Caller::Administrator(key) | Caller::Node(key) | Caller::Client(key) => Some(key),
+    }
+}
+
 /// What a caller may do: everything if `None`. Or why it is not admitted at all.
 pub(crate) fn grant_of(grants: &Grants, caller: Caller, now: Now) -> Result<Option<Arc<Grant>>, &'static str> {
-    let (Caller::Administrator(key) | Caller::Node(key) | Caller::Client(key)) = caller else { return Ok(None) };
+    let Some(key) = key_of(caller) else { return Ok(None) };
     match (grants.get(&key), caller) {
+        (Some(grant), Caller::Client(_)) if grant.is_revoked() => {
+            Err("this key was revoked; an administrator can make a new one with `helio keys client NAME`")
+        }
         (Some(grant), _) if grant.is_revoked() => {
             Err("this key was revoked; an administrator can make a new one with `helio keys`")
         }
@@ -36,9 +48,10 @@ pub(crate) fn grant_of(grants: &Grants, caller: Caller, now: Now) -> Result<Opti
 pub(crate) fn fault(grant: &Grant, request: &ClientRequest) -> Option<String> {
     let name = &grant.name;
     let may = |patterns: &[String], wanted: &str| patterns.iter().any(|pattern| matches(pattern, wanted));
+    let is_of_link = grant.send_as.iter().any(|pattern| is_link(pattern));
     let receives = |wanted: &str| {
         let fault = || format!("the key {name:?} may not receive for {wanted:?}");
-        (is_outbox(wanted) || !may(&grant.receive, wanted)).then(fault)
+        (!grant.may_read(wanted)).then(fault)
     };
     match request {
         ClientRequest::Hello { .. }
@@ -51,6 +64,8 @@ pub(crate) fn fault(grant: &Grant, request: &ClientRequest) -> Option<String> {
         | ClientRequest::InboxCredit { .. }
         | ClientRequest::Ack { .. }
         | ClientRequest::InboxEnd { .. }
+        // Core 0 answers these with what the grant may see.
+        | ClientRequest::Inboxes { .. }
         | ClientRequest::Received { .. } => None,
         ClientRequest::OpenSession { sender, .. } => {
             // Other clusters send under names that no pattern for clients means.
@@ -70,17 +85,30 @@ pub(crate) fn fault(grant: &Grant, request: &ClientRequest) -> Option<String> {
         | ClientRequest::OpenInbox { name: wanted, .. }
         | ClientRequest::Waiting { name: wanted, .. }
         | ClientRequest::Peek { name: wanted, .. } => receives(wanted),
-        // Whoever may send to a name may know whether it is registered.
-        ClientRequest::Drop { drop, .. } if drop.inbox == InboxId(0) && may(&grant.send_to, &drop.name) => None,
+        // Another cluster asks whether a name is registered, and for its public key. See `shown_inbox`.
+        ClientRequest::Drop { drop, .. } if drop.inbox == InboxId(0) && is_of_link && may(&grant.send_to, &drop.name) => None,
         ClientRequest::Drop { drop, .. } => receives(&drop.name),
-        ClientRequest::Inboxes { prefix, .. } if !prefix.is_empty() && (may(&grant.send_to, prefix) || may(&grant.receive, prefix)) => None,
         ClientRequest::Probe { payload, .. } if payload.is_empty() => None,
-        ClientRequest::Inboxes { .. }
-        | ClientRequest::Probe { .. }
+        ClientRequest::Probe { .. }
         | ClientRequest::Links { .. }
         | ClientRequest::Grants { .. }
         | ClientRequest::ChangeLink { .. }
         | ClientRequest::ChangeCluster { .. } => Some(format!("only administrators may do that, and the key {name:?} is not theirs")),
+    }
+}
+
+/// What a key may know of an inbox that it asked for.
+pub(crate) fn shown_inbox(grant: &Grant, status: InboxStatus) -> InboxStatus {
+    if grant.may_read(&status.name) {
+        return status;
+    }
+    InboxStatus { name: status.name, inbox: status.inbox, seal: status.seal, ..InboxStatus::default() }
+}
+
+/// Removes from a status what only administrators may know: the refusals of other clusters name receivers.
+pub(crate) fn trim_status(status: &mut NodeStatus) {
+    for relay in status.relays.iter_mut().filter(|relay| !relay.text.is_empty()) {
+        TEXT_OF_HIDDEN_TROUBLE.clone_into(&mut relay.text);
     }
 }
 

@@ -1,13 +1,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto::client::ClientRequest;
+use proto::client::{ClientRequest, NodeStatus, RelayStatus};
 use proto::grants::{Grant, KeyId};
 use proto::ids::{InboxId, InboxSeq, RequestId};
 use proto::inboxes::InboxDrop;
 use proto::samples;
 
-use super::{fault, grant_of};
+use super::{fault, grant_of, trim_status};
 use crate::seam::io::{Caller, Now};
 
 fn names(patterns: &[&str]) -> Vec<String> {
@@ -61,9 +61,8 @@ fn key_allows_what_its_grant_names() {
     check(&ClientRequest::Drop { request, drop: drop("gallery") }, [false, true, false]);
     check(&ClientRequest::Drop { request, drop: drop("other") }, [false, false, false]);
     let look = InboxDrop { inbox: InboxId(0), ..drop("gallery") };
-    check(&ClientRequest::Drop { request, drop: look }, [true, true, true]);
-    check(&list("gallery"), [true, true, true]);
-    check(&list(""), [false, false, false]);
+    check(&ClientRequest::Drop { request, drop: look }, [false, true, true]);
+    check(&list(""), [true; 3]);
     check(&ClientRequest::Probe { request, payload: vec![] }, [true; 3]);
     // Nobody reads an outbox over a connection, whatever its key says.
     assert!(fault(&grant(&["*"], &["*"], &["*"]), &open("@east/3")).is_some());
@@ -77,7 +76,6 @@ fn changes_of_the_cluster_are_only_for_administrators() {
         let is_refused = fault(&everything_else, &request).is_some();
         let is_for_administrators = match &request {
             ClientRequest::Probe { payload, .. } => !payload.is_empty(),
-            ClientRequest::Inboxes { prefix, .. } => prefix.is_empty(),
             ClientRequest::ChangeCluster { .. }
             | ClientRequest::ChangeLink { .. }
             | ClientRequest::Links { .. }
@@ -112,4 +110,13 @@ fn who_is_not_admitted_is_told_why() {
     check(Caller::Client(ended), "this key has expired");
     check(Caller::Client(gone), "this key was revoked");
     check(Caller::Client(lost), "this cluster does not know the key");
+}
+
+#[test]
+fn status_tells_clients_that_a_link_fails_but_not_why() {
+    let relay = |text: &str| RelayStatus { text: text.into(), ..RelayStatus::default() };
+    let mut status =
+        NodeStatus { relays: vec![relay(""), relay("too much waits for \"gallery\"")], ..NodeStatus::default() };
+    trim_status(&mut status);
+    assert_eq!(status.relays, [relay(""), relay(proto::grants::TEXT_OF_HIDDEN_TROUBLE)]);
 }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use proto::client::{ClientReply, ClientRequest, CoreStatus, RelayStatus};
 use proto::counts::Counts;
 use proto::error::Refusal;
-use proto::grants::KeyId;
+use proto::grants::{Grant, KeyId};
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
 };
@@ -27,6 +27,7 @@ use proto::limits::SLOT_BYTES;
 use proto::links::Relay;
 use proto::peer::{Lane, PeerMessage};
 
+use crate::seam::view::Grants;
 pub use crate::seam::view::View;
 
 /// The time of an input. The clocks of two shards may differ.
@@ -620,8 +621,22 @@ pub enum CoreNote {
         conn: ConnId,
         /// See `Stages::on_client`.
         message: ClientRequest,
+        /// What the client may see; everything if there is none.
+        grant: Option<Arc<Grant>>,
+    },
+    /// To core 0: what do keys allow, by everything that is committed now? Without a leader there is no answer.
+    GrantsAsk {
+        /// Counts the questions of the core. A newer one replaces an older one.
+        round: u64,
     },
     /// From core 0: the answer.
+    GrantsTold {
+        /// From the question.
+        round: u64,
+        /// What keys allow.
+        grants: Arc<Grants>,
+    },
+    /// From core 0: the answer to `ClientAsk`.
     ClientTold {
         /// Who asked.
         conn: ConnId,

@@ -91,6 +91,14 @@ pub const WITHDRAW_AFTER_US: u64 = 20_000_000;
 pub const SESSIONS_LOOKED_AT: usize = 256;
 /// Client connections of one core.
 pub const CONNECTIONS_MAX: usize = 16_384;
+/// Clients of one core whose keys the node does not know, and that wait until it has caught up with the leader.
+pub const STRANGERS_MAX: usize = 256;
+/// Least time between two marks for them: anybody can make a core ask, and each mark is a record.
+pub const STRANGER_ASK_US: u64 = 200_000;
+/// After this long they are told to try again.
+pub const STRANGER_WAIT_US: u64 = 2_000_000;
+/// Names that core 0 looks through for one page of the inboxes that a key may read.
+pub const LIST_LOOKS_MAX: usize = 65_536;
 /// An upload or holder that shows no progress for this long is tried elsewhere.
 pub const STALL_US: u64 = 3_000_000;
 /// Chunks that a holder has not confirmed for this long are sent again.

@@ -1,6 +1,6 @@
 //! What core 0 tells the other cores about the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::grants::{Grant, KeyId};
@@ -35,11 +35,18 @@ pub struct View {
     pub links: Arc<Vec<Link>>,
     /// What keys allow.
     pub grants: Arc<Grants>,
+    /// Keys that the log revoked when this node started, in entries that it has not applied since. They may be committed.
+    pub revoking: Arc<BTreeSet<KeyId>>,
     /// Why this node does not belong to the cluster and cannot join it, with the remedy; `None` if it can.
     pub shut_out: Option<Arc<str>>,
 }
 
 impl View {
+    /// The keys that are revoked or may be, ascending.
+    pub fn revoked(&self) -> Vec<KeyId> {
+        revoked(&self.grants, &self.revoking)
+    }
+
     /// Why this node serves no clients; `None` if it does.
     pub fn not_ready(&self) -> Option<&str> {
         match &self.shut_out {
@@ -52,4 +59,12 @@ impl View {
             None => Some("the cluster is not formed yet; try again"),
         }
     }
+}
+
+/// See `View::revoked`.
+pub(crate) fn revoked(grants: &Grants, revoking: &BTreeSet<KeyId>) -> Vec<KeyId> {
+    let revoked = grants.values().filter(|grant| grant.is_revoked()).map(|grant| grant.key);
+    let mut keys: Vec<KeyId> = revoked.chain(revoking.iter().copied()).collect();
+    keys.sort();
+    keys
 }

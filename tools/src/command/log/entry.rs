@@ -112,6 +112,7 @@ impl<'a> Entry<'a> {
                 RecordBody::Copied(_) => Kind::Copied,
                 RecordBody::Gone { .. } => Kind::Gone,
                 RecordBody::Set(_) => Kind::Set,
+                RecordBody::Grant(ref grant) if grant.is_revoked_token() => Kind::Revoke,
                 RecordBody::Grant(_) => Kind::Grant,
                 RecordBody::Revoke { .. } => Kind::Revoke,
                 RecordBody::Seat(_) => Kind::Seat,

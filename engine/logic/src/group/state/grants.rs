@@ -15,27 +15,52 @@ impl State {
         &self.grants
     }
 
-    /// The grants after that of `after`, in the order of their keys.
+    /// The grants after that of `after`, in the order of their keys. Revoked tokens are left out.
     pub fn grants_after(&self, after: Option<KeyId>) -> GrantPage {
-        let mut following = self.grants.range((after.map_or(Unbounded, Excluded), Unbounded));
+        let following = self.grants.range((after.map_or(Unbounded, Excluded), Unbounded));
+        let mut following = following.filter(|(_, grant)| !grant.is_revoked_token());
         let grants = following.by_ref().take(GRANTS_PAGE).map(|(_, grant)| Grant::clone(grant)).collect();
         GrantPage { grants, more: following.next().is_some() }
     }
 
-    /// Why a key cannot get a grant.
+    /// The grant that revokes a key. A key that has none may be a certificate, so it is never forgotten.
+    pub fn revocation(&self, key: KeyId, wall_ms: u64) -> Grant {
+        match self.grants.get(&key) {
+            Some(known) if known.is_revoked() => Grant::clone(known),
+            Some(known) => Grant { name: known.name.clone(), until_ms: wall_ms.max(1), ..Grant::revoked(key) },
+            None => Grant::revoked(key),
+        }
+    }
+
+    /// Whether another grant must go before this key can get one.
+    pub fn lacks_room_for(&self, key: KeyId) -> bool {
+        self.grants.len() >= GRANTS_MAX && !self.grants.contains_key(&key)
+    }
+
+    /// Of the tokens that `may_go`, the one that was revoked first.
+    pub fn oldest_revoked_token(&self, may_go: impl Fn(&KeyId) -> bool) -> Option<KeyId> {
+        let revoked = self.grants.values().filter(|grant| grant.is_revoked_token() && may_go(&grant.key));
+        revoked.min_by_key(|grant| grant.until_ms).map(|grant| grant.key)
+    }
+
+    /// Why the leader does not give a key this grant.
     pub(super) fn fault_of_grant(&self, grant: &Grant) -> Option<String> {
-        let is_full = self.grants.len() >= GRANTS_MAX && !self.grants.contains_key(&grant.key);
+        if !grant.is_revoked() && self.grants.get(&grant.key).is_some_and(|known| known.is_revoked()) {
+            return Some("this key was revoked, which cannot be undone: make a new one with `helio keys`".to_owned());
+        }
+        let is_full = self.lacks_room_for(grant.key) && self.oldest_revoked_token(|_| true).is_none();
         is_full.then(|| format!("a cluster knows up to {GRANTS_MAX} keys: revoke some with `helio keys revoke`"))
     }
 
     pub(super) fn grant(&mut self, grant: &Grant) -> Outcome {
-        if self.fault_of_grant(grant).is_some() {
+        if self.lacks_room_for(grant.key) {
             return Outcome::Ignored;
         }
         Arc::make_mut(&mut self.grants).insert(grant.key, Arc::new(grant.clone()));
         Outcome::Changed
     }
 
+    /// Applies `RecordBody::Revoke`: forgets a grant, also one that revokes.
     pub(super) fn revoke(&mut self, key: KeyId) -> Outcome {
         if self.grants.contains_key(&key) {
             Arc::make_mut(&mut self.grants).remove(&key);

@@ -1,26 +1,73 @@
 //! Inboxes as a whole: their status, and images that are deleted without being received.
 
+use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use proto::error::Refusal;
+use proto::grants::{Grant, matches};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDropped, InboxStatus, WaitingImage, WaitingPage};
 use proto::limits::{DROP_IMAGES_MAX, INBOXES_MAX, WAITING_PAGE};
 
 use super::{Outcome, State};
 use crate::seam::io::InboxEntry;
+use crate::seam::limits::LIST_LOOKS_MAX;
 
 impl State {
     /// At most `INBOXES_MAX` inboxes whose names begin with `prefix` and come after `after`, by name; and whether
     /// others follow. Names with '@' belong to links; they are only there if `prefix` has one, too.
     pub fn inboxes_after(&self, prefix: &str, after: &str) -> (Vec<InboxStatus>, bool) {
-        let first = if after < prefix { Included(prefix) } else { Excluded(after) };
-        let all = self.clients.range::<str, _>((first, Unbounded));
         let is_asked = |name: &str| prefix.contains('@') || !name.contains('@');
-        let all = all.take_while(|(name, _)| name.starts_with(prefix)).filter(|(name, _)| is_asked(name));
-        let mut found = all.map(|(_, &inbox)| inbox);
-        let page = found.by_ref().take(INBOXES_MAX).filter_map(|inbox| self.inbox_status(inbox)).collect();
+        self.page_of(self.names_after(prefix, after).filter(|(name, _)| is_asked(name)))
+    }
+
+    /// The same, of the inboxes that a key may read. `None` if that takes more than `LIST_LOOKS_MAX` looks: a page cannot
+    /// end at a name that the key must not see.
+    pub fn readable_after(&self, grant: &Grant, prefix: &str, after: &str) -> Option<(Vec<InboxStatus>, bool)> {
+        let is_asked = |name: &str| name.starts_with(prefix) && (prefix.contains('@') || !name.contains('@'));
+        let (mut found, mut looks_left) = (BTreeMap::new(), LIST_LOOKS_MAX);
+        for pattern in &grant.receive {
+            let head = pattern.split('*').next().unwrap_or_default();
+            let candidates = match (head.starts_with(prefix), prefix.starts_with(head)) {
+                (true, _) => self.names_after(head, after),
+                (_, true) => self.names_after(prefix, after),
+                _ => continue,
+            };
+            // Without a star, only the first candidate can match.
+            let candidates = candidates.take(if head == pattern { 1 } else { usize::MAX });
+            let mut count = 0;
+            for (name, inbox) in candidates {
+                looks_left = looks_left.checked_sub(1)?;
+                if is_asked(name) && grant.may_read(name) {
+                    found.insert(name, inbox);
+                    count += 1;
+                }
+                if count > INBOXES_MAX {
+                    break;
+                }
+            }
+        }
+        Some(self.page_of(found.into_iter()))
+    }
+
+    fn names_after<'a>(&'a self, prefix: &'a str, after: &str) -> impl Iterator<Item = (&'a str, InboxId)> + use<'a> {
+        let first = if after < prefix { Included(prefix) } else { Excluded(after) };
+        let all = self.clients.range::<str, _>((first, Unbounded)).map(|(name, &inbox)| (&**name, inbox));
+        all.take_while(move |(name, _)| name.starts_with(prefix))
+    }
+
+    fn page_of<'a>(&self, mut found: impl Iterator<Item = (&'a str, InboxId)>) -> (Vec<InboxStatus>, bool) {
+        let page = found.by_ref().take(INBOXES_MAX).filter_map(|(_, inbox)| self.inbox_status(inbox)).collect();
         (page, found.next().is_some())
+    }
+
+    /// Whether the image of a record waits, and a key may neither send as its sender nor read it.
+    pub fn is_hidden_from(&self, grant: &Grant, record: LogIndex) -> bool {
+        self.readies.get(&record).is_some_and(|ready| {
+            let mut receivers = ready.receivers.as_slice().iter().filter_map(|&inbox| self.name_of(inbox));
+            !grant.send_as.iter().any(|pattern| matches(pattern, &ready.sender))
+                && !receivers.any(|name| grant.may_read(name))
+        })
     }
 
     /// The status of an inbox, if it exists.

@@ -1,0 +1,48 @@
+//! Revocations that a node must not forget by starting again.
+//!
+//! The log on disk does not tell how many of its last entries were committed. A node applies those only once it has a leader.
+//! Until then, it admits none of the keys that they revoke.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto::codec::decode_record;
+use proto::grants::KeyId;
+use proto::ids::LogIndex;
+
+use crate::group::admission::revoked_by;
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(super) struct Revoking {
+    keys: Arc<BTreeSet<KeyId>>,
+    upto: LogIndex, // the last entry that revokes one
+}
+
+impl Revoking {
+    /// From the entries that are not applied at the start.
+    pub fn of(entries: &[(LogIndex, Vec<u8>)]) -> Revoking {
+        let (mut keys, mut upto) = (BTreeSet::new(), LogIndex(0));
+        for (index, data) in entries.iter().filter(|(_, data)| !data.is_empty()) {
+            if let Some(key) = decode_record(data).ok().and_then(|record| revoked_by(&record.body)) {
+                keys.insert(key);
+                upto = *index;
+            }
+        }
+        Revoking { keys: Arc::new(keys), upto }
+    }
+
+    /// Another set after each change.
+    pub fn keys(&self) -> &Arc<BTreeSet<KeyId>> {
+        &self.keys
+    }
+
+    /// Forgets the keys once their entries are applied, or a leader has replaced them. Returns whether it did.
+    pub fn on_applied(&mut self, applied: LogIndex, last: LogIndex) -> bool {
+        let is_over = !self.keys.is_empty() && applied >= self.upto.min(last);
+        if is_over {
+            *self = Revoking::default();
+        }
+        is_over
+    }
+}
