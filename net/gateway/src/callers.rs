@@ -4,9 +4,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use axum::http::StatusCode;
-use client::{Client, ClientError, Options, Sender};
+use client::credentials::TOKEN_BYTES;
+use client::{Client, ClientError, KeySource, Options, Sender};
 
-use crate::limits::{CALLERS_MAX, CLIENTS_IDLE_MAX, PATIENCE, SENDER_IDLE, SENDERS_MAX};
+use crate::limits::{CALLERS_MAX, CLIENTS_IDLE_MAX, KEY_LOOK, PATIENCE, SENDER_IDLE, SENDERS_MAX};
 use crate::problem::Problem;
 
 /// All who asked lately.
@@ -17,15 +18,24 @@ pub struct Callers {
 
 /// The connections of one key.
 pub struct Caller {
-    options: Options,
-    senders: Mutex<Vec<Known>>, // the one used last at the end
-    clients: Mutex<Vec<Client>>,
+    options: Options, // with the gateway's own key
+    key: Option<Mutex<TokenKey>>,
+    senders: Mutex<Vec<Known>>,                       // the one used last at the end
+    clients: Mutex<Vec<(Client, Option<KeySource>)>>, // each with the key that it connects with
+}
+
+/// A token, together with the authorities in the gateway's key file.
+struct TokenKey {
+    token: String,
+    source: KeySource,
+    looked: Instant, // at the file
 }
 
 /// A session in which images of one sender are sent, in the order in which they came.
 struct Known {
     name: String,
     sender: Arc<Sender>,
+    key: Option<KeySource>,
     used: Instant,
 }
 
@@ -45,9 +55,17 @@ impl Callers {
         }
         let key = match (&self.options.key, &token) {
             (None, _) => None,
+            (Some(_), Some(token)) if token.len() != 2 * TOKEN_BYTES => {
+                let text = "a token has 64 hex digits: copy it from a key file of `helio keys client`";
+                return Err(Problem::new(StatusCode::UNAUTHORIZED, text));
+            }
             (Some(key), Some(token)) => {
-                let unusable = |error| Problem::new(StatusCode::UNAUTHORIZED, error);
-                Some(key.of_client(token).map_err(unusable)?)
+                // That says nothing about the token: the file may be half written.
+                let unusable = |error| {
+                    Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("the gateway's own key file: {error}"))
+                };
+                let source = key.of_client(token).map_err(unusable)?;
+                Some(Mutex::new(TokenKey { token: token.clone(), source, looked: Instant::now() }))
             }
             (Some(_), None) => {
                 let text = "this cluster admits only clients with a key: send `Authorization: Bearer TOKEN`, with the token of \
@@ -55,8 +73,8 @@ impl Callers {
                 return Err(Problem::new(StatusCode::UNAUTHORIZED, text));
             }
         };
-        let options = Options { key, ..self.options.clone() };
-        let caller = Arc::new(Caller { options, senders: Mutex::default(), clients: Mutex::default() });
+        let options = self.options.clone();
+        let caller = Arc::new(Caller { options, key, senders: Mutex::default(), clients: Mutex::default() });
         if known.len() >= CALLERS_MAX {
             known.remove(0);
         }
@@ -66,23 +84,48 @@ impl Callers {
 }
 
 impl Caller {
+    /// Whether the cluster has keys.
+    pub fn has_key(&self) -> bool {
+        self.key.is_some()
+    }
+
+    /// The key for new connections. It changes when the gateway's file names other authorities. May block.
+    fn key(&self) -> Option<KeySource> {
+        let mut key = lock(self.key.as_ref()?);
+        if key.looked.elapsed() >= KEY_LOOK {
+            key.looked = Instant::now();
+            // While the file cannot be used, the former authorities stay in use.
+            if let Some(Ok(source)) = self.options.key.as_ref().map(|own| own.of_client(&key.token)) {
+                key.source = source;
+            }
+        }
+        Some(key.source.clone())
+    }
+
+    fn options(&self, key: &Option<KeySource>) -> Options {
+        Options { key: key.clone(), ..self.options.clone() }
+    }
+
     /// Asks the cluster something. May block.
     pub fn ask<T>(&self, ask: impl FnOnce(&mut Client) -> Result<T, ClientError>) -> Result<T, Problem> {
-        let idle = lock(&self.clients).pop();
-        let mut client = idle.map_or_else(|| Client::new(self.options.clone()), Ok)?;
+        let key = self.key();
+        let idle = lock(&self.clients).pop().filter(|(_, used)| *used == key);
+        let mut client = idle.map_or_else(|| Client::new(self.options(&key)), |(client, _)| Ok(client))?;
         let answer = ask(&mut client);
         let mut clients = lock(&self.clients);
-        if clients.len() < CLIENTS_IDLE_MAX {
-            clients.push(client);
+        // A client whose session has failed never asks again.
+        if clients.len() < CLIENTS_IDLE_MAX && !matches!(answer, Err(ClientError::Session(_))) {
+            clients.push((client, key));
         }
         Ok(answer?)
     }
 
     /// The session in which images of `name` are sent. May block.
     pub fn sender(&self, name: &str) -> Result<Arc<Sender>, Problem> {
+        let key = self.key();
         {
             let mut senders = lock(&self.senders);
-            senders.retain(|known| known.used.elapsed() < SENDER_IDLE);
+            senders.retain(|known| known.used.elapsed() < SENDER_IDLE && known.key == key);
             if let Some(place) = senders.iter().position(|known| known.name == name) {
                 let found = Known { used: Instant::now(), ..senders.remove(place) };
                 let sender = found.sender.clone();
@@ -90,7 +133,7 @@ impl Caller {
                 return Ok(sender);
             }
         }
-        let sender = Arc::new(Sender::connect(self.options.clone(), name)?);
+        let sender = Arc::new(Sender::connect(self.options(&key), name)?);
         let mut senders = lock(&self.senders);
         // Another request may have opened one meanwhile.
         if let Some(known) = senders.iter().find(|known| known.name == name) {
@@ -99,13 +142,13 @@ impl Caller {
         if senders.len() >= SENDERS_MAX {
             senders.remove(0);
         }
-        senders.push(Known { name: name.to_owned(), sender: sender.clone(), used: Instant::now() });
+        senders.push(Known { name: name.to_owned(), sender: sender.clone(), key, used: Instant::now() });
         Ok(sender)
     }
 
     /// A session for one image that may be sent again under the same key. May block.
     pub fn sender_once(&self, name: &str, idempotency_key: String) -> Result<Arc<Sender>, Problem> {
-        let options = Options { idempotency_key: Some(idempotency_key), ..self.options.clone() };
+        let options = Options { idempotency_key: Some(idempotency_key), ..self.options(&self.key()) };
         Ok(Arc::new(Sender::connect(options, name)?))
     }
 

@@ -150,6 +150,16 @@ impl Way {
         Ok(Way { sender: blocking(connect).await??, caller, name, receivers })
     }
 
+    /// Whether the caller's key knows these receivers. The cluster decides again when the image is sent.
+    pub async fn check_receivers(&self) -> Result<(), Problem> {
+        let (caller, names) = (self.caller.clone(), self.receivers.clone());
+        // Names that break the rules are refused when the image is sent.
+        if !caller.has_key() || names.len() > RECEIVERS_MAX || names.iter().any(|name| check_receiver(name).is_err()) {
+            return Ok(());
+        }
+        blocking(move || caller.ask(|client| client.seals(&names))).await?.map(drop)
+    }
+
     /// Whether the cluster accepts an image of that length.
     pub fn check_length(&self, length: u64) -> Result<(), Problem> {
         let bytes_max = self.sender.image_bytes_max();
@@ -460,6 +470,10 @@ pub async fn acknowledge(
         // Images that come later are not meant.
         let upto = InboxSeq(upto.min(inbox.acked.0 + inbox.images));
         if upto <= inbox.acked {
+            // The key of a link gets an empty status for inboxes that it may not read.
+            if caller.has_key() && inbox.acked.0 + inbox.images == 0 {
+                caller.ask(|client| client.waiting(&name, upto, false))?;
+            }
             return Ok(inbox);
         }
         caller.ask(|client| client.drop_images(&inbox, upto, |_| {})).map(|dropped| dropped.left)

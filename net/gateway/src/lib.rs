@@ -31,11 +31,12 @@ use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, patch, post, put};
 use client::{ClientError, Options};
+use proto::grants::TEXT_OF_HIDDEN_TROUBLE;
 use proto::ids::NodeId;
 use serde_json::Value;
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::callers::Callers;
+use crate::callers::{Caller, Callers};
 use crate::limits::{THREADS, UPLOADS_MAX, WATCHES_MAX};
 use crate::problem::Problem;
 use crate::resumable::Resumables;
@@ -173,8 +174,21 @@ async fn cluster(State(door): Shared, headers: HeaderMap) -> Result<Response, Pr
     let caller = door.callers.of(guard::token(&headers)?)?;
     let report = door.report.clone();
     // The report is made with the gateway's own key, so the caller must first get an answer with its own.
-    let state = blocking(move || caller.ask(client::Client::status).map(|_| report())).await??;
+    let state = blocking(move || caller.ask(client::Client::status).map(|_| shown(&caller, report()))).await??;
     Ok(axum::Json(state).into_response())
+}
+
+/// What a caller may know of a report. The refusals of other clusters name receivers, so they are for administrators. May block.
+fn shown(caller: &Caller, mut report: Value) -> Value {
+    let has_leader = !report["leader"].is_null();
+    let links = report.get_mut("links").and_then(Value::as_object_mut).into_iter().flat_map(|links| links.values_mut());
+    let troubles: Vec<&mut Value> = links.filter(|text| text.as_str() != Some("")).collect();
+    // Only administrators may list the links. Without a leader, others would wait for their refusal.
+    let is_administrator = || has_leader && caller.ask(client::Client::links).is_ok();
+    if !troubles.is_empty() && caller.has_key() && !is_administrator() {
+        troubles.into_iter().for_each(|text| *text = TEXT_OF_HIDDEN_TROUBLE.into());
+    }
+    report
 }
 
 /// For Prometheus.

@@ -126,6 +126,7 @@ pub async fn create(State(door): Shared, headers: HeaderMap) -> Result<Response,
     // The cluster says now, and not after hours, whether this may be sent.
     let way = way(&door, token.clone(), &sending, None).await?;
     way.check_length(length)?;
+    way.check_receivers().await?;
     let folder = door.spool.clone();
     let file = blocking(move || spool::file(&folder, length)).await?.map_err(spool::no_room)?;
     let received = Fingerprint { length: 0, checksum: CRC64_EMPTY };
@@ -150,6 +151,11 @@ pub async fn go_on(State(door): Shared, Path(name): Path<String>, request: Reque
         let status = if request.method() == Method::PATCH { StatusCode::CONFLICT } else { StatusCode::NOT_FOUND };
         return Err(Problem::new(status, "this upload has ended, or its node was restarted: begin a new one"));
     };
+    let caller = door.callers.of(token.clone())?;
+    if caller.has_key() {
+        // The key may have been revoked since the upload began.
+        blocking(move || caller.ask(client::Client::status)).await??;
+    }
     if request.method() == Method::DELETE {
         door.resumables.lock().remove(&name);
         return Ok((StatusCode::NO_CONTENT, [("tus-resumable", VERSION)]).into_response());
