@@ -2,14 +2,13 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::{Client, Credentials, Inbox, KeySource, MemorySource, Options, PendingImage, Sender};
 use cluster::{Problem, problem};
-use gateway::Gateway;
 use proto::codec::{Encoder, decode_peer_welcome, encode_peer_hello};
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use proto::grants::Grant;
@@ -18,11 +17,9 @@ use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::members::ClusterChange;
 use proto::peer::{Lane, PeerHello, PeerWelcome};
 use proto::tunnel::name_of_node;
-use rcgen::{CertificateParams, Issuer, KeyPair};
 use ring::digest::{SHA256, digest};
-use time::{Duration as Days, OffsetDateTime};
 
-use crate::ground::{Ground, PATIENCE, Wire, ensure, folder, helio, text};
+use crate::ground::{Ground, PATIENCE, Wire, dated_key, ensure, folder, helio, text};
 
 /// A refusal must come within this time, and an open connection end after a revocation.
 const SOON: Duration = Duration::from_secs(1);
@@ -40,16 +37,8 @@ pub fn run(_: bool) -> Result<String, Problem> {
 
 /// Through HTTP, a token may do the same as through the client.
 fn http(ground: &Ground) -> Result<usize, Problem> {
-    let listener = TcpListener::bind("127.0.0.1:0").map_err(problem("listen"))?;
-    let options = ground.options(&ground.file("node-1.pem"));
-    let (spool, report) = (ground.file(""), Arc::new(|| serde_json::json!({})));
-    let gateway = Gateway { options, spool, names: Vec::new(), report, node: None, metrics: None };
-    let door = gateway::serve(listener, gateway).map_err(problem("HTTP"))?;
-    let key = |name: &str| {
-        let text = fs::read_to_string(ground.file(&format!("{name}.pem"))).map_err(problem("read"))?;
-        let token = text.lines().find_map(|line| line.strip_prefix("Token: ")).unwrap_or_default();
-        Ok::<String, Problem>(format!("Bearer {token}"))
-    };
+    let door = ground.gateway(ground.options(&ground.file("node-1.pem")))?;
+    let key = |name: &str| ground.bearer(name);
     ground.client("reader", &["--receive", "gallery"])?;
     let (camera, gallery, former) = (key("camera")?, key("reader")?, key("former")?);
     let send = |to: &str| format!("POST /v1/images?from=camera&to={to}");
@@ -90,7 +79,7 @@ fn refusal(ground: &Ground, key: Option<&Path>) -> String {
 
 fn clients(ground: &Ground, strangers: &Path) -> Result<usize, Problem> {
     let expired = ground.file("expired.pem");
-    fs::write(&expired, expired_key(&ground.file("authority.pem"), "admin.heliograph")?).map_err(problem("write"))?;
+    fs::write(&expired, dated_key(&ground.file("authority.pem"), "admin.heliograph", -1)?).map_err(problem("write"))?;
     ground.client("late", &[])?;
     expire(ground, "late")?;
     ground.client("former", &[])?;
@@ -163,26 +152,10 @@ fn expire(ground: &Ground, name: &str) -> Result<(), Problem> {
     administrator.change_cluster(ClusterChange::Grant(grant)).map_err(problem("change a grant"))
 }
 
-/// A key file like those of `helio keys`, whose certificate expired yesterday.
-fn expired_key(authorities: &Path, name: &str) -> Result<String, Problem> {
-    let text = fs::read_to_string(authorities).map_err(problem("read the authority"))?;
-    let at = text.find("-----BEGIN PRIVATE").ok_or_else(|| Problem("no private key".into()))?;
-    let (certificate, private) = (&text[text.find("-----BEGIN").unwrap_or(0)..at], &text[at..]);
-    let signs = KeyPair::from_pem(private).map_err(problem("private key"))?;
-    let issuer = Issuer::from_ca_cert_pem(certificate, signs).map_err(problem("authority"))?;
-    let names = vec![name.to_owned(), "node.heliograph".to_owned()];
-    let names = if name.starts_with("node") { names } else { names[..1].to_vec() };
-    let mut params = CertificateParams::new(names).map_err(problem("names"))?;
-    let now = OffsetDateTime::now_utc();
-    (params.not_before, params.not_after) = (now - Days::days(9), now - Days::days(1));
-    let own = KeyPair::generate().map_err(problem("key pair"))?;
-    let signed = params.signed_by(&own, &issuer).map_err(problem("sign"))?;
-    Ok(format!("{}{}{certificate}", signed.pem(), own.serialize_pem()))
-}
-
 fn nodes(ground: &Ground, strangers: &Path) -> Result<usize, Problem> {
     let expired = ground.file("node-9.pem");
-    fs::write(&expired, expired_key(&ground.file("authority.pem"), "node-2.heliograph")?).map_err(problem("write"))?;
+    fs::write(&expired, dated_key(&ground.file("authority.pem"), "node-2.heliograph", -1)?)
+        .map_err(problem("write"))?;
     let own = ground.file("node-2.pem");
     let cases = [
         ("no key", None, "helio keys node 2"),

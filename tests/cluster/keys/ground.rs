@@ -1,15 +1,23 @@
 //! What the parts share: a cluster with keys, clients' keys, and commands.
 
+use std::fs;
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, Credentials, KeySource, Options, Routing};
+use client::{Client, ClientError, Credentials, KeySource, Options, Routing, status_of};
 use cluster::{Cluster, Problem, Setup, problem};
+use gateway::Gateway;
+use proto::error::Refusal;
+use proto::ids::ClusterId;
 use proto::tunnel::{Awaits, Tunnel};
+use rcgen::{CertificateParams, Issuer, KeyPair};
+use serde_json::json;
 use tempfile::TempDir;
+use time::{Duration as Days, OffsetDateTime};
 
 /// The executable under test.
 pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
@@ -64,6 +72,30 @@ impl Ground {
         Ok(self.options(&file))
     }
 
+    /// How one node answers the holder of a key file: `None` if it admits them.
+    pub fn refusal(&self, number: u64, key: &Path) -> Result<Option<Refusal>, Problem> {
+        let key = KeySource::File(key.to_owned());
+        match status_of(&self.cluster.address(number).client, Some(&key), ClusterId::UNKNOWN, PATIENCE) {
+            Ok(_) => Ok(None),
+            Err(ClientError::Refused { refusal, .. }) => Ok(Some(refusal)),
+            Err(error) => Err(Problem(format!("node {number}: {error}"))),
+        }
+    }
+
+    /// A gateway to the nodes of `options`. Its report tells of a link that fails because of the receiver `secret`.
+    pub fn gateway(&self, options: Options) -> Result<gateway::Running, Problem> {
+        let listener = TcpListener::bind("127.0.0.1:0").map_err(problem("listen"))?;
+        let report = Arc::new(|| json!({ "leader": 1, "links": { "east": "too much waits for secret" } }));
+        let gateway = Gateway { options, spool: self.file(""), names: Vec::new(), report, node: None, metrics: None };
+        gateway::serve(listener, gateway).map_err(problem("HTTP"))
+    }
+
+    /// The header `Authorization` of a client.
+    pub fn bearer(&self, name: &str) -> Result<String, Problem> {
+        let text = fs::read_to_string(self.file(&format!("{name}.pem"))).map_err(problem("read"))?;
+        Ok(format!("Bearer {}", text.lines().find_map(|line| line.strip_prefix("Token: ")).unwrap_or_default()))
+    }
+
     /// Client options with that key.
     pub fn options(&self, key: &Path) -> Options {
         let key = Some(KeySource::File(key.to_owned()));
@@ -90,6 +122,23 @@ fn run(command: &mut Command) -> Result<String, Problem> {
     let output = command.env_remove("RUST_LOG").output().map_err(problem("cannot run helio"))?;
     let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     if output.status.success() { Ok(said(&output.stdout)) } else { Err(Problem(said(&output.stderr))) }
+}
+
+/// A key file like those of `helio keys`, whose certificate is valid for eight days, until `end` days from now.
+pub fn dated_key(authorities: &Path, name: &str, end: i64) -> Result<String, Problem> {
+    let text = fs::read_to_string(authorities).map_err(problem("read the authority"))?;
+    let at = text.find("-----BEGIN PRIVATE").ok_or_else(|| Problem("no private key".into()))?;
+    let (certificate, private) = (&text[text.find("-----BEGIN").unwrap_or(0)..at], &text[at..]);
+    let signs = KeyPair::from_pem(private).map_err(problem("private key"))?;
+    let issuer = Issuer::from_ca_cert_pem(certificate, signs).map_err(problem("authority"))?;
+    let names = vec![name.to_owned(), "node.heliograph".to_owned()];
+    let names = if name.starts_with("node") { names } else { names[..1].to_vec() };
+    let mut params = CertificateParams::new(names).map_err(problem("names"))?;
+    let now = OffsetDateTime::now_utc();
+    (params.not_before, params.not_after) = (now + Days::days(end - 8), now + Days::days(end));
+    let own = KeyPair::generate().map_err(problem("key pair"))?;
+    let signed = params.signed_by(&own, &issuer).map_err(problem("sign"))?;
+    Ok(format!("{}{}{certificate}", signed.pem(), own.serialize_pem()))
 }
 
 /// Checks a fact.

@@ -1,7 +1,7 @@
 //! Who gets in, and what those who do can do to others, with real nodes.
 //!
 //! ```text
-//! cargo test --release -p tools --test keys               wrong keys at every port, new keys under load; also part of `cargo test`
+//! cargo test --release -p tools --test keys               wrong keys, rights, key files, new keys under load; also part of `cargo test`
 //! cargo test --release -p tools --test keys -- --full     more new keys, and attacks by a client with a valid key
 //! cargo test --release -p tools --test keys -- --only attacks
 //! ```
@@ -10,7 +10,11 @@
 mod admission;
 mod attacks;
 mod capture;
+mod files;
 mod ground;
+mod lagging;
+mod revocation;
+mod rights;
 mod rotation;
 
 use std::process::ExitCode;
@@ -23,8 +27,12 @@ fn main() -> ExitCode {
     let is_full = arguments.iter().any(|argument| argument == "--full");
     let only = arguments.iter().position(|argument| argument == "--only").and_then(|at| arguments.get(at + 1));
     type Part = fn(bool) -> Result<String, Problem>;
-    let parts: [(&str, Part, bool); 4] = [
+    let parts: [(&str, Part, bool); 8] = [
         ("admission", admission::run, false),
+        ("rights", rights::run, false),
+        ("revocation", revocation::run, false),
+        ("lagging", lagging::run, false),
+        ("files", files::run, false),
         ("capture", capture::run, false),
         ("rotation", rotation::run, false),
         ("attacks", attacks::run, true),

@@ -1,0 +1,90 @@
+//! A key that was revoked stays revoked: after any command or request, and after a crash of all nodes.
+
+use std::fs;
+use std::path::PathBuf;
+
+use client::ClientError;
+use cluster::{Problem, problem};
+use proto::error::Refusal;
+use proto::grants::Grant;
+use proto::members::ClusterChange;
+
+use crate::ground::{Ground, PATIENCE, ensure, text};
+
+/// Revokes a certificate and a token, and tries to undo that.
+pub fn run(_: bool) -> Result<String, Problem> {
+    let mut ground = Ground::make(&[])?;
+    let lost = ground.file("lost");
+    fs::copy(ground.file("admin.pem"), &lost).map_err(problem("copy"))?;
+    crate::ground::helio(&["keys", "renew", "--dir", text(&ground.file(""))])?;
+    ground.client("camera", &[])?;
+    let mut administrator = ground.administrator()?;
+    let mut grants = administrator.grants().map_err(problem("list"))?;
+    let door = ground.gateway(ground.options(&ground.file("node-1.pem")))?;
+    let bearer = ground.bearer("camera")?;
+    let http = |line: &str| {
+        // An upload from `camera` to `camera`.
+        let metadata = ("Upload-Metadata", "from Y2FtZXJh,to Y2FtZXJh");
+        let headers =
+            [("Authorization", bearer.as_str()), ("Tus-Resumable", "1.0.0"), ("Upload-Length", "9"), metadata];
+        cluster::http::ask(door.address(), line, &headers, b"")
+    };
+    let created = http("POST /v1/uploads")?;
+    let upload = created.head.lines().find_map(|line| line.strip_prefix("location: "));
+    let upload = upload.ok_or_else(|| Problem(format!("no upload: {created:?}")))?;
+
+    ground.helio(&["keys", "revoke", "camera", "--file", text(&lost)])?;
+    let revoked = [lost, ground.file("camera.pem")];
+    wait_refused(&mut ground, &revoked)?;
+    ground.helio(&["keys", "revoke", "revoked"])?;
+    grants.extend(administrator.grants().map_err(problem("list"))?);
+    ensure(grants.len() == 3, || {
+        format!("expected the token before, and two forms of a certificate after: {grants:?}")
+    })?;
+    for grant in &grants {
+        administrator.change_cluster(ClusterChange::Revoke(grant.key)).map_err(problem("revoke again"))?;
+        let again = administrator.change_cluster(ClusterChange::Grant(Grant { administer: true, ..grant.clone() }));
+        let is_refused = matches!(again, Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }));
+        ensure(is_refused, || format!("rights for {grant:?}: {again:?}"))?;
+    }
+    wait_refused(&mut ground, &revoked)?;
+    for line in [format!("HEAD {upload}").as_str(), "GET /v1/inboxes", "GET /v1/inboxes"] {
+        let status = http(line)?.status;
+        ensure(status == 403, || format!("{line} with a revoked token: {status}"))?;
+    }
+    after_a_crash(&mut ground)?;
+    Ok("revoked keys stayed revoked".to_owned())
+}
+
+fn wait_refused(ground: &mut Ground, keys: &[PathBuf]) -> Result<(), Problem> {
+    for number in ground.cluster.numbers() {
+        // The node answers this from a state with all that is committed.
+        let client = client::Client::new(ground.cluster.options_of(number, PATIENCE));
+        client.and_then(|mut client| client.seals(&["camera".to_owned()])).map_err(problem("catch up"))?;
+        for key in keys {
+            let found = ground.refusal(number, key)?;
+            ensure(found == Some(Refusal::NotPermitted), || format!("node {number}, {}: {found:?}", key.display()))?;
+        }
+    }
+    Ok(())
+}
+
+/// The revocation is the last record, so the log on disk does not show that it is committed.
+fn after_a_crash(ground: &mut Ground) -> Result<(), Problem> {
+    let lost = ground.file("node-9.pem");
+    crate::ground::helio(&["keys", "node", "9", "--dir", text(&ground.file(""))])?;
+    ground.client("last", &[])?;
+    ground.helio(&["keys", "revoke", "--file", text(&lost), "--file", text(&ground.file("last.pem"))])?;
+    let keys = [lost, ground.file("last.pem")];
+    // The leader has applied it.
+    let leader = ground.cluster.wait_leader(PATIENCE)?.0;
+    ground.cluster.kill_together(&[1, 2, 3])?;
+    ground.cluster.start_node(leader)?;
+    ground.cluster.wait_for("the node answers", PATIENCE, |cluster| cluster.status(leader))?;
+    for key in &keys {
+        ensure(ground.refusal(leader, key)?.is_some(), || format!("{} is admitted after a crash", key.display()))?;
+    }
+    ground.cluster.start_all()?;
+    ground.cluster.wait_ready(PATIENCE)?;
+    wait_refused(ground, &keys)
+}

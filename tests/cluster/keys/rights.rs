@@ -1,0 +1,145 @@
+//! Every request that can tell something about an inbox, with every kind of key, through the client and through HTTP.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{Client, ClientError, Inbox, MemorySource, Options, PendingImage, Sender};
+use cluster::{Problem, problem};
+use proto::error::Refusal;
+use proto::ids::{InboxSeq, LogIndex};
+
+use crate::ground::{Ground, ensure};
+
+/// Each has one image, from `scanner`.
+const INBOXES: [&str; 4] = ["cam", "camera-1", "camera-2", "secret"];
+/// The keys, in the order of the columns below.
+const KEYS: [(&str, &[&str]); 5] = [
+    ("cam", &["--receive", "cam"]),
+    ("cameras", &["--receive", "camera-*"]),
+    ("scanner", &["--send-to", "cam*"]),
+    ("west", &["--link"]),
+    ("boss", &["--admin"]),
+];
+/// An answer is the names that it shows, or its figures, or this.
+const NO: &str = "refused";
+
+type Answers = [&'static str; KEYS.len()];
+
+/// Asks everything with each key.
+pub fn run(_: bool) -> Result<String, Problem> {
+    let ground = Ground::make(&[])?;
+    let keys = KEYS.iter().map(|(name, rights)| ground.client(name, rights)).collect::<Result<Vec<_>, _>>()?;
+    let mut administrator = ground.administrator()?;
+    let sender = Sender::connect(ground.options(&ground.file("admin.pem")), "scanner").map_err(problem("connect"))?;
+    let mut records = Vec::new();
+    for name in INBOXES {
+        administrator.register(name).map_err(problem("register"))?;
+        let sent = sender.submit(Arc::new(MemorySource(vec![7; 3000].into())), "a.png", &[name.to_owned()]);
+        records.push(sent.and_then(PendingImage::wait).map_err(problem("send"))?.index);
+    }
+    for number in ground.cluster.numbers() {
+        // Lists may lag; this question does not.
+        let client = Client::new(ground.cluster.options_of(number, crate::ground::PATIENCE));
+        client.and_then(|mut client| client.waiting("secret", InboxSeq(0), true)).map_err(problem("catch up"))?;
+    }
+    let count = native(&keys, records[1])? + http(&ground)?;
+    Ok(format!("{count} answers showed what their keys may see"))
+}
+
+fn shown<T: Debug>(answer: Result<T, ClientError>) -> String {
+    match answer {
+        Ok(value) => format!("{value:?}").replace(['"', '[', ']', ','], ""),
+        Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => NO.to_owned(),
+        Err(error) if error.to_string().starts_with("not permitted") => NO.to_owned(),
+        Err(error) => error.to_string(),
+    }
+}
+
+/// `record` is that of the image for `camera-1`.
+fn native(keys: &[Options], record: LogIndex) -> Result<usize, Problem> {
+    type Ask<'a> = &'a dyn Fn(&mut Client, &Options) -> String;
+    let list = |client: &mut Client, prefix: &str, after: &str| {
+        let page = client.inboxes(prefix, after);
+        shown(page.map(|page| page.inboxes.into_iter().map(|inbox| inbox.name).collect::<Vec<_>>()))
+    };
+    let cases: [(&str, Ask<'_>, Answers); 14] = [
+        ("list", &|c, _| list(c, "", ""), ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2 secret"]),
+        ("prefix", &|c, _| list(c, "cam", ""), ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2"]),
+        ("after", &|c, _| list(c, "cam", "camera-1"), ["", "camera-2", "", "", "camera-2"]),
+        ("inbox", &|c, _| shown(c.inbox("camera-1").map(|inbox| inbox.bytes)), [NO, "3000", NO, "0", "3000"]),
+        (
+            "waiting",
+            &|c, _| shown(c.waiting("camera-1", InboxSeq(0), true).map(|page| page.images.len())),
+            [NO, "1", NO, NO, "1"],
+        ),
+        (
+            "peek",
+            &|c, _| shown(c.peek("camera-1", InboxSeq(1), 0).map(|bytes| bytes.len())),
+            [NO, "3000", NO, NO, "3000"],
+        ),
+        ("open", &|_, key| shown(Inbox::open(key.clone(), "camera-1").map(drop)), [NO, "()", NO, NO, "()"]),
+        ("register", &|c, _| shown(c.register("camera-1").map(drop)), [NO, "()", NO, NO, "()"]),
+        ("receipt", &|c, _| shown(c.wait_received(&[record], Duration::ZERO)), [NO, "1", "1", NO, "1"]),
+        ("public key", &|c, _| shown(c.seals(&["camera-1".to_owned()]).map(drop)), [NO, "()", "()", "()", "()"]),
+        // The refusal is the same for a name that nobody has.
+        ("nobody", &|c, _| shown(c.seals(&["nobody".to_owned()]).map(drop)), [NO, NO, NO, "()", "()"]),
+        ("keys", &|c, _| shown(c.grants().map(|grants| grants.len())), [NO, NO, NO, NO, "5"]),
+        ("links", &|c, _| shown(c.links().map(drop)), [NO, NO, NO, NO, "()"]),
+        ("status", &|c, _| shown(c.status().map(|status| format!("{status:?}").contains("secret"))), ["false"; 5]),
+    ];
+    for (what, ask, expected) in cases {
+        for ((key, (name, _)), expected) in keys.iter().zip(KEYS).zip(expected) {
+            let found = ask(&mut Client::new(key.clone()).map_err(problem("a client"))?, key);
+            ensure(found == expected, || {
+                format!("{what} with the key {name}: expected {expected:?}, found {found:?}")
+            })?;
+        }
+    }
+    Ok(cases.len() * keys.len())
+}
+
+fn http(ground: &Ground) -> Result<usize, Problem> {
+    let door = ground.gateway(ground.options(&ground.file("admin.pem")))?;
+    let of_reader = [NO, "camera-1", NO, NO, "camera-1"];
+    let cases: [(&str, Answers); 13] = [
+        ("GET /v1/inboxes", ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2 secret"]),
+        ("GET /v1/inboxes?prefix=cam", ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2"]),
+        ("GET /v1/inboxes?after=camera-1", ["", "camera-2", "", "", "camera-2 secret"]),
+        ("GET /v1/inboxes/camera-1", of_reader),
+        ("PUT /v1/inboxes/camera-1", of_reader),
+        ("GET /v1/inboxes/camera-1/1", [NO, "", NO, NO, ""]),
+        ("GET /v1/inboxes/camera-1/9", [NO, "404", NO, NO, "404"]),
+        ("GET /v1/inboxes/nobody", [NO, NO, NO, NO, "404"]),
+        ("GET /v1/inboxes/nobody/events", [NO, NO, NO, NO, "404"]),
+        ("POST /v1/inboxes/camera-1/ack", [NO, "", NO, NO, ""]),
+        ("GET /v1/keys?to=camera-1", [NO, "camera-1", "camera-1", "camera-1", "camera-1"]),
+        ("GET /v1/cluster", ["", "", "", "", "secret"]),
+        ("POST /v1/uploads", [NO, NO, NO, NO, ""]),
+    ];
+    for (line, expected) in cases {
+        for ((name, _), expected) in KEYS.into_iter().zip(expected) {
+            let bearer = ground.bearer(name)?;
+            // An upload from `scanner` to `secret`.
+            let upload = [
+                ("Tus-Resumable", "1.0.0"),
+                ("Upload-Length", "9"),
+                ("Upload-Metadata", "from c2Nhbm5lcg==,to c2VjcmV0"),
+            ];
+            let headers = [&[("Authorization", bearer.as_str())], &upload[..]].concat();
+            let body = if line.ends_with("ack") { &br#"{"upto": 0}"#[..] } else { &[] };
+            let answer = cluster::http::ask(door.address(), line, &headers, body)?;
+            let said = String::from_utf8_lossy(&answer.body);
+            let is_shown = |inbox: &&str| said.contains(&format!("{inbox}\""));
+            let found = match answer.status {
+                200 | 201 => INBOXES.into_iter().filter(is_shown).collect::<Vec<_>>().join(" "),
+                403 => NO.to_owned(),
+                status => status.to_string(),
+            };
+            ensure(found == expected, || {
+                format!("{line} with the key {name}: expected {expected:?}, found {found:?}: {said}")
+            })?;
+        }
+    }
+    Ok(cases.len() * KEYS.len())
+}
