@@ -198,8 +198,7 @@ impl ChunkFiles {
         assert_eq!(table.len(), TABLE_BYTES, "the whole table");
         let opened = self.inner.file(file)?;
         for (number, piece) in table.chunks(TABLE_PIECE_BYTES).enumerate() {
-            let mut buffer = direct_io::zeroed(piece.len());
-            buffer.as_bytes_mut().copy_from_slice(piece);
+            let buffer = direct_io::padded(piece);
             let _unit = self.inner.io.acquire(1).await;
             direct_io::write(&opened, buffer, TABLE_OFFSET + (number * TABLE_PIECE_BYTES) as u64).await?;
         }
@@ -208,9 +207,9 @@ impl ChunkFiles {
 
     async fn write_header(&self, file: FileId, signature: u64, is_open: bool) -> io::Result<()> {
         let opened = self.inner.file(file)?;
-        let mut sector = direct_io::zeroed(SECTOR_BYTES);
-        sector.as_bytes_mut().copy_from_slice(&self.inner.header(file, signature, is_open)[..]);
-        direct_io::write(&opened, sector, 0).await
+        // The header has its block to itself.
+        let block = direct_io::padded(&self.inner.header(file, signature, is_open)[..]);
+        direct_io::write(&opened, block, 0).await
     }
 
     /// Reads an extent into a new buffer without a copy: header, payload and padding.

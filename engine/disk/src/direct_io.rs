@@ -1,4 +1,7 @@
 //! O_DIRECT reads and writes through glommio. A short transfer is an error; errors keep the system's numbers.
+//!
+//! Every transfer is whole blocks of 4096 bytes, whatever the disk. So one code path serves disks with sectors of 512 and of
+//! 4096 bytes, and files can be copied between them.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -9,15 +12,22 @@ use std::task::Poll;
 
 use glommio::allocate_dma_buffer;
 use glommio::io::{DmaBuffer, DmaFile, OpenOptions, ReadResult};
-use proto::limits::SECTOR_BYTES;
+use proto::limits::BLOCK_BYTES;
 
 use crate::error::from_glommio;
 
-/// A zeroed buffer of whole sectors, from io_uring's registered memory while that lasts. For small and medium I/O.
+/// A zeroed buffer of whole blocks, from io_uring's registered memory while that lasts. For small and medium I/O.
 pub(crate) fn zeroed(bytes: usize) -> DmaBuffer {
-    assert!(bytes > 0 && bytes.is_multiple_of(SECTOR_BYTES), "{bytes} bytes are not whole sectors");
+    assert!(bytes > 0 && bytes.is_multiple_of(BLOCK_BYTES), "{bytes} bytes are not whole blocks");
     let mut buffer = allocate_dma_buffer(bytes);
     buffer.as_bytes_mut().fill(0);
+    buffer
+}
+
+/// A copy of `bytes`, with zeros up to a whole block.
+pub(crate) fn padded(bytes: &[u8]) -> DmaBuffer {
+    let mut buffer = zeroed(bytes.len().next_multiple_of(BLOCK_BYTES));
+    buffer.as_bytes_mut()[..bytes.len()].copy_from_slice(bytes);
     buffer
 }
 
@@ -35,24 +45,31 @@ pub(crate) async fn create(path: &Path) -> io::Result<DmaFile> {
 /// Writes the whole buffer. A short write is a failure.
 pub(crate) async fn write(file: &DmaFile, buffer: DmaBuffer, offset: u64) -> io::Result<()> {
     let expected = buffer.len();
+    assert_aligned(offset, expected);
     whole(file.write_at(buffer, offset).await.map_err(from_glommio)?, expected)
 }
 
 /// As `write`, with a buffer that others read meanwhile.
 pub(crate) async fn write_shared(file: &DmaFile, buffer: Rc<DmaBuffer>, offset: u64) -> io::Result<()> {
     let expected = buffer.len();
+    assert_aligned(offset, expected);
     whole(file.write_rc_at(buffer, offset).await.map_err(from_glommio)?, expected)
 }
 
-/// Reads that many bytes. A short read is a failure. Offset and length are whole sectors.
+/// Reads that many bytes. A short read is a failure. Offset and length are whole blocks.
 pub(crate) async fn read(file: &DmaFile, offset: u64, bytes: usize) -> io::Result<ReadResult> {
-    assert!(offset.is_multiple_of(SECTOR_BYTES as u64), "read at {offset}");
-    assert!(bytes.is_multiple_of(SECTOR_BYTES), "read of {bytes}");
+    assert_aligned(offset, bytes);
     let result = file.read_at_aligned(offset, bytes).await.map_err(from_glommio)?;
     if result.len() != bytes {
         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, format!("{} of {bytes} bytes read", result.len())));
     }
     Ok(result)
+}
+
+/// A disk with small sectors accepts less, and would hide the mistake.
+fn assert_aligned(offset: u64, bytes: usize) {
+    assert!(offset.is_multiple_of(BLOCK_BYTES as u64), "transfer at {offset}");
+    assert!(bytes.is_multiple_of(BLOCK_BYTES), "transfer of {bytes} bytes");
 }
 
 fn whole(written: usize, expected: usize) -> io::Result<()> {

@@ -1,6 +1,6 @@
 //! The log's device on core 0: makes writes durable, prepares segments ahead, reads old entries. Two ways to flush.
 //!
-//! Cost of one flush: `direct`: one memcpy of the dirty sectors and two concurrent O_DIRECT + O_DSYNC writes (segment and
+//! Cost of one flush: `direct`: one memcpy of the dirty blocks and two concurrent O_DIRECT + O_DSYNC writes (segment and
 //! rounds); `mmap`: one hand-over to a thread of its own, a memcpy there, two concurrent fdatasyncs, one hand-over back.
 //! engine/notes/002 has the figures.
 //!
@@ -19,7 +19,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use logic::seam::io::{DiskError, LogFile, LogWrite, SegmentId};
-use proto::limits::SECTOR_BYTES;
+use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
 use crate::dir::{DataDirView, sync_dir};
 use crate::error::{Outcome, outcome};
@@ -37,7 +37,7 @@ const READ_BYTES_MAX: u32 = 64 << 20;
 /// How the tail of the log becomes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum FlushMethod {
-    /// O_DIRECT + O_DSYNC through io_uring, from a copy of the dirty sectors.
+    /// O_DIRECT + O_DSYNC through io_uring, from a copy of the dirty blocks.
     #[default]
     Direct,
     /// Copies into a writable map and fdatasync, on threads of its own.
@@ -99,7 +99,7 @@ impl LogDevice {
     /// start must see that it is lost until `logic` has noted that the log heals.
     pub async fn start(method: FlushMethod, files: LogFiles, segment_bytes: u32) -> io::Result<LogDevice> {
         assert!(
-            segment_bytes > 0 && (segment_bytes as usize).is_multiple_of(SECTOR_BYTES),
+            segment_bytes > 0 && (segment_bytes as usize).is_multiple_of(BLOCK_BYTES),
             "{segment_bytes} bytes a segment"
         );
         files.mend()?;
@@ -125,7 +125,7 @@ impl LogDevice {
 
     /// Makes all these writes durable. At most one flush at a time.
     ///
-    /// Writes may start anywhere; sectors they cover only partly keep their other bytes. Where writes overlap, the later
+    /// Writes may start anywhere; blocks they cover only partly keep their other bytes. Where writes overlap, the later
     /// one counts. Segments must exist.
     pub async fn flush(&self, writes: Vec<LogWrite>) -> io::Result<()> {
         let device = &*self.device;
@@ -159,7 +159,7 @@ impl LogDevice {
             Err(error) => return Ok(Err(error)),
         }
         match &device.method {
-            Method::Direct(direct) => direct.adopt_prepared(segment).await?,
+            Method::Direct(direct) => direct.adopt_prepared(segment, &header[..]).await?,
             Method::Mmap(mapped) => mapped.adopt_prepared(segment).await?,
         }
         Ok(Ok(()))

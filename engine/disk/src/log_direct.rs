@@ -1,8 +1,10 @@
-//! The flush method `direct`: copies dirty sectors into DMA buffers and writes them with O_DIRECT + O_DSYNC.
+//! The flush method `direct`: copies dirty blocks into DMA buffers and writes them with O_DIRECT + O_DSYNC.
 //!
 //! Invariants:
-//! - Every open file knows where its trailing zeros begin (`zero_from`), and the content of the sector written last (`tail`).
-//!   So appending reads nothing. Any other partly covered sector is read from the disk first.
+//! - Every open file knows where its trailing zeros begin (`zero_from`), and the content of the block written last (`tail`).
+//!   The ring of rounds is in memory as a whole. So appending reads nothing. Any other partly covered block is read first.
+//! - A block that is written again gets the same bytes wherever no write covers it. So whichever of its sectors reach the disk
+//!   before a power cut, earlier entries, their identifiers and the segment's header stay as they were.
 //! - Runs of one flush do not overlap, so they are written at the same time, in any order.
 //! - An open segment is read through its `DmaFile` only, never through a map.
 
@@ -14,14 +16,14 @@ use std::rc::Rc;
 
 use glommio::io::{DmaBuffer, DmaFile};
 use logic::seam::io::{LogFile, LogWrite, SegmentId};
-use proto::limits::SECTOR_BYTES;
+use proto::limits::BLOCK_BYTES;
 
 use crate::dir::DataDirView;
 use crate::direct_io;
 use crate::error::from_glommio;
-use crate::log_files::LogFiles;
+use crate::log_files::{LogFiles, ROUNDS_BYTES};
 
-const SECTOR: u64 = SECTOR_BYTES as u64;
+const BLOCK: u64 = BLOCK_BYTES as u64;
 /// Maximum bytes of one write and its buffer. Longer runs are split.
 const RUN_BYTES_MAX: u64 = 1 << 20;
 /// Segments kept open: the one being written, the one before, and one prepared ahead.
@@ -30,24 +32,28 @@ const OPEN_SEGMENTS_MAX: usize = 4;
 /// Sorts after every segment.
 const ROUNDS_KEY: u64 = u64::MAX;
 
+const _: () = assert!(ROUNDS_BYTES.is_multiple_of(BLOCK_BYTES) && ROUNDS_BYTES as u64 <= RUN_BYTES_MAX);
+
 pub(crate) struct Direct {
     dir: DataDirView,
     // By `key_of`.
     open: RefCell<BTreeMap<u64, Rc<OpenFile>>>,
     // Where the trailing zeros begin, for segments found at start and not opened since.
     zero_from: RefCell<BTreeMap<SegmentId, u64>>,
+    // What the ring of rounds has on disk once the current flush is done.
+    rounds: RefCell<Vec<u8>>,
 }
 
 struct OpenFile {
     file: DmaFile,
     length: u64,
-    // All bytes from here on are zero on disk; whole sectors.
+    // All bytes from here on are zero on disk.
     zero_from: Cell<u64>,
-    // Offset and content of the last sector written.
-    tail: RefCell<Option<(u64, [u8; SECTOR_BYTES])>>,
+    // Offset and content of the last block written.
+    tail: RefCell<Option<(u64, [u8; BLOCK_BYTES])>>,
 }
 
-/// A range of whole sectors and its new content.
+/// A range of whole blocks and its new content.
 struct Run {
     offset: u64,
     buffer: DmaBuffer,
@@ -56,7 +62,15 @@ struct Run {
 impl Direct {
     pub(crate) fn new(files: &LogFiles) -> Direct {
         let zero_from = files.segments.iter().map(|(segment, map)| (*segment, map.zero_from())).collect();
-        Direct { dir: files.dir.clone(), open: RefCell::new(BTreeMap::new()), zero_from: RefCell::new(zero_from) }
+        // A missing ring is created with zeros.
+        let mut rounds = files.rounds().to_vec();
+        rounds.resize(ROUNDS_BYTES, 0);
+        Direct {
+            dir: files.dir.clone(),
+            open: RefCell::new(BTreeMap::new()),
+            zero_from: RefCell::new(zero_from),
+            rounds: RefCell::new(rounds),
+        }
     }
 
     pub(crate) fn is_open(&self, segment: SegmentId) -> bool {
@@ -64,9 +78,12 @@ impl Direct {
     }
 
     /// Opens a segment that was just prepared, so that its first write does not have to.
-    pub(crate) async fn adopt_prepared(&self, segment: SegmentId) -> io::Result<()> {
+    pub(crate) async fn adopt_prepared(&self, segment: SegmentId, header: &[u8]) -> io::Result<()> {
         let file = self.open_file(LogFile::Segment(segment)).await?;
-        file.zero_from.set(SECTOR);
+        let mut first = [0; BLOCK_BYTES];
+        first[..header.len()].copy_from_slice(header);
+        *file.tail.borrow_mut() = Some((0, first));
+        file.zero_from.set(BLOCK);
         Ok(())
     }
 
@@ -78,13 +95,31 @@ impl Direct {
         let mut pending = Vec::new();
         for writes in by_file.into_values() {
             let file = self.open_file(writes[0].file).await?;
-            for run in file.runs(&writes).await? {
+            let runs = match writes[0].file {
+                LogFile::Segment(_) => file.runs(&writes).await?,
+                LogFile::Rounds => self.runs_of_rounds(&writes),
+            };
+            for run in runs {
                 let file = file.clone();
                 pending.push(async move { direct_io::write(&file.file, run.buffer, run.offset).await });
             }
         }
         direct_io::join_all(pending).await?;
         self.close_old().await
+    }
+
+    /// Makes `writes` in the copy of the ring, and returns the blocks that they touch.
+    fn runs_of_rounds(&self, writes: &[&LogWrite]) -> Vec<Run> {
+        let mut rounds = self.rounds.borrow_mut();
+        for write in writes {
+            rounds[write.offset as usize..][..write.bytes.len()].copy_from_slice(&write.bytes);
+        }
+        let index = |offset| usize::try_from(offset).expect("within the ring");
+        let run = |range: Range<u64>| Run {
+            offset: range.start,
+            buffer: direct_io::padded(&rounds[index(range.start)..index(range.end)]),
+        };
+        merged(writes).into_iter().map(run).collect()
     }
 
     /// `None` if the segment is not open here.
@@ -144,7 +179,7 @@ impl Direct {
 }
 
 impl OpenFile {
-    /// Combines `writes` into runs of whole sectors, later ones over earlier ones, and remembers the new tail.
+    /// Combines `writes` into runs of whole blocks, later ones over earlier ones, and remembers the new tail.
     async fn runs(&self, writes: &[&LogWrite]) -> io::Result<Vec<Run>> {
         let mut runs = Vec::new();
         for range in merged(writes) {
@@ -157,33 +192,33 @@ impl OpenFile {
                 offset = end;
             }
         }
-        for sector in partly_covered(writes) {
-            let bytes = self.sector(sector).await?;
-            place(&mut runs, sector, &bytes);
+        for block in partly_covered(writes) {
+            let bytes = self.block(block).await?;
+            place(&mut runs, block, &bytes);
         }
         for write in writes {
             place(&mut runs, u64::from(write.offset), &write.bytes);
         }
         let last = writes.iter().map(|write| u64::from(write.offset) + write.bytes.len() as u64).max();
-        let last = last.expect("called with at least one write").next_multiple_of(SECTOR) - SECTOR;
-        let run = runs.last().expect("a write covers at least one sector");
+        let last = last.expect("called with at least one write").next_multiple_of(BLOCK) - BLOCK;
+        let run = runs.last().expect("a write covers at least one block");
         let at = usize::try_from(last - run.offset).expect("within the run");
-        let content = run.buffer.as_bytes()[at..at + SECTOR_BYTES].try_into().expect("one sector");
+        let content = run.buffer.as_bytes()[at..at + BLOCK_BYTES].try_into().expect("one block");
         *self.tail.borrow_mut() = Some((last, content));
-        self.zero_from.set(self.zero_from.get().max(last + SECTOR));
+        self.zero_from.set(self.zero_from.get().max(last + BLOCK));
         Ok(runs)
     }
 
-    /// The current content of a sector.
-    async fn sector(&self, offset: u64) -> io::Result<[u8; SECTOR_BYTES]> {
+    /// The current content of a block.
+    async fn block(&self, offset: u64) -> io::Result<[u8; BLOCK_BYTES]> {
         if offset >= self.zero_from.get() {
-            return Ok([0; SECTOR_BYTES]);
+            return Ok([0; BLOCK_BYTES]);
         }
         if let Some((_, content)) = self.tail.borrow().as_ref().filter(|(tail, _)| *tail == offset) {
             return Ok(*content);
         }
-        let read = direct_io::read(&self.file, offset, SECTOR_BYTES).await?;
-        Ok(read[..].try_into().expect("one sector"))
+        let read = direct_io::read(&self.file, offset, BLOCK_BYTES).await?;
+        Ok(read[..].try_into().expect("one block"))
     }
 
     async fn read(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
@@ -194,10 +229,10 @@ impl OpenFile {
         if length == 0 {
             return Ok(Vec::new());
         }
-        let start = offset - offset % SECTOR;
-        let bytes = usize::try_from(end.next_multiple_of(SECTOR) - start).expect("a read fits into memory");
+        let start = offset - offset % BLOCK;
+        let bytes = usize::try_from(end.next_multiple_of(BLOCK) - start).expect("a read fits into memory");
         let read = direct_io::read(&self.file, start, bytes).await?;
-        let skip = usize::try_from(offset - start).expect("less than a sector");
+        let skip = usize::try_from(offset - start).expect("less than a block");
         Ok(read[skip..skip + length].to_vec())
     }
 }
@@ -217,13 +252,13 @@ fn key_of(file: LogFile) -> u64 {
     }
 }
 
-/// The sectors these writes touch, as ascending ranges that neither overlap nor touch each other.
+/// The blocks these writes touch, as ascending ranges that neither overlap nor touch each other.
 fn merged(writes: &[&LogWrite]) -> Vec<Range<u64>> {
     let mut ranges: Vec<Range<u64>> = writes
         .iter()
         .map(|write| {
             let (start, end) = (u64::from(write.offset), u64::from(write.offset) + write.bytes.len() as u64);
-            start - start % SECTOR..end.next_multiple_of(SECTOR)
+            start - start % BLOCK..end.next_multiple_of(BLOCK)
         })
         .collect();
     ranges.sort_by_key(|range| range.start);
@@ -237,20 +272,20 @@ fn merged(writes: &[&LogWrite]) -> Vec<Range<u64>> {
     merged
 }
 
-/// Sectors that some write covers only partly, ascending. Their other bytes must be kept.
+/// Blocks that some write covers only partly, ascending. Their other bytes must be kept.
 fn partly_covered(writes: &[&LogWrite]) -> Vec<u64> {
-    let mut sectors = Vec::new();
+    let mut blocks = Vec::new();
     for write in writes {
         let (start, end) = (u64::from(write.offset), u64::from(write.offset) + write.bytes.len() as u64);
         for edge in [start, end] {
-            if edge % SECTOR != 0 {
-                sectors.push(edge - edge % SECTOR);
+            if edge % BLOCK != 0 {
+                blocks.push(edge - edge % BLOCK);
             }
         }
     }
-    sectors.sort_unstable();
-    sectors.dedup();
-    sectors
+    blocks.sort_unstable();
+    blocks.dedup();
+    blocks
 }
 
 /// Copies bytes to their place in the runs that cover them.

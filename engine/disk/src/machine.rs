@@ -9,7 +9,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use proto::ids::CoreId;
-use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
+use proto::limits::BLOCK_BYTES;
 
 use executor::MEMLOCK_BYTES_MIN;
 
@@ -149,12 +149,15 @@ fn check_filesystem(data_dir: &Path, bytes_needed: u64, is_made: bool) -> Vec<Fi
             findings.push(Finding::refusal(what, "correct its permissions, or name another directory"));
         }
     }
-    match is_tmpfs(&base) {
-        Ok(true) => findings.push(Finding::warning(
+    match filesystem_of(&base) {
+        Ok(Filesystem::Memory) => findings.push(Finding::warning(
             format!("{at}: is in memory (tmpfs), nothing there survives a power cut"),
             "use a directory on a disk",
         )),
-        Ok(false) => findings.extend(probe_direct(&base, is_made)),
+        Ok(filesystem) => {
+            findings.extend(probe_direct(&base, is_made));
+            findings.extend(caution(filesystem, &base));
+        }
         Err(error) => {
             let what = format!("{at}: cannot tell which filesystem this is: {error}");
             findings.push(Finding::warning(what, "use a directory on ext4 or xfs"));
@@ -163,12 +166,30 @@ fn check_filesystem(data_dir: &Path, bytes_needed: u64, is_made: bool) -> Vec<Fi
     findings
 }
 
+/// What an operator must know about a filesystem on which a node works.
+fn caution(filesystem: Filesystem, base: &Path) -> Option<Finding> {
+    let at = base.display();
+    match filesystem {
+        Filesystem::Btrfs if !is_overwritten_in_place(base) => Some(Finding::warning(
+            format!("{at}: is on btrfs with copy on write, so even reserved space can run out, which ends the node"),
+            "run `chattr +C` on the directory before the first start, or use ext4 or xfs",
+        )),
+        Filesystem::Overlay => Some(Finding::warning(
+            format!(
+                "{at}: is on overlayfs, which a container loses when it is removed, and which ignores syncs if it is `volatile`"
+            ),
+            "put the directory on a volume",
+        )),
+        _ => None,
+    }
+}
+
 /// An empty path is the current directory.
 fn existing(ancestor: &Path) -> PathBuf {
     if ancestor.as_os_str().is_empty() { PathBuf::from(".") } else { ancestor.to_owned() }
 }
 
-/// Allocates a small file and writes one sector with O_DIRECT, as a node would. A full disk is only a warning for an existing
+/// Allocates a small file and writes one block with O_DIRECT, as a node would. A full disk is only a warning for an existing
 /// directory: its node must start to free space.
 fn probe_direct(base: &Path, is_made: bool) -> Option<Finding> {
     let path = base.join(format!(".helio-probe-{}", std::process::id()));
@@ -183,8 +204,8 @@ fn probe_direct(base: &Path, is_made: bool) -> Option<Finding> {
     }
     let (what, remedy) = match error.raw_os_error() {
         Some(libc::EINVAL) => (
-            "does not support O_DIRECT writes of 512 bytes".to_owned(),
-            "use ext4 or xfs on a disk with sectors of 512 bytes",
+            "does not support O_DIRECT writes of 4096 bytes".to_owned(),
+            "use ext4 or xfs on a disk with sectors of 512 or 4096 bytes",
         ),
         Some(libc::EOPNOTSUPP) => ("cannot preallocate files".to_owned(), "use ext4 or xfs"),
         Some(libc::EACCES | libc::EPERM | libc::EROFS) => {
@@ -201,9 +222,9 @@ fn probe_file(path: &Path) -> io::Result<()> {
     struct Aligned([u8; BLOCK_BYTES]);
     let mut options = OpenOptions::new();
     let file = options.write(true).create(true).truncate(true).custom_flags(libc::O_DIRECT).open(path)?;
-    allocate(&file, BLOCK_BYTES as u64)?;
-    let sector = Aligned([0; BLOCK_BYTES]);
-    file.write_all_at(&sector.0[..SECTOR_BYTES], SECTOR_BYTES as u64)
+    allocate(&file, 2 * BLOCK_BYTES as u64)?;
+    let block = Aligned([0; BLOCK_BYTES]);
+    file.write_all_at(&block.0, BLOCK_BYTES as u64)
 }
 
 #[allow(unsafe_code)]
@@ -241,8 +262,28 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(u64::from(stat.f_bavail) * u64::from(stat.f_frsize))
 }
 
+/// Whether new files in this directory are exempt from copy on write (`chattr +C`).
 #[allow(unsafe_code)]
-fn is_tmpfs(path: &Path) -> io::Result<bool> {
+fn is_overwritten_in_place(directory: &Path) -> bool {
+    const FS_NOCOW_FL: libc::c_long = 0x0080_0000;
+    let Ok(opened) = File::open(directory) else { return false };
+    let mut flags: libc::c_long = 0;
+    // SAFETY: `opened` keeps the descriptor open, and `flags` is as large as the request says.
+    let result = unsafe { libc::ioctl(opened.as_raw_fd(), libc::FS_IOC_GETFLAGS, &mut flags) };
+    result == 0 && flags & FS_NOCOW_FL != 0
+}
+
+/// The filesystems that need a word to the operator.
+#[derive(Clone, Copy)]
+enum Filesystem {
+    Memory,
+    Btrfs,
+    Overlay,
+    Other,
+}
+
+#[allow(unsafe_code)]
+fn filesystem_of(path: &Path) -> io::Result<Filesystem> {
     let path = std::ffi::CString::new(path.as_os_str().as_bytes()).map_err(io::Error::other)?;
     // SAFETY: all zeros is a valid value of this plain struct.
     let mut stat: libc::statfs = unsafe { std::mem::zeroed() };
@@ -250,7 +291,12 @@ fn is_tmpfs(path: &Path) -> io::Result<bool> {
     if unsafe { libc::statfs(path.as_ptr(), &mut stat) } != 0 {
         return Err(io::Error::last_os_error());
     }
-    Ok(stat.f_type == libc::TMPFS_MAGIC)
+    Ok(match stat.f_type {
+        libc::TMPFS_MAGIC => Filesystem::Memory,
+        libc::BTRFS_SUPER_MAGIC => Filesystem::Btrfs,
+        libc::OVERLAYFS_SUPER_MAGIC => Filesystem::Overlay,
+        _ => Filesystem::Other,
+    })
 }
 
 #[cfg(test)]

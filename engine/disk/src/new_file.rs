@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use glommio::io::DmaFile;
 use glommio::timer::sleep;
-use proto::limits::SECTOR_BYTES;
+use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
 use crate::dir::publish;
 use crate::direct_io;
@@ -82,7 +82,7 @@ async fn fill(new: &Path, wanted: NewFile<'_>, is_recycled: bool) -> io::Result<
 }
 
 async fn fill_open(file: &DmaFile, NewFile { bytes, zeroed_bytes, header, .. }: NewFile<'_>) -> io::Result<()> {
-    assert!(zeroed_bytes >= SECTOR_BYTES as u64 && zeroed_bytes <= bytes, "{zeroed_bytes} of {bytes}");
+    assert!(zeroed_bytes >= BLOCK_BYTES as u64 && zeroed_bytes <= bytes, "{zeroed_bytes} of {bytes}");
     file.pre_allocate(bytes, false).await.map_err(from_glommio)?;
     let piece = Rc::new(direct_io::zeroed(ZERO_PIECE_BYTES));
     let mut offset = 0;
@@ -100,9 +100,7 @@ async fn fill_open(file: &DmaFile, NewFile { bytes, zeroed_bytes, header, .. }: 
             offset = zeroed_bytes;
         }
     }
-    let mut first = direct_io::zeroed(SECTOR_BYTES);
-    first.as_bytes_mut().copy_from_slice(header);
-    direct_io::write(file, first, 0).await
+    direct_io::write(file, direct_io::padded(header), 0).await
 }
 
 fn remove_if_there(path: &Path) -> io::Result<()> {

@@ -14,7 +14,7 @@ use std::rc::Rc;
 use glommio::io::DmaFile;
 use logic::seam::io::DiskError;
 use proto::ids::LogIndex;
-use proto::limits::SECTOR_BYTES;
+use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
 use crate::dir::{DataDir, DataDirView, publish, remove_unfinished, sync_dir};
 use crate::direct_io;
@@ -92,7 +92,17 @@ pub fn newest_in_parts(dir: &DataDirView) -> Option<impl Iterator<Item = Vec<u8>
 pub struct SnapshotFiles {
     dir: DataDirView,
     // Unfinished snapshots.
-    open: RefCell<BTreeMap<LogIndex, Rc<DmaFile>>>,
+    open: RefCell<BTreeMap<LogIndex, Unfinished>>,
+}
+
+/// A snapshot that is being written. Its parts are whole sectors, but writes are whole blocks: each begins with what the last
+/// one left in its last block, and `finish` cuts the padding off.
+#[derive(Debug)]
+struct Unfinished {
+    file: Rc<DmaFile>,
+    length: u64,
+    // The last `length % BLOCK_BYTES` bytes.
+    tail: Vec<u8>,
 }
 
 impl SnapshotFiles {
@@ -102,7 +112,7 @@ impl SnapshotFiles {
         SnapshotFiles { dir: dir.view().clone(), open: RefCell::default() }
     }
 
-    /// Writes whole sectors. The write at offset 0 begins a new file. Nothing is durable before `finish`.
+    /// Appends whole sectors. The write at offset 0 begins a new file. Nothing is durable before `finish`.
     pub async fn write(&self, index: LogIndex, offset: u64, bytes: Vec<u8>) -> Outcome<()> {
         assert!(bytes.len().is_multiple_of(SECTOR_BYTES), "{} bytes are not whole sectors", bytes.len());
         let result = match self.try_write(index, offset, &bytes).await {
@@ -124,13 +134,21 @@ impl SnapshotFiles {
         if offset == 0 {
             self.abandon(index).await?;
             let file = direct_io::create(&self.dir.snapshot_path(index).with_extension("new")).await?;
-            self.open.borrow_mut().insert(index, Rc::new(file));
+            self.open.borrow_mut().insert(index, Unfinished { file: Rc::new(file), length: 0, tail: Vec::new() });
         }
-        let file = self.open.borrow().get(&index).cloned();
-        let file = file.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the snapshot was not begun"))?;
-        let mut buffer = direct_io::zeroed(bytes.len());
-        buffer.as_bytes_mut().copy_from_slice(bytes);
-        direct_io::write(&file, buffer, offset).await
+        let (file, start, mut joined) = match self.open.borrow().get(&index) {
+            Some(Unfinished { file, length, tail }) => {
+                assert_eq!(offset, *length, "the parts of a snapshot are written in order");
+                (file.clone(), offset - tail.len() as u64, [tail, bytes].concat())
+            }
+            None => return Err(not_begun()),
+        };
+        direct_io::write(&file, direct_io::padded(&joined), start).await?;
+        if let Some(unfinished) = self.open.borrow_mut().get_mut(&index) {
+            unfinished.length = offset + bytes.len() as u64;
+            unfinished.tail = joined.split_off(joined.len() - joined.len() % BLOCK_BYTES);
+        }
+        Ok(())
     }
 
     /// Makes the snapshot durable and gives it its final name.
@@ -139,11 +157,14 @@ impl SnapshotFiles {
     }
 
     async fn try_finish(&self, index: LogIndex) -> io::Result<()> {
+        let length = self.open.borrow().get(&index).map(|unfinished| unfinished.length).ok_or_else(not_begun)?;
         self.close(index).await?;
         let path = self.dir.snapshot_path(index);
         blocking(move || {
             let new = path.with_extension("new");
-            File::open(&new)?.sync_all()?;
+            let file = File::options().write(true).open(&new)?;
+            file.set_len(length)?;
+            file.sync_all()?;
             publish(&new, &path)
         })
         .await
@@ -195,11 +216,15 @@ impl SnapshotFiles {
 
     async fn close(&self, index: LogIndex) -> io::Result<()> {
         let file = self.open.borrow_mut().remove(&index);
-        match file.map(Rc::try_unwrap) {
+        match file.map(|unfinished| Rc::try_unwrap(unfinished.file)) {
             Some(Ok(file)) => file.close().await.map_err(from_glommio),
             _ => Ok(()),
         }
     }
+}
+
+fn not_begun() -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, "the snapshot was not begun")
 }
 
 /// Reserves space for the next snapshots, as far as the disk has it.
@@ -270,6 +295,24 @@ mod tests {
         .unwrap();
         assert_eq!(SnapshotMaps::open(&dir).unwrap().contents(), [(other, &[4; 512][..])]);
         assert_eq!(fs::read_dir(dir.view().snapshots_dir()).unwrap().count(), 2, "the finished one and the ballast");
+    }
+
+    #[test]
+    fn parts_that_end_anywhere_in_a_block_are_joined_without_padding() {
+        let temp = test_dir();
+        let dir = DataDir::open(temp.path(), NodeId(1), 1, true).unwrap();
+        let mut whole = Vec::new();
+        executor::run("parts", async {
+            let files = SnapshotFiles::new(&dir);
+            for (value, sectors) in (1..).zip([1, 2, 5, 8, 3, 13, 1, 600, 7, 1]) {
+                let part = vec![value; sectors * SECTOR_BYTES];
+                files.write(LogIndex(1), whole.len() as u64, part.clone()).await.unwrap().unwrap();
+                whole.extend(part);
+            }
+            files.finish(LogIndex(1)).await.unwrap().unwrap();
+        })
+        .unwrap();
+        assert!(fs::read(dir.view().snapshot_path(LogIndex(1))).unwrap() == whole);
     }
 
     #[test]
