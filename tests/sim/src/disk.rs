@@ -1,8 +1,8 @@
 //! The disk of one simulated node: real bytes for files that logic encodes, only facts for the payload of images.
 //!
-//! Crash model (blueprint, section 5): the unit is the 512-byte sector. After a power cut, any subset of the sectors
+//! Crash model (blueprint, section 5): the unit is the sector, of 512 or 4096 bytes. After a power cut, any subset of the sectors
 //! that were written but not synced may be on disk. A killed process loses less: what its way of flushing had already
-//! given to the kernel survives (`Tear`). Rot is garbage in a sector.
+//! given to the kernel survives (`Tear`). Rot is garbage in a sector; a large sector of the log is lost as a whole.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +20,7 @@ use crate::random::Random;
 use crate::snapshots::SnapshotDisk;
 
 const SECTOR: usize = 512;
+const LARGE_SECTOR: usize = 4096;
 /// Sectors that count as the end of a log.
 const LATE_SECTORS: usize = 4;
 
@@ -236,6 +237,8 @@ pub struct GroupDisk {
     pub tear: Tear,
     /// Its log, its snapshots or both copies of its vote were damaged.
     pub is_damaged: bool,
+    /// Its sectors have 4096 bytes.
+    pub has_large_sectors: bool,
     rotten_copy: Option<usize>,
 }
 
@@ -279,7 +282,11 @@ impl GroupDisk {
     /// The process ends in the middle of a flush.
     pub fn tear(&mut self, writes: &[LogWrite], tear: Tear, random: &mut Random) {
         match tear {
-            Tear::Power => self.write(writes, |_| random.chance(50)),
+            Tear::Power => {
+                // Writes that share a sector share its fate.
+                let mut kept = BTreeMap::new();
+                self.write(writes, |sector| *kept.entry(sector).or_insert_with(|| random.chance(50)));
+            }
             Tear::KilledDirect => {
                 for write in writes.iter().filter(|_| random.chance(50)) {
                     self.write(std::slice::from_ref(write), |_| true);
@@ -318,10 +325,18 @@ impl GroupDisk {
                 sectors.filter(|(_, sector)| sector.iter().any(|&byte| byte != 0)).map(move |(at, _)| (segment, at))
             })
             .collect();
+        let last_used = used.last().map(|(segment, _)| *segment);
         let used = if is_late { &used[used.len().saturating_sub(LATE_SECTORS)..] } else { &used[..] };
         let Some(&(segment, sector)) = used.get(pick % used.len().max(1)) else { return false };
         let bytes = self.segments.get_mut(&segment).expect("listed above");
-        spoil(&mut bytes[sector * SECTOR..(sector + 1) * SECTOR], random);
+        if !self.has_large_sectors {
+            spoil(&mut bytes[sector * SECTOR..(sector + 1) * SECTOR], random);
+            return true;
+        }
+        let start = sector * SECTOR / LARGE_SECTOR * LARGE_SECTOR;
+        // No scrub can replace the header of the segment in use. The tests of recovery cover its loss.
+        let from = if last_used == Some(segment) { start.max(SECTOR) } else { start };
+        bytes[from..start + LARGE_SECTOR].fill(if random.chance(50) { 0 } else { 0xa5 });
         true
     }
 
@@ -398,8 +413,11 @@ impl GroupDisk {
         }
     }
 
-    fn write(&mut self, writes: &[LogWrite], mut is_kept: impl FnMut(usize) -> bool) {
+    /// `is_kept` gets the segment, or `None` for the ring, and the number of a sector in it.
+    fn write(&mut self, writes: &[LogWrite], mut is_kept: impl FnMut((Option<SegmentId>, usize)) -> bool) {
+        let size = if self.has_large_sectors { LARGE_SECTOR } else { SECTOR };
         for write in writes {
+            let segment = if let LogFile::Segment(segment) = write.file { Some(segment) } else { None };
             let file = match write.file {
                 LogFile::Segment(segment) => self.segments.get_mut(&segment).expect("the segment was prepared"),
                 LogFile::Rounds => {
@@ -408,9 +426,9 @@ impl GroupDisk {
                 }
             };
             let (start, end) = (write.offset as usize, write.offset as usize + write.bytes.len());
-            for sector in start / SECTOR..end.div_ceil(SECTOR) {
-                if is_kept(sector) {
-                    let (from, to) = (start.max(sector * SECTOR), end.min((sector + 1) * SECTOR));
+            for sector in start / size..end.div_ceil(size) {
+                if is_kept((segment, sector)) {
+                    let (from, to) = (start.max(sector * size), end.min((sector + 1) * size));
                     file[from..to].copy_from_slice(&write.bytes[from - start..to - start]);
                 }
             }

@@ -241,7 +241,9 @@ impl World {
         world.after(PULSE_US, Event::Pulse);
         for node in 1..=plan.nodes {
             let is_mapped = world.random.chance(50);
-            world.nodes.insert(NodeId(node), Node::new(plan.cores, is_mapped));
+            let mut new = Node::new(plan.cores, is_mapped);
+            new.group.has_large_sectors = (plan.seed % 3 + node).is_multiple_of(3);
+            world.nodes.insert(NodeId(node), new);
             world.start(NodeId(node));
         }
         world

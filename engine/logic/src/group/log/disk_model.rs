@@ -48,11 +48,18 @@ pub struct Disk {
     pub segments: BTreeMap<u64, Vec<u8>>,
     pub rounds: Vec<u8>,
     pub segment_bytes: u32,
+    /// Of the disk: 512 or 4096.
+    pub sector_bytes: usize,
 }
 
 impl Disk {
     pub fn new(segment_bytes: u32) -> Disk {
-        Disk { segments: BTreeMap::new(), rounds: vec![0; ROUNDS_BYTES as usize], segment_bytes }
+        Disk {
+            segments: BTreeMap::new(),
+            rounds: vec![0; ROUNDS_BYTES as usize],
+            segment_bytes,
+            sector_bytes: SECTOR_BYTES,
+        }
     }
 
     pub fn file(&mut self, file: LogFile) -> &mut Vec<u8> {
@@ -87,12 +94,13 @@ impl Disk {
         self.mend_lengths();
         let mut whole = self.clone();
         whole.write(writes);
+        let sector_bytes = self.sector_bytes;
         for write in writes {
-            let begin = write.offset as usize / SECTOR_BYTES;
-            let end = (write.offset as usize + write.bytes.len()).div_ceil(SECTOR_BYTES);
+            let begin = write.offset as usize / sector_bytes;
+            let end = (write.offset as usize + write.bytes.len()).div_ceil(sector_bytes);
             for sector in begin..end {
                 if survives(write.file, sector) {
-                    let range = sector * SECTOR_BYTES..(sector + 1) * SECTOR_BYTES;
+                    let range = sector * sector_bytes..(sector + 1) * sector_bytes;
                     let new = whole.file(write.file)[range.clone()].to_vec();
                     self.file(write.file)[range].copy_from_slice(&new);
                 }

@@ -31,6 +31,9 @@ mod scrub;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod scrub_test;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod sector_test;
 mod segments;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -15,7 +15,8 @@
 //! Entries that a snapshot covers are not needed: damage there does not prevent the start (`walk`). A snapshot that
 //! cannot be read proves that its entries were there: the log may have been emptied because of it.
 //!
-//! A power cut leaves any subset of the sectors of the current round, and everything of earlier rounds. After a torn
+//! A power cut leaves any subset of the sectors of the current round, and everything of earlier rounds. A sector of
+//! 4096 bytes is eight of 512 that share their fate, so the same rules hold for it (`sector_test`). After a torn
 //! end, `mend` must be durable before anything else is written. It zeroes the remains, and writes an identifier for the
 //! entries of the torn round that were kept. Otherwise later rot in those entries would look like a torn round.
 

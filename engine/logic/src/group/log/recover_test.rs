@@ -1,7 +1,7 @@
 //! A test for each row of the decision table, and the table against a model of power cuts and corruption.
 
 use proto::ids::{LogIndex, Term};
-use proto::limits::SECTOR_BYTES;
+use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 use raft::Storage;
 
 use super::{Examined, RecoverInput, examine};
@@ -352,8 +352,9 @@ struct Seen {
 }
 
 impl Run {
-    fn new(seed: u64) -> Run {
-        let (disk, log) = start(4096);
+    fn new(seed: u64, sector_bytes: usize) -> Run {
+        let (mut disk, log) = start(4096.max(3 * sector_bytes as u32));
+        disk.sector_bytes = sector_bytes;
         Run {
             random: Random::new(seed),
             disk,
@@ -512,8 +513,11 @@ impl Run {
     }
 }
 
-fn run(seed: u64, steps: u64, seen: &mut Seen) -> Option<Run> {
-    let mut run = Run::new(seed);
+/// Sizes of a disk's sectors.
+const SECTORS: [usize; 2] = [SECTOR_BYTES, BLOCK_BYTES];
+
+fn run((seed, sector_bytes): (u64, usize), steps: u64, seen: &mut Seen) -> Option<Run> {
+    let mut run = Run::new(seed, sector_bytes);
     for _ in 0..steps {
         match run.random.below(5) {
             0 | 1 => run.append(seen),
@@ -530,9 +534,13 @@ fn run(seed: u64, steps: u64, seen: &mut Seen) -> Option<Run> {
 
 #[test]
 fn power_cut_never_loses_flushed_entries() {
+    SECTORS.into_iter().for_each(check_power_cuts);
+}
+
+fn check_power_cuts(sector_bytes: usize) {
     let mut seen = Seen::default();
     for seed in 0..400 {
-        run(seed, 400, &mut seen);
+        run((seed, sector_bytes), 400, &mut seen);
     }
     let all = [seen.clean, seen.torn, seen.uncertain, seen.kept_part, seen.rolled, seen.replaced, seen.mend_cut];
     assert!(all.iter().all(|count| *count > 20), "{seen:?}");
@@ -561,9 +569,13 @@ fn recovery_works_after_the_ring_wrapped_around() {
 
 #[test]
 fn corruption_of_flushed_entries_is_always_detected() {
+    SECTORS.into_iter().for_each(check_corruption);
+}
+
+fn check_corruption(sector_bytes: usize) {
     let (mut refused, mut harmless) = (0, 0);
     for seed in 0..60 {
-        let Some(mut run) = run(seed, 120, &mut Seen::default()) else { continue };
+        let Some(mut run) = run((seed, sector_bytes), 120, &mut Seen::default()) else { continue };
         run.disk.settle(&mut run.log);
         let content = run.disk.recover_at(run.term).unwrap().1;
         assert_eq!(content, run.memory);
@@ -591,17 +603,18 @@ fn damage(random: &mut Random, disk: &mut Disk) {
     }
     let ids: Vec<u64> = disk.segments.keys().copied().collect();
     let id = ids[random.below(ids.len() as u64) as usize];
+    let sector_bytes = disk.sector_bytes;
     let bytes = if random.one_in(4) { &mut disk.rounds } else { disk.segments.get_mut(&id).unwrap() };
-    if bytes.len() < SECTOR_BYTES {
+    if bytes.len() < sector_bytes {
         return;
     }
-    let sector = random.below((bytes.len() / SECTOR_BYTES) as u64) as usize * SECTOR_BYTES;
+    let sector = random.below((bytes.len() / sector_bytes) as u64) as usize * sector_bytes;
     match random.below(4) {
-        0 => bytes[sector + random.below(512) as usize] ^= 1 << random.below(8),
-        1 => bytes[sector..sector + SECTOR_BYTES].fill(0),
-        2 => bytes[sector..sector + SECTOR_BYTES].fill_with(|| random.below(256) as u8),
+        0 => bytes[sector + random.below(sector_bytes as u64) as usize] ^= 1 << random.below(8),
+        1 => bytes[sector..sector + sector_bytes].fill(0),
+        2 => bytes[sector..sector + sector_bytes].fill_with(|| random.below(256) as u8),
         // An older sector, or one from another position.
-        _ => bytes.copy_within(0..SECTOR_BYTES, sector),
+        _ => bytes.copy_within(0..sector_bytes, sector),
     }
 }
 
@@ -609,7 +622,7 @@ fn damage(random: &mut Random, disk: &mut Disk) {
 fn recovery_never_panics_whatever_is_on_disk() {
     let mut outcomes = [0u64; 2];
     for seed in 0..120 {
-        let Some(mut run) = run(seed, 80, &mut Seen::default()) else { continue };
+        let Some(mut run) = run((seed, SECTORS[seed as usize % 2]), 80, &mut Seen::default()) else { continue };
         for _ in 0..25 {
             let mut disk = run.disk.clone();
             for _ in 0..1 + run.random.below(4) {
