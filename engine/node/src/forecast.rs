@@ -1,6 +1,10 @@
 //! Predicts what the next start of a node will do with its data directory. Runs the code of the start without changing
 //! anything.
 
+mod obstacles;
+
+pub use self::obstacles::obstacles;
+
 use std::path::{Path, PathBuf};
 
 use disk::chunk_files::FoundChunkFile;

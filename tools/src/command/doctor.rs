@@ -1,6 +1,9 @@
-//! `helio doctor`: checks this machine as a starting node would, without starting one.
+//! `helio doctor`: checks this machine and a node's configuration as a starting node would, without starting one.
 
-use std::path::Path;
+use std::fs::{self, File, Metadata};
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::thread::available_parallelism;
 
 use disk::machine::{self, Finding, Severity};
@@ -9,23 +12,41 @@ use node::NodeConfig;
 use node::config::RESERVE_BYTES_DEFAULT;
 use serde_json::json;
 
+use super::gateway;
 use crate::args::DoctorArguments;
 use crate::exit::{Cause, Failure};
 use crate::table::{counted, grouped};
 
+/// The configuration that the package installs.
+const PACKAGE_CONFIG: &str = "/etc/heliograph/node.toml";
+/// The package's service makes this folder when it starts.
+const PACKAGE_STATE: &str = "/var/lib/heliograph";
+
 /// Prints every finding; fails if a node could not start.
 pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
     let machine_cores = available_parallelism().map_or(1, |cores| cores.get());
-    let data = arguments.data.clone().unwrap_or_else(|| ".".into());
-    let data = std::path::absolute(&data).unwrap_or(data);
-    let mut config = NodeConfig::new(1, &data);
-    config.cores = arguments.cores.unwrap_or(0);
-    config.check().map_err(|error| Failure::new(Cause::Usage, error))?;
-    let cores = config.cores_or_default();
+    let mut findings = Vec::new();
+    let (file, config) = configuration(arguments, &mut findings)?;
+    let (data, cores) = (&config.data, config.cores_or_default());
     // As a node does. If the limit cannot be raised, the current one is judged.
     let _ = descriptors::raise();
-    let mut findings = machine::check(&data, cores, RESERVE_BYTES_DEFAULT, config.connections_max);
-    findings.extend(arguments.data.as_ref().and_then(|_| check_directory(&data)));
+    let bytes = match file {
+        None => RESERVE_BYTES_DEFAULT,
+        Some(_) if node::is_new(data) => 2 * u64::from(config.segment_bytes),
+        // It starts on a full disk, too.
+        Some(_) => 0,
+    };
+    findings.extend(machine::check(data, cores, bytes, config.connections_max));
+    if file.is_some() || arguments.data.is_some() {
+        findings.extend(check_directory(data));
+    }
+    if file.is_some() {
+        findings.extend(node::forecast::obstacles(&config));
+        findings.extend(check_key_reader(&config));
+        findings.extend(check_http(&config));
+    }
+    // Two checks notice an empty directory.
+    findings.dedup();
     let refusals = findings.iter().filter(|finding| finding.severity == Severity::Refusal).count();
     let memlock = machine::memlock_limit().ok();
     let descriptors = descriptors::limit().ok();
@@ -35,7 +56,7 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
             .iter()
             .map(|finding| json!({ "refusal": finding.severity == Severity::Refusal, "text": finding.to_string() }))
             .collect();
-        let report = json!({ "cores": cores, "cpus": machine_cores, "memlock_bytes": memlock, "open_files_max": descriptors, "free_bytes": free, "findings": findings,
+        let report = json!({ "config": file.as_ref().map(|file| file.to_string_lossy()), "cores": cores, "cpus": machine_cores, "memlock_bytes": memlock, "open_files_max": descriptors, "free_bytes": free, "findings": findings,
             "can_run": refusals == 0 });
         say!("{report:#}");
     } else {
@@ -50,6 +71,9 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
             None => "unknown".to_owned(),
         };
         let (memlock, free) = (bytes(memlock), bytes(free));
+        if let Some(file) = &file {
+            say!("node {} of {}, data in {}", config.node, file.display(), data.display());
+        }
         say!("cores {cores} of {machine_cores} CPUs, locked memory {memlock}, open files {files}, free disk {free}");
         for finding in &findings {
             let word = if finding.severity == Severity::Refusal { "NO" } else { "warning" };
@@ -66,6 +90,73 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
     }
 }
 
+/// The configuration to check, with the flags applied, and its file if it has one.
+fn configuration(
+    arguments: &DoctorArguments,
+    findings: &mut Vec<Finding>,
+) -> Result<(Option<PathBuf>, NodeConfig), Failure> {
+    let usage = |error| Failure::new(Cause::Usage, error);
+    let mut file = arguments.config.clone();
+    if file.is_none() && arguments.data.is_none() && Path::new(PACKAGE_CONFIG).exists() {
+        if may_check(Path::new(PACKAGE_CONFIG)) {
+            file = Some(PACKAGE_CONFIG.into());
+        } else {
+            let text = format!(
+                "{PACKAGE_CONFIG} is not checked, because its node belongs to another user: run `sudo helio doctor`"
+            );
+            findings.push(Finding { severity: Severity::Warning, text });
+        }
+    }
+    let mut config = file.as_deref().map_or(Ok(NodeConfig::new(1, ".")), NodeConfig::load).map_err(usage)?;
+    config.data = arguments.data.clone().unwrap_or(config.data);
+    config.cores = arguments.cores.unwrap_or(config.cores);
+    config.check().map_err(usage)?;
+    config.data = std::path::absolute(&config.data).unwrap_or(config.data);
+    Ok((file, config))
+}
+
+/// Whether this user is root or the node's user. For anybody else every check would fail for lack of permission.
+fn may_check(file: &Path) -> bool {
+    if File::open(file).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
+        return false;
+    }
+    // A wrong file is reported when it is loaded.
+    let Ok(config) = NodeConfig::load(file) else { return true };
+    let user = rustix::process::geteuid();
+    user.is_root() || nearest(&config.data).is_some_and(|found| found.uid() == user.as_raw())
+}
+
+/// The directory, or the nearest one above it that exists. Its owner is taken for the node's user.
+fn nearest(data: &Path) -> Option<Metadata> {
+    data.ancestors().find_map(|ancestor| fs::metadata(ancestor).ok())
+}
+
+/// Root can read every key file, but the node's user must be able to.
+fn check_key_reader(config: &NodeConfig) -> Option<Finding> {
+    let path = config.key_file()?;
+    let (key, user) = (fs::metadata(path).ok()?, nearest(&config.data)?);
+    let needed = match (key.uid() == user.uid(), key.gid() == user.gid()) {
+        (true, _) => 0o400,
+        (false, true) => 0o040,
+        (false, false) => 0o004,
+    };
+    (user.uid() != 0 && key.mode() & needed == 0).then(|| {
+        let (path, uid) = (path.display(), user.uid());
+        let text =
+            format!("{path}: user {uid}, who owns the data directory, may not read it: run `chown {uid} {path}`");
+        Finding { severity: Severity::Warning, text }
+    })
+}
+
+fn check_http(config: &NodeConfig) -> Option<Finding> {
+    if config.http == "off" {
+        return None;
+    }
+    let failure = gateway::listen(&config.http, config.insecure).err()?;
+    let is_own = failure.cause == Cause::Port && DataDir::in_use(&config.data).is_some();
+    (!is_own).then_some(Finding { severity: Severity::Refusal, text: failure.text })
+}
+
 /// What keeps a node from starting in this directory, or needs a word from the operator.
 fn check_directory(data: &Path) -> Option<Finding> {
     let refusal = |error: DirError| Some(Finding { severity: Severity::Refusal, text: error.to_string() });
@@ -76,7 +167,7 @@ fn check_directory(data: &Path) -> Option<Finding> {
     }
     match (DataDirView::open(data), data.parent()) {
         (Ok(_), _) => None,
-        (Err(DirError::Missing { .. }), Some(parent)) if parent.is_dir() => None,
+        (Err(DirError::Missing { .. }), Some(parent)) if parent.is_dir() || parent == Path::new(PACKAGE_STATE) => None,
         (Err(DirError::Missing { .. }), Some(parent)) => refusal(DirError::ParentMissing { parent: parent.to_owned() }),
         (Err(error), _) => refusal(error),
     }

@@ -85,7 +85,7 @@ fn start(listener: TcpListener, gateway: Gateway) -> Result<Running, Failure> {
 }
 
 /// A listener at `address`, or at the first free one of the usual ports; `None` if all are taken.
-fn listen(address: &str, is_insecure: bool) -> Result<Option<TcpListener>, Failure> {
+pub(super) fn listen(address: &str, is_insecure: bool) -> Result<Option<TcpListener>, Failure> {
     if address.is_empty() {
         return Ok(PORTS.clone().find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()));
     }

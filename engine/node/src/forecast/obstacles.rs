@@ -1,0 +1,88 @@
+//! What a start with a configuration would stumble over, apart from the machine and the log: for `helio doctor`.
+
+use disk::machine::{Finding, Severity};
+use disk::{DataDir, DataDirView, DirError};
+use link::{Bound, ListenError};
+
+use crate::config::{NodeConfig, resolve};
+use crate::error::NodeError;
+use crate::keys::KeyFile;
+use crate::{beginning, join};
+
+/// Checks whose the data directory is, the key file and the addresses. Changes nothing, and asks no other node. Blocking.
+pub fn obstacles(config: &NodeConfig) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    findings.extend(of_directory(config));
+    findings.extend(of_key(config));
+    findings.extend(of_addresses(config));
+    findings.extend(config.address_warnings().into_iter().map(warning));
+    findings
+}
+
+fn of_directory(config: &NodeConfig) -> Option<Finding> {
+    if let Ok(view) = DataDirView::open(&config.data) {
+        let (path, cores) = (config.data.clone(), config.cores_or_default());
+        if view.node() != config.node_id() {
+            return Some(refusal(DirError::OtherNode { path, found: view.node().0, node: config.node }));
+        }
+        if view.cores() != cores {
+            return Some(refusal(DirError::OtherCores { path, found: view.cores(), cores }));
+        }
+        if let Err(error) = view.check_parts() {
+            return Some(refusal(error));
+        }
+    }
+    if !beginning::is_new(&config.data) {
+        return None;
+    }
+    let mut config = config.clone();
+    if !config.join.is_empty() {
+        // The cluster will name the others.
+        config.members = config.members_or_self();
+    }
+    match beginning::check(&config).err()? {
+        error @ NodeError::Config(_) => Some(refusal(error)),
+        // A start with --new gets past the others.
+        error => Some(warning(error)),
+    }
+}
+
+fn of_key(config: &NodeConfig) -> Option<Finding> {
+    if let Some(path) = config.key_file() {
+        return KeyFile::open(config.node_id(), path).err().map(refusal);
+    }
+    let address = (*config.open_addresses().first()?).to_owned();
+    Some(match config.insecure {
+        true => warning(format!("whoever reaches {address} can read and delete all images: give the node a key")),
+        false => refusal(NodeError::Open { address }),
+    })
+}
+
+fn of_addresses(config: &NodeConfig) -> Vec<Finding> {
+    let is_running = DataDir::in_use(&config.data).is_some();
+    let mut config = config.clone();
+    if !config.join.is_empty() {
+        join::find_ports(&mut config);
+    }
+    let mut findings = Vec::new();
+    for (role, address) in [("clients", &config.client), ("peers", &config.peer)] {
+        let text = match resolve(address).map(|found| found.first().map(|socket| Bound::bind(*socket))) {
+            Ok(Some(Ok(_))) => continue,
+            // By the node itself.
+            Ok(Some(Err(ListenError::PortTaken { .. }))) if is_running => continue,
+            Ok(Some(Err(error))) => error.to_string(),
+            Ok(None) => format!("{address}: the name has no address; correct the host name"),
+            Err(error) => format!("{address}: {error}; correct the host name"),
+        };
+        findings.push(refusal(NodeError::Listen { role, text }));
+    }
+    findings
+}
+
+fn refusal(text: impl ToString) -> Finding {
+    Finding { severity: Severity::Refusal, text: text.to_string() }
+}
+
+fn warning(text: impl ToString) -> Finding {
+    Finding { severity: Severity::Warning, text: text.to_string() }
+}
