@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 use cluster::address::{free_ports, own_address};
 use cluster::{Cluster, Process, Setup};
 
-use crate::setup::{HELIO, PATIENCE, helio, run};
+use crate::setup::{HELIO, PATIENCE, Ran, helio, run};
 
 /// A command for a small node at free ports, with its client address.
 fn node(id: &str, data: &Path, more: &[&str]) -> (Command, String) {
@@ -130,4 +131,84 @@ fn status_fails_if_its_nodes_belong_to_different_clusters() {
     let clusters = [(); 2].map(|()| Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap());
     let nodes = clusters.each_ref().map(|cluster| cluster.address(1).client.clone()).join(",");
     helio(&nodes, &["status"]).fails(3, "different clusters");
+}
+
+/// Runs `helio doctor` with a configuration for the node 1 of `cluster`, in which `changes` replace or add keys.
+fn doctor(cluster: &Cluster, changes: &[(&str, &str)]) -> Ran {
+    let text = fs::read_to_string(cluster.config_path(1)).unwrap();
+    let keys = text.lines().take_while(|line| *line != "[[members]]");
+    let kept = keys.filter(|line| !changes.iter().any(|(key, _)| line.starts_with(&format!("{key} ="))));
+    let lines: Vec<String> =
+        kept.map(str::to_owned).chain(changes.iter().map(|(key, value)| format!("{key} = {value}"))).collect();
+    let config = cluster.folder().join("doctor.toml");
+    fs::write(&config, lines.join("\n")).unwrap();
+    helio("", &["doctor", "--config", config.to_str().unwrap()])
+}
+
+/// The resolver refuses a label of this length without asking anybody.
+fn unresolvable() -> String {
+    format!("{}:7400", "x".repeat(64))
+}
+
+#[test]
+fn doctor_finds_in_a_configuration_what_would_keep_its_node_from_starting() {
+    let mut cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
+    // The node that runs has the ports.
+    assert!(doctor(&cluster, &[]).ok().stdout.contains(cluster.data_path(1).to_str().unwrap()));
+    assert!(cluster.stop(1).unwrap().success());
+    doctor(&cluster, &[]).ok();
+    let keys = cluster.folder().join("keys");
+    helio("", &["keys", "init", "--nodes", "2", "--dir", keys.to_str().unwrap()]).ok();
+    let key = |name: &str| format!("{:?}", keys.join(name));
+    doctor(&cluster, &[("key", &key("node-1.pem"))]).ok();
+    let taken = TcpListener::bind((own_address(), 0)).unwrap();
+    let taken = taken.local_addr().unwrap().to_string();
+    let elsewhere = |name: &str| format!("{:?}", cluster.folder().join(name));
+    for (changes, expected) in [
+        (&[("node", "2")][..], "belongs to node 1"),
+        (&[("cores", "2")], "was made for `cores = 1`"),
+        (&[("data", &elsewhere("keys"))], "not a data directory"),
+        (&[("data", &elsewhere("new")), ("node", "2")], "node 2 has no cluster"),
+        (&[("key", &key("absent.pem"))], "absent.pem"),
+        (&[("key", &key("node-2.pem"))], "not of node 1"),
+        (&[("peer", &format!("{taken:?}"))], "cannot listen for peers"),
+        (&[("client", &format!("{:?}", unresolvable()))], "correct the host name"),
+        (&[("http", &format!("{taken:?}"))], "for HTTP"),
+    ] {
+        let ran = doctor(&cluster, changes).fails(7, "a node cannot run here");
+        assert!(ran.stdout.lines().any(|line| line.starts_with("NO: ") && line.contains(expected)), "{ran:?}");
+    }
+    doctor(&cluster, &[("colour", "1")]).fails(2, "colour");
+    helio("", &["doctor", "--config", "absent.toml"]).fails(2, "absent.toml");
+    assert!(!cluster.folder().join("new").exists());
+}
+
+#[test]
+fn the_service_starts_a_node_again_and_again_unless_its_configuration_is_wrong() {
+    let unit = include_str!("../../../tools/package/heliograph.service");
+    let setting = |section: &str, key: &str| {
+        let lines = unit.lines().skip_while(|line| *line != section).skip(1);
+        lines.take_while(|line| !line.starts_with('[')).find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
+    };
+    assert_eq!(setting("[Unit]", "StartLimitIntervalSec"), Some("0"), "systemd gives up after five quick failures");
+    assert_eq!(setting("[Service]", "Restart"), Some("on-failure"));
+    let last_codes = setting("[Service]", "RestartPreventExitStatus").unwrap();
+    assert!(!last_codes.split(' ').any(|code| code == "7"), "a disk may be full or read-only for a while");
+    let folder = tempfile::tempdir().unwrap();
+    let (ip, config) = (own_address(), folder.path().join("node.toml"));
+    let taken = TcpListener::bind((ip, 0)).unwrap();
+    let free = format!("client = \"{ip}:0\"");
+    fs::create_dir(folder.path().join("unmounted")).unwrap();
+    for (data, lines, is_last) in [
+        (folder.path().join("new"), format!("client = {:?}", unresolvable()), false),
+        (folder.path().join("new"), format!("client = \"{}\"", taken.local_addr().unwrap()), false),
+        (folder.path().join("new"), format!("{free}\nkey = {:?}", folder.path().join("later.pem")), false),
+        (folder.path().join("unmounted"), free.clone(), false),
+        (folder.path().join("new"), format!("{free}\ncores = 257"), true),
+    ] {
+        fs::write(&config, format!("node = 1\ndata = {data:?}\nhttp = \"off\"\npeer = \"{ip}:0\"\n{lines}")).unwrap();
+        let ran = helio("", &["node", "--config", config.to_str().unwrap()]);
+        assert!(ran.code > 0, "{lines}: {ran:?}");
+        assert_eq!(last_codes.split(' ').any(|code| code == ran.code.to_string()), is_last, "{lines}: {ran:?}");
+    }
 }
