@@ -9,9 +9,8 @@ name: heliograph
 
 x-node: &node
   image: heliograph
-  build:
-    context: ../..
-    dockerfile: tools/container/Containerfile
+  # n1 builds the image for all three.
+  pull_policy: never
   restart: on-failure
   environment:
     HELIO_NODES: n1:7400,n2:7400,n3:7400
@@ -27,6 +26,9 @@ x-node: &node
 services:
   n1:
     <<: *node
+    build:
+      context: ../..
+      dockerfile: tools/container/Containerfile
     command:
       - node
       - --data=/var/lib/heliograph/node
