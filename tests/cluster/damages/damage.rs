@@ -1,4 +1,5 @@
-//! One damage: a block of one file is flipped, zeroed, cut off, duplicated or swapped.
+//! One damage: a block of one file is flipped, zeroed, cut off, duplicated or swapped. A disk with large sectors does that
+//! to whole sectors.
 
 use std::fmt;
 use std::fs::File;
@@ -14,6 +15,8 @@ use crate::template::{FileKind, Stored, Template};
 const DRAWS_MAX: usize = 1000;
 /// How large blocks are; smaller in smaller files.
 const BLOCKS_BYTES: [u64; 8] = [1, 8, 64, 512, 512, 4096, 4096, 65_536];
+/// The size of a large sector.
+pub const LARGE_SECTOR_BYTES: u64 = 4096;
 /// How often each kind of file is chosen, if the directory has one.
 const WEIGHTS: [(FileKind, u64); 9] = [
     (FileKind::Marker, 1),
@@ -64,13 +67,21 @@ enum Edit {
 
 impl Damage {
     /// Draws a damage that changes something.
-    pub fn draw(random: &mut Random, template: &Template) -> Damage {
+    pub fn draw(random: &mut Random, template: &Template, sector_bytes: u64) -> Damage {
+        let is_large = sector_bytes == LARGE_SECTOR_BYTES;
         for _ in 0..DRAWS_MAX {
             let file = draw_file(random, template);
             let kinds =
                 [DamageKind::Flip, DamageKind::Zero, DamageKind::Truncate, DamageKind::Duplicate, DamageKind::Swap];
             let kind = random.one(&kinds);
             let edits = match kind {
+                DamageKind::Flip | DamageKind::Zero | DamageKind::Duplicate | DamageKind::Swap if is_large => {
+                    whole_sectors(random, template, file, kind)
+                }
+                DamageKind::Truncate if is_large => {
+                    let length = draw_length(random, file) / sector_bytes * sector_bytes;
+                    vec![Edit::Cut { path: file.path.clone(), length }]
+                }
                 DamageKind::Flip => flip(random, file),
                 DamageKind::Zero => {
                     let (offset, length) = draw_block(random, file);
@@ -160,11 +171,11 @@ fn draw_file<'t>(random: &mut Random, template: &'t Template) -> &'t Stored {
     random.one(&files)
 }
 
-/// Mostly the file itself; sometimes another one of its kind, rarely any.
+/// Mostly the file itself; sometimes another one of its kind, rarely any. Never an empty one, as an earlier damage may leave.
 fn draw_other<'t>(random: &mut Random, template: &'t Template, file: &'t Stored) -> &'t Stored {
     let others: Vec<&Stored> = match random.between(0, 99) {
         0..70 => return file,
-        70..95 => template.files.iter().filter(|other| other.kind == file.kind).collect(),
+        70..95 => template.files.iter().filter(|other| other.kind == file.kind && other.length > 0).collect(),
         _ => template.files.iter().filter(|other| other.length > 0).collect(),
     };
     random.one(&others)
@@ -172,6 +183,7 @@ fn draw_other<'t>(random: &mut Random, template: &'t Template, file: &'t Stored)
 
 /// Draws an offset, mostly one where the file has data.
 fn draw_place(random: &mut Random, file: &Stored) -> u64 {
+    assert!(file.length > 0, "{} is empty", file.path.display());
     let in_piece =
         |random: &mut Random, (offset, bytes): &(u64, Vec<u8>)| offset + random.between(0, bytes.len() as u64 - 1);
     let place = match (random.between(0, 99), file.pieces.last()) {
@@ -214,12 +226,53 @@ fn flip(random: &mut Random, file: &Stored) -> Vec<Edit> {
     vec![write(file, offset, bytes)]
 }
 
+/// Large sectors get garbage, zeros, or the bytes of others. Mostly it is one sector.
+fn whole_sectors(random: &mut Random, template: &Template, file: &Stored, kind: DamageKind) -> Vec<Edit> {
+    let sector = |random: &mut Random, file| draw_place(random, file) / LARGE_SECTOR_BYTES * LARGE_SECTOR_BYTES;
+    let target = sector(random, file);
+    let length = (LARGE_SECTOR_BYTES * random.one(&[1, 1, 1, 1, 2, 16])).min(file.length - target) as usize;
+    match kind {
+        DamageKind::Flip => vec![write(file, target, (0..length).map(|_| random.number() as u8).collect())],
+        DamageKind::Zero => vec![write(file, target, vec![0; length])],
+        _ => {
+            let other = draw_other(random, template, file);
+            let source = sector(random, other);
+            exchange((file, target), (other, source), length, kind == DamageKind::Swap)
+        }
+    }
+}
+
+/// Draws many damages for a directory in which an earlier one has emptied a file. None of them may panic.
+pub fn check_draws() {
+    let snapshot = |name: &str, length: usize| Stored {
+        path: name.into(),
+        kind: FileKind::Snapshot,
+        length: length as u64,
+        pieces: (length > 0).then(|| (0, (0..length).map(|at| (at % 251) as u8).collect())).into_iter().collect(),
+    };
+    let template = Template { node: 1, nodes: 1, files: vec![snapshot("emptied", 0), snapshot("whole", 9000)] };
+    let mut random = Random::new(1, "draws");
+    for sector_bytes in [512, LARGE_SECTOR_BYTES].repeat(500) {
+        let damage = Damage::draw(&mut random, &template, sector_bytes);
+        assert!(damage.paths().all(|path| path == Path::new("whole")), "{damage}");
+    }
+}
+
 /// Copies a block of `other` over one of `file`, and for a swap also the other way round.
 fn two_blocks(random: &mut Random, file: &Stored, other: &Stored, is_swap: bool) -> Vec<Edit> {
     let (target, length) = draw_block(random, file);
     // Half of the time the source is aligned to the length, as if a disk had done it.
     let place = draw_place(random, other);
     let source = if random.percent(50) && length > 0 { place / length as u64 * length as u64 } else { place };
+    exchange((file, target), (other, source), length, is_swap)
+}
+
+fn exchange(
+    (file, target): (&Stored, u64),
+    (other, source): (&Stored, u64),
+    length: usize,
+    is_swap: bool,
+) -> Vec<Edit> {
     let length = length.min((other.length - source) as usize);
     let mut edits = vec![write(file, target, other.bytes(source, length))];
     if is_swap {

@@ -1,7 +1,8 @@
 //! Random damages to the data directories of nodes that were killed under load.
 //!
 //! ```text
-//! cargo test --release -p tools --test damages -- --full       10,000 damages and 300 rounds, about 20 minutes on 2 cores
+//! cargo test --release -p tools --test damages -- --full       10,000 damages and 300 rounds for each size of sectors
+//! cargo test --release -p tools --test damages -- --full --sector-bytes 4096 --device
 //! cargo test -p tools --test damages -- --count 500 --rounds 0
 //! HELIO_DAMAGES=10000 cargo test -p tools --test damages
 //! ```
@@ -10,10 +11,14 @@
 //! will do; the node is started and must do exactly that (`trial`). Then: a cluster of three is killed under load, one node
 //! is damaged, and every accepted image must arrive (`rounds`).
 //!
+//! With `--sector-bytes 4096` damages are whole sectors of that size. `--device` also puts the directories on ext4 on a loop
+//! device with those sectors; it needs root.
+//!
 //! `--seed` repeats the random choices, but the directories come from real nodes and differ. So a directory that was judged
 //! wrongly is kept, and `--again DIR` tries it alone.
 
 mod damage;
+mod ground;
 mod rounds;
 mod table;
 mod template;
@@ -27,26 +32,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use clap::Parser;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cluster::random::Random;
 use cluster::{Problem, problem};
 
 use crate::damage::Damage;
+use crate::ground::Ground;
 use crate::table::Table;
 use crate::template::Template;
 use crate::trial::Bench;
 
 /// The executable under test.
 pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
-/// Trials under way at once. Each is two processes, one after the other.
-const WORKERS: usize = 2;
 /// Trials end after this many wrong ones.
 const WRONG_MAX: usize = 10;
 const EXIT_USAGE: u8 = 2;
-/// Damages and rounds of a plain `cargo test`, and of `--full`.
-const SHORT: (u64, u64) = (60, 1);
+/// Damages and rounds for each size of sectors: of a plain `cargo test`, and of `--full`.
+const SHORT: (u64, u64) = (40, 1);
 const FULL: (u64, u64) = (10_000, 300);
-/// Free space that a filesystem in memory needs: for chunk files of three nodes, and copies.
-const MEMORY_BYTES_MIN: u64 = 4 << 30;
 
 /// Damages data directories and compares what the inspector says with what the node does.
 #[derive(Parser, Debug)]
@@ -61,6 +64,12 @@ struct Arguments {
     /// Number of rounds of the cluster.
     #[arg(long)]
     rounds: Option<u64>,
+    /// The size of the disk's sectors [default: both, one after the other]
+    #[arg(long, value_parser = PossibleValuesParser::new(["512", "4096"]).try_map(|text| text.parse::<u64>()))]
+    sector_bytes: Option<u64>,
+    /// Runs on a loop device with those sectors, if the user may make one.
+    #[arg(long)]
+    device: bool,
     /// Repeats the random choices of the run that printed this seed.
     #[arg(long)]
     seed: Option<u64>,
@@ -85,6 +94,9 @@ fn main() -> ExitCode {
             return if error.use_stderr() { ExitCode::from(EXIT_USAGE) } else { ExitCode::SUCCESS };
         }
     };
+    if let Some(code) = arguments.device.then(ground::run_inside).flatten() {
+        return code;
+    }
     let outcome = match &arguments.again {
         Some(directory) => again(directory, &arguments),
         None => run(&arguments),
@@ -116,38 +128,37 @@ fn ours() -> Vec<String> {
 }
 
 fn run(arguments: &Arguments) -> Result<bool, Problem> {
+    damage::check_draws();
     let (count, rounds) = if arguments.full { FULL } else { SHORT };
     let (count, rounds) = (arguments.count.unwrap_or(count), arguments.rounds.unwrap_or(rounds));
     let seed = arguments.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
-    let folder = folder()?;
-    println!("\ndamages --seed {seed} --count {count} --rounds {rounds}, in {}", folder.path().display());
     let mut is_good = true;
-    if count > 0 {
-        is_good &= trials(folder.path(), seed, count)?;
-    }
-    if rounds > 0 {
-        is_good &= rounds::run(folder.path(), &mut Random::new(seed, "rounds"), rounds)?;
+    for sector_bytes in arguments.sector_bytes.map_or(vec![512, damage::LARGE_SECTOR_BYTES], |chosen| vec![chosen]) {
+        let mut ground = Ground::new()?;
+        if arguments.device {
+            ground.mount(sector_bytes);
+        }
+        let folder = ground.path();
+        println!(
+            "\ndamages --seed {seed} --count {count} --rounds {rounds} --sector-bytes {sector_bytes}, in {}",
+            folder.display()
+        );
+        // The rounds mostly wait for elections, so the trials run meanwhile.
+        let (of_trials, of_rounds) = std::thread::scope(|scope| {
+            let mut random = Random::new(seed, "rounds");
+            let folder = &folder;
+            let cluster =
+                scope.spawn(move || (rounds > 0).then(|| rounds::run(folder, &mut random, rounds, sector_bytes)));
+            ((count > 0).then(|| trials(folder, (seed, sector_bytes), count)), cluster.join())
+        });
+        let of_rounds = of_rounds.map_err(|_| Problem("the rounds panicked".to_owned()))?;
+        is_good &= of_trials.unwrap_or(Ok(true))? & of_rounds.unwrap_or(Ok(true))?;
     }
     Ok(is_good)
 }
 
-/// In memory if there is room: the syncs of ten thousand starts take long on a disk.
-fn folder() -> Result<tempfile::TempDir, Problem> {
-    let mut builder = tempfile::Builder::new();
-    builder.prefix("heliograph-damages-");
-    let memory = Path::new("/dev/shm");
-    let is_refused = |found: &disk::machine::Finding| found.severity == disk::machine::Severity::Refusal;
-    if disk::machine::free_bytes(memory).is_ok_and(|free| free >= MEMORY_BYTES_MIN)
-        && let Ok(folder) = builder.tempdir_in(memory)
-        && !disk::machine::check(folder.path(), 1, 0, 1).iter().any(is_refused)
-    {
-        return Ok(folder);
-    }
-    builder.tempdir().map_err(problem("no folder"))
-}
-
 /// The first part: one damaged directory at a time.
-fn trials(folder: &Path, seed: u64, count: u64) -> Result<bool, Problem> {
+fn trials(folder: &Path, (seed, sector_bytes): (u64, u64), count: u64) -> Result<bool, Problem> {
     let start = Instant::now();
     let (mut random, moments) = (Random::new(seed, "templates"), if count > 1000 { 4 } else { 1 });
     let mut templates = template::make(folder, &mut random, 3, moments)?;
@@ -156,8 +167,10 @@ fn trials(folder: &Path, seed: u64, count: u64) -> Result<bool, Problem> {
     println!("{} directories of killed nodes after {:.1} s", templates.len(), start.elapsed().as_secs_f64());
     let next = AtomicU64::new(0);
     let (table, wrong) = (Mutex::new(Table::default()), Mutex::new(Vec::new()));
+    // A trial is a few processes, one after the other, and waits for them for a part of its time.
+    let workers = 2 * std::thread::available_parallelism().map_or(1, usize::from).min(4);
     std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..WORKERS)
+        let workers: Vec<_> = (0..workers)
             .map(|worker| {
                 let (templates, next, table, wrong) = (&templates, &next, &table, &wrong);
                 scope.spawn(move || {
@@ -167,7 +180,7 @@ fn trials(folder: &Path, seed: u64, count: u64) -> Result<bool, Problem> {
                         if number >= count || wrong.lock().is_ok_and(|wrong| wrong.len() >= WRONG_MAX) {
                             return Ok(());
                         }
-                        try_one(&bench, templates, seed, number, table, wrong)?;
+                        try_one(&bench, templates, (seed, sector_bytes), number, table, wrong)?;
                     }
                 })
             })
@@ -191,14 +204,14 @@ fn trials(folder: &Path, seed: u64, count: u64) -> Result<bool, Problem> {
 fn try_one(
     bench: &Bench,
     templates: &[Template],
-    seed: u64,
+    (seed, sector_bytes): (u64, u64),
     number: u64,
     table: &Mutex<Table>,
     wrong: &Mutex<Vec<String>>,
 ) -> Result<(), Problem> {
     let mut random = Random::new(seed.wrapping_add(number), "damage");
     let template = &templates[random.between(0, templates.len() as u64 - 1) as usize];
-    let damage = Damage::draw(&mut random, template);
+    let damage = Damage::draw(&mut random, template, sector_bytes);
     bench.lay_out(template, &damage)?;
     let outcome = bench.run((template.node, template.nodes), &mut random, damage.file_kind)?;
     table.lock().map_err(problem("the table"))?.add(&damage, &outcome);
@@ -220,7 +233,7 @@ fn try_one(
 
 /// Tries a kept directory.
 fn again(directory: &Path, arguments: &Arguments) -> Result<bool, Problem> {
-    let folder = folder()?;
+    let folder = Ground::new()?;
     let view = disk::DataDirView::open(directory).map_err(problem("cannot read the directory"))?;
     let bench = Bench::new(folder.path().join("trial"))?;
     let who = (view.node().0, arguments.nodes);

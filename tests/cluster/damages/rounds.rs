@@ -19,7 +19,7 @@ const IMAGES: u64 = 24;
 const SETTLED: usize = 16;
 
 /// Runs all rounds on one cluster. Each begins where the last one ended, with all nodes healed.
-pub fn run(folder: &Path, random: &mut Random, rounds: u64) -> Result<bool, Problem> {
+pub fn run(folder: &Path, random: &mut Random, rounds: u64, sector_bytes: u64) -> Result<bool, Problem> {
     let start = Instant::now();
     let mut setup = Setup::new(HELIO);
     setup.parent = Some(folder.to_owned());
@@ -27,7 +27,7 @@ pub fn run(folder: &Path, random: &mut Random, rounds: u64) -> Result<bool, Prob
     let (mut accepted, mut stayed_out, mut found) = (0, 0, Findings::default());
     for round in 0..rounds {
         let mut report = Report::default();
-        let outcome = run_one(&mut cluster, random, round, &mut report);
+        let outcome = run_one(&mut cluster, random, (round, sector_bytes), &mut report);
         accepted += report.accepted;
         stayed_out += u64::from(report.is_refused);
         let is_wrong = outcome.is_err() || report.findings.wrong() > 0;
@@ -58,7 +58,12 @@ struct Report {
     damage: String,
 }
 
-fn run_one(cluster: &mut Cluster, random: &mut Random, round: u64, report: &mut Report) -> Result<(), Problem> {
+fn run_one(
+    cluster: &mut Cluster,
+    random: &mut Random,
+    (round, sector_bytes): (u64, u64),
+    report: &mut Report,
+) -> Result<(), Problem> {
     // Each round has new receivers: images under way at the last kill may still come to the old ones.
     let receivers = [format!("gallery-{round}"), format!("archive-{round}")];
     let mut ledger = Ledger::new();
@@ -67,7 +72,7 @@ fn run_one(cluster: &mut Cluster, random: &mut Random, round: u64, report: &mut 
     let victim = random.one(&cluster.numbers());
     let data = cluster.data_path(victim);
     let before = Template::capture((victim, cluster.numbers().len() as u64), &data)?;
-    let damage = Damage::draw(random, &before);
+    let damage = Damage::draw(random, &before, sector_bytes);
     report.damage = format!("node {victim}: {damage}");
     damage.apply(&data).map_err(problem(&damage))?;
     report.is_refused = verify(&data)?.judgement() == "refuses";

@@ -17,6 +17,7 @@ use crate::HELIO;
 
 /// Bytes read at once; blocks of zeros are not kept.
 const BLOCK_BYTES: usize = 4096;
+const ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 /// Without news for this long, something hangs.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -89,7 +90,7 @@ impl Stored {
         while offset < length {
             let there = (length - offset).min(BLOCK_BYTES as u64) as usize;
             file.read_exact_at(&mut block[..there], offset)?;
-            if block[..there].iter().any(|byte| *byte != 0) {
+            if block[..there] != ZEROS[..there] {
                 match pieces.last_mut() {
                     Some((start, bytes)) if *start + bytes.len() as u64 == offset => {
                         bytes.extend_from_slice(&block[..there]);

@@ -14,6 +14,7 @@
 
 mod case;
 mod clients;
+mod filesystems;
 mod full;
 mod ground;
 mod kills;
@@ -86,6 +87,7 @@ enum PartName {
     PowerCuts,
     FailedFlushes,
     HungDrives,
+    Filesystems,
     SlowReceivers,
     Connections,
     KilledClients,
@@ -96,7 +98,7 @@ enum PartName {
 
 type Run = fn(&mut Case) -> Result<(), Problem>;
 
-const PARTS: [(PartName, &str, Run); 13] = [
+const PARTS: [(PartName, &str, Run); 14] = [
     (PartName::Kills, "kills", kills::kills),
     (PartName::Pauses, "pauses", kills::pauses),
     (PartName::Partitions, "partitions", partitions::partitions),
@@ -104,6 +106,7 @@ const PARTS: [(PartName, &str, Run); 13] = [
     (PartName::PowerCuts, "power-cuts", power::cuts),
     (PartName::FailedFlushes, "failed-flushes", power::failed_flushes),
     (PartName::HungDrives, "hung-drives", power::hung_drives),
+    (PartName::Filesystems, "filesystems", filesystems::filesystems),
     (PartName::SlowReceivers, "slow-receivers", clients::slow_receivers),
     (PartName::Connections, "connections", clients::connections),
     (PartName::KilledClients, "killed-clients", clients::killed_clients),

@@ -1,5 +1,5 @@
 //! All machines lose their power at once, and drives fail to flush, or hang. There are three nodes, each on an ext4 filesystem of its
-//! own on a simulated drive (`cluster::drive` says what that covers).
+//! own on a simulated drive (`cluster::drive` says what that covers), with sectors of 512 or 4096 bytes.
 //!
 //! After a power cut a node may find its log torn in a way that it cannot judge alone, and so may all nodes. They resolve
 //! that together and continue by themselves (ARCHITECTURE.md, P4).
@@ -133,7 +133,10 @@ impl Machines {
 
 fn mount(case: &Case, life: u64, number: u64) -> Result<Volume, Problem> {
     let base = case.path(&format!("drive-{life}-{number}"));
-    Volume::mount(&base, &case.path(&format!("point-{number}")), &case.path(&format!("mounted-{number}")))
+    let (point, mounted) = (case.path(&format!("point-{number}")), case.path(&format!("mounted-{number}")));
+    // The first nodes may be of an earlier version, which needs small sectors.
+    let sector_bytes = if number > case.others.len().max(1) as u64 { 4096 } else { 512 };
+    Volume::mount_with_sectors(&base, &point, &mounted, sector_bytes)
 }
 
 /// See the module.

@@ -10,12 +10,15 @@
 //! caller; each is old or new, never mixed. Everything flushed survives. This finds programs and filesystems that forget
 //! a sync or rely on the order of writes.
 //!
+//! The loop device may show larger sectors. They are still torn in parts of 512 bytes, as LUKS2 on such a drive would have it.
+//!
 //! Not covered are drives that lie about their flushes, mix old and new bytes in one sector, or lose data that was flushed
 //! long ago. That is rot, not a power cut.
 //!
 //! Needs root (loop devices, mounts in this mount namespace) and `/dev/fuse`; no kernel module of its own. The base file
 //! itself is never synced: the machine that runs the test keeps its power.
 
+mod device;
 mod fuse;
 mod volume;
 
@@ -26,6 +29,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+pub use device::Device;
 pub use volume::{Mounted, Volume};
 
 /// Unit of the crash model.

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
-use super::{Drive, fuse};
+use super::device::with_loop;
+use super::{Drive, SECTOR_BYTES, fuse};
 use crate::network::run;
 use crate::{Problem, problem};
 
@@ -52,12 +53,17 @@ impl Volume {
         let file = File::create(base).map_err(problem(format!("cannot make {}", base.display())))?;
         file.set_len(bytes).map_err(problem(format!("cannot size {}", base.display())))?;
         let options = "lazy_itable_init=0,lazy_journal_init=0,nodiscard";
-        run("mkfs.ext4", &["-q", "-F", "-m", "0", "-N", INODES, "-E", options, &base.to_string_lossy()])
+        run("mkfs.ext4", &["-q", "-F", "-b", "4096", "-m", "0", "-N", INODES, "-E", options, &base.to_string_lossy()])
     }
 
     /// Switches the drive over `base` on and mounts its filesystem at `mounted`; `point` is a folder for the drive itself.
     /// The filesystem replays its journal if the power was cut before.
     pub fn mount(base: &Path, point: &Path, mounted: &Path) -> Result<Volume, Problem> {
+        Volume::mount_with_sectors(base, point, mounted, SECTOR_BYTES as u64)
+    }
+
+    /// Like `mount`, with logical sectors of this size.
+    pub fn mount_with_sectors(base: &Path, point: &Path, mounted: &Path, sector_bytes: u64) -> Result<Volume, Problem> {
         for folder in [point, mounted] {
             fs::create_dir_all(folder).map_err(problem(format!("cannot make {}", folder.display())))?;
         }
@@ -80,7 +86,7 @@ impl Volume {
         let volume = Volume { drive, point: point.to_owned(), mounted: mounted.to_owned(), is_gone: false };
         // The loop device disappears with the mount.
         let file = point.join(fuse::FILE_NAME);
-        run("mount", &["-t", "ext4", "-o", "loop", &file.to_string_lossy(), &mounted.to_string_lossy()])?;
+        with_loop(&file, sector_bytes, |device| run("mount", &["-t", "ext4", device, &mounted.to_string_lossy()]))?;
         Ok(volume)
     }
 
