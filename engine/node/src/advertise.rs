@@ -7,7 +7,7 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use crate::config::{MemberConfig, NodeConfig, resolve};
+use crate::config::{MemberConfig, NodeConfig, resolve, wildcard};
 use crate::limits::NEIGHBOURS_RESOLVED_MAX;
 
 /// One of the two ports of a node.
@@ -19,24 +19,33 @@ struct Port<'a> {
     named: &'a str,
 }
 
+impl NodeConfig {
+    /// The initial members and this node, sorted by id, with the addresses at which they are reached. None of these is a wildcard.
+    pub fn members_or_self(&self) -> Vec<MemberConfig> {
+        let others = self.members.iter().filter(|member| member.node != self.node).map(|member| MemberConfig {
+            node: member.node,
+            client: of_other(&member.client),
+            peer: of_other(&member.peer),
+        });
+        let mut members: Vec<MemberConfig> = others.chain([own(self)]).collect();
+        members.sort_by_key(|member| member.node);
+        members
+    }
+
+    /// What may keep other machines from reaching this node, each in one line with its remedy. Resolves host names.
+    pub fn address_warnings(&self) -> Vec<String> {
+        ports(self).iter().filter_map(|port| port.warning(self)).collect()
+    }
+}
+
 /// This node as the cluster is to record it. Neither address is a wildcard. May wait for the resolver.
-pub(crate) fn own(config: &NodeConfig) -> MemberConfig {
+fn own(config: &NodeConfig) -> MemberConfig {
     let [client, peer] = ports(config).map(|port| port.reached_at(config));
     MemberConfig { node: config.node, client, peer }
 }
 
-/// What may keep other machines from reaching this node, each with its remedy. May wait for the resolver.
-pub(crate) fn warnings(config: &NodeConfig) -> Vec<String> {
-    ports(config).iter().filter_map(|port| port.warning(config)).collect()
-}
-
-/// The parts of "host:port" if the host is `0.0.0.0` or `[::]`.
-pub(crate) fn wildcard(address: &str) -> Option<SocketAddr> {
-    address.parse::<SocketAddr>().ok().filter(|socket| socket.ip().to_canonical().is_unspecified())
-}
-
 /// The address of another node. Whoever dials a wildcard reaches its own machine, so that is what it means.
-pub(crate) fn of_other(address: &str) -> String {
+fn of_other(address: &str) -> String {
     wildcard(address).map_or_else(|| address.to_owned(), |any| SocketAddr::new(loopback(any), any.port()).to_string())
 }
 
@@ -179,7 +188,7 @@ mod tests {
     #[test]
     fn address_that_other_machines_cannot_use_is_named() {
         let check = |listens, advertised, other, expected: &str| {
-            let said = warnings(&config(listens, "", advertised, other)).join("\n");
+            let said = config(listens, "", advertised, other).address_warnings().join("\n");
             assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{said:?}, not {expected:?}");
         };
         check("0.0.0.0:1", "", "127.0.0.1:9", "told to reach it at 127.0.0.1:1. If they cannot, set advertise_peer");

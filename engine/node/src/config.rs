@@ -26,8 +26,6 @@ use proto::ids::{ClusterId, NodeId};
 use proto::limits::{CHUNK_BYTES_MAX, CORES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, IMAGE_BYTES_MAX_DEFAULT, NODES_MAX};
 use proto::name::is_address;
 
-use crate::advertise;
-
 /// Default address for clients. Without keys, only programs on this machine may connect.
 pub const CLIENT_ADDRESS_DEFAULT: &str = "127.0.0.1:7400";
 /// Default address for peers.
@@ -383,23 +381,6 @@ impl NodeConfig {
         NodeId(self.node)
     }
 
-    /// The initial members and this node, sorted by id, with the addresses at which they are reached. None of these is a wildcard.
-    pub fn members_or_self(&self) -> Vec<MemberConfig> {
-        let others = self.members.iter().filter(|member| member.node != self.node).map(|member| MemberConfig {
-            node: member.node,
-            client: advertise::of_other(&member.client),
-            peer: advertise::of_other(&member.peer),
-        });
-        let mut members: Vec<MemberConfig> = others.chain([advertise::own(self)]).collect();
-        members.sort_by_key(|member| member.node);
-        members
-    }
-
-    /// What may keep other machines from reaching this node, each in one line with its remedy. Resolves host names.
-    pub fn address_warnings(&self) -> Vec<String> {
-        advertise::warnings(self)
-    }
-
     /// How many cores the node uses: as configured, or as many as its data directory was made for. A new one is made for half of
     /// the CPUs: the kernel's part of the work, network and disk, takes about as much time as ours.
     pub fn cores_or_default(&self) -> u16 {
@@ -460,12 +441,17 @@ fn check_address(key: &'static str, address: &str) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// The parts of "host:port" if the host is `0.0.0.0` or `[::]`.
+pub(crate) fn wildcard(address: &str) -> Option<SocketAddr> {
+    address.parse::<SocketAddr>().ok().filter(|socket| socket.ip().to_canonical().is_unspecified())
+}
+
 fn check_advertised(key: &'static str, address: &str) -> Result<(), ConfigError> {
     if address.is_empty() {
         return Ok(());
     }
     check_address(key, address)?;
-    if advertise::wildcard(address).is_some() || address.ends_with(":0") {
+    if wildcard(address).is_some() || address.ends_with(":0") {
         return Err(value(
             key,
             address,
