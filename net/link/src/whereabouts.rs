@@ -42,7 +42,7 @@ impl Whereabouts {
     /// The node says where it is. It is believed at once, unless another address works and the log does not agree with it.
     pub(crate) fn announce(&mut self, address: &str) {
         address.clone_into(&mut self.announced);
-        if self.current != self.worked || self.failing_since.is_some() || self.is_certain() {
+        if self.current.is_empty() || self.current != self.worked || self.failing_since.is_some() || self.is_certain() {
             address.clone_into(&mut self.current);
         }
     }
