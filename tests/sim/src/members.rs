@@ -1,11 +1,13 @@
 //! Clusters that grow and shrink, with one schedule instead of random faults.
 
 use logic::group::consensus::RoleKind;
-use proto::ids::NodeId;
+use proto::client::{ClientRequest, Target};
+use proto::ids::{Address, CoreId, NodeId, RequestId};
 use proto::members::{ClusterChange, Leaving, Settings};
 
 use crate::faults::Fault;
 use crate::scenario::Run;
+use crate::user::hello;
 
 /// A node that had no room for a copy gets none for 30 s.
 const PATIENCE_US: u64 = 100_000_000;
@@ -104,6 +106,18 @@ impl Run {
         self.send_away(false);
         self.settle();
         assert_eq!(self.world.damaged, 0, "images without bytes arrived");
+    }
+
+    /// A cluster of three shrinks to one node. Each time, its leader leaves.
+    pub fn leaders_leave(&mut self) {
+        for _ in 0..2 {
+            self.pass(2_000_000);
+            let leader = self.world.leader().expect("nothing has failed");
+            let conn = self.world.connect(Address { node: leader, core: CoreId(0) }, hello(Target::Any));
+            let change = ClusterChange::Leave(leader, Leaving::Safely);
+            self.world.request(conn, ClientRequest::ChangeCluster { request: RequestId(1), change }, None);
+            self.wait_until("the leader is removed", |run| run.world.is_removed(leader));
+        }
     }
 
     /// Two of five nodes leave while images wait, and new ones come with their numbers. Everything arrives.

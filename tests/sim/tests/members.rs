@@ -41,3 +41,8 @@ fn only_holder_that_dies_while_it_leaves_stays_a_member() {
 fn nodes_are_replaced_by_new_ones_with_their_numbers_and_all_images_arrive() {
     (1..=10).for_each(|seed| world(seed, 5).nodes_are_replaced_while_images_wait());
 }
+
+#[test]
+fn leader_hands_over_and_leaves_even_if_only_one_other_voter_is_left() {
+    (1..=4).for_each(|seed| world(seed, 3).leaders_leave());
+}

@@ -91,7 +91,9 @@ impl HandOver {
         self.wait_ticks = self.wait_ticks.saturating_sub(1);
         self.unfit_ticks = if is_serving && self.lacks_room(log) { self.unfit_ticks.saturating_add(1) } else { 0 };
         let reason = self.unfit(log).filter(|_| is_serving && self.wait_ticks == 0)?;
-        if log.rot().is_none() && !can_do_without(raft) {
+        // A leader that only gives up its vote still casts it in the election.
+        let votes = self.retires && !self.ends && !self.lacks_room(log);
+        if log.rot().is_none() && !can_elect_another(raft, votes) {
             return None;
         }
         let mut heirs: Vec<(Reverse<(bool, u64)>, u64)> = other_voters(raft)
@@ -106,13 +108,13 @@ impl HandOver {
     }
 }
 
-/// Whether a majority has all committed entries without this leader. If not, other nodes may lack room, too. Then
+/// Whether a majority has all committed entries, counting this leader only if it `votes`. If not, other nodes may lack room, too. Then
 /// nobody could be elected after a hand-over, because a node whose log waits for room cannot vote.
-fn can_do_without(leader: &Raft<Log>) -> bool {
+fn can_elect_another(leader: &Raft<Log>, votes: bool) -> bool {
     let committed = leader.raft_log.committed;
     let has_all = |progress: &Progress| progress.recent_active && progress.matched >= committed;
     let voters = other_voters(leader).count() + 1;
-    2 * other_voters(leader).filter(|(_, progress)| has_all(progress)).count() > voters
+    2 * (other_voters(leader).filter(|(_, progress)| has_all(progress)).count() + usize::from(votes)) > voters
 }
 
 fn other_voters(leader: &Raft<Log>) -> impl Iterator<Item = (u64, &Progress)> {
