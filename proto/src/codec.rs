@@ -22,8 +22,8 @@ mod request;
 mod snapshot;
 
 pub use link::{
-    decode_link_credit, decode_peer_hello, decode_peer_welcome, encode_link_credit, encode_peer_hello,
-    encode_peer_welcome,
+    decode_kept, decode_link_credit, decode_peer_hello, decode_peer_welcome, encode_kept, encode_link_credit,
+    encode_peer_hello, encode_peer_welcome,
 };
 pub use peer::{decode_peer_message, encode_peer_message};
 pub use record::{decode_record, encode_record, encode_record_with, voters_in};

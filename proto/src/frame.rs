@@ -5,15 +5,18 @@
 //! are little-endian.
 //!
 //! ```text
-//!  0  magic "HELI"       16  CRC-32 of the meta    40  source core   44  reserved, zero (16 bytes)
-//!  4  header version     20  CRC-32 of the body    42  target core   60  CRC-32 of the bytes 0..60
-//!  6  kind               24  source node
+//!  0  magic "HELI"       16  CRC-32 of the meta    40  source core   44  bytes of the body that are omitted
+//!  4  header version     20  CRC-32 of the body    42  target core   48  reserved, zero (12 bytes)
+//!  6  kind               24  source node                             60  CRC-32 of the bytes 0..60
 //!  8  bytes of meta      32  target node
 //! 12  bytes of body
 //! ```
 //!
 //! Only peer messages have a source and a target, so that they can be routed without decoding the meta; in all other
 //! kinds both are zero. The CRC-32 of a body is sent only here; the codecs copy it into the decoded message.
+//!
+//! A body that was cut off with its connection need not be sent whole again. Its reader says on the next connection what it has
+//! (`Kept`), and the writer omits those bytes. Length, checksum and credit are still those of the whole body.
 
 use zerocopy::byteorder::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -45,7 +48,8 @@ struct Layout {
     target_node: U64,
     source_core: U16,
     target_core: U16,
-    reserved: [u8; 16],
+    omitted_bytes: U32,
+    reserved: [u8; 12],
     header_crc32: U32,
 }
 
@@ -190,6 +194,8 @@ kinds! {
     LinkRefused = 0x0303,
     /// `LinkCredit`.
     LinkCredit = 0x0304,
+    /// `Kept`, between a client and a node, in both directions.
+    LinkKept = 0x0305,
 
     /// `Bootstrap::Empty`.
     PeerBootstrapEmpty = 0x0401,
@@ -359,6 +365,14 @@ pub enum FrameError {
         /// What the reader takes; 0 if the kind has no body.
         max: usize,
     },
+    /// More is omitted than the body has, or than its reader has kept.
+    #[error("{kind:?} frame that omits {found} bytes of its body")]
+    Omitted {
+        /// The kind.
+        kind: Kind,
+        /// From the header.
+        found: usize,
+    },
     /// A frame without a body must not have a checksum of one.
     #[error("{kind:?} frame without body has a body checksum")]
     BodyChecksumWithoutBody {
@@ -387,6 +401,32 @@ pub struct BodyMismatch {
     pub found: u32,
 }
 
+/// The beginning of a body that was cut off. The other end may omit it from the next body of this length and checksum.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Kept {
+    /// Bytes of the whole body.
+    pub length: u32,
+    /// CRC-32 of the whole body.
+    pub crc32: u32,
+    /// Bytes that arrived; 1 to `length - 1`.
+    pub bytes: u32,
+}
+
+impl Kept {
+    /// Rewrites the header that `frame` begins with, if its body is this one. The caller then sends the body without its first
+    /// `self.bytes`.
+    pub fn omit_from(self, frame: &mut [u8]) -> bool {
+        let Some(bytes) = frame.first_chunk_mut() else { return false };
+        match FrameHeader::parse(bytes, FrameLimits::PEER) {
+            Ok(header) if (header.body_bytes, header.body_crc32) == (self.length, self.crc32) => {
+                *bytes = FrameHeader { omitted_bytes: self.bytes, ..header }.to_bytes();
+                true
+            }
+            _ => false,
+        }
+    }
+}
+
 /// A checked header: its kind is known, it is within the reader's limits, and it did not change on its way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FrameHeader {
@@ -395,6 +435,7 @@ pub struct FrameHeader {
     body_bytes: u32,
     meta_crc32: u32,
     body_crc32: u32,
+    omitted_bytes: u32,
     source: Address,
     target: Address,
 }
@@ -413,7 +454,7 @@ impl FrameHeader {
         if expected != found {
             return Err(FrameError::Checksum { expected, found });
         }
-        if layout.reserved != [0; 16] {
+        if layout.reserved != [0; 12] {
             return Err(FrameError::Reserved);
         }
         let code = layout.kind.get();
@@ -424,6 +465,7 @@ impl FrameHeader {
             body_bytes: layout.body_bytes.get(),
             meta_crc32: layout.meta_crc32.get(),
             body_crc32: layout.body_crc32.get(),
+            omitted_bytes: layout.omitted_bytes.get(),
             source: Address { node: NodeId(layout.source_node.get()), core: CoreId(layout.source_core.get()) },
             target: Address { node: NodeId(layout.target_node.get()), core: CoreId(layout.target_core.get()) },
         };
@@ -442,6 +484,9 @@ impl FrameHeader {
         }
         if !kind.has_body() && self.body_crc32 != 0 {
             return Err(FrameError::BodyChecksumWithoutBody { kind });
+        }
+        if self.omitted_bytes >= self.body_bytes.max(1) {
+            return Err(self.omits_too_much());
         }
         let routed = match kind.group() {
             KindGroup::Peer => is_shard(self.source) && is_shard(self.target),
@@ -463,9 +508,25 @@ impl FrameHeader {
         self.meta_bytes as usize
     }
 
-    /// Bytes of body that follow the meta.
+    /// Bytes of the body. They follow the meta, except those that `omitted` names.
     pub fn body_bytes(&self) -> usize {
         self.body_bytes as usize
+    }
+
+    /// What the reader has if the first `bytes` of the body arrived; `None` if that is nothing or everything.
+    pub fn kept(&self, bytes: usize) -> Option<Kept> {
+        let kept = Kept { length: self.body_bytes, crc32: self.body_crc32, bytes: bytes as u32 };
+        (1..self.body_bytes()).contains(&bytes).then_some(kept)
+    }
+
+    /// The beginning of the body, if it does not follow because the reader has it.
+    pub fn omitted(&self) -> Option<Kept> {
+        self.kept(self.omitted_bytes as usize)
+    }
+
+    /// The error of a reader that does not have what is omitted.
+    pub fn omits_too_much(&self) -> FrameError {
+        FrameError::Omitted { kind: self.kind, found: self.omitted_bytes as usize }
     }
 
     /// The expected CRC-32 of the meta.
@@ -507,6 +568,7 @@ impl FrameHeader {
             body_bytes: body.bytes as u32,
             meta_crc32: crc32(meta),
             body_crc32: body.crc32,
+            omitted_bytes: 0,
             source,
             target,
         };
@@ -529,7 +591,8 @@ impl FrameHeader {
             target_node: U64::new(self.target.node.0),
             source_core: U16::new(self.source.core.0),
             target_core: U16::new(self.target.core.0),
-            reserved: [0; 16],
+            omitted_bytes: U32::new(self.omitted_bytes),
+            reserved: [0; 12],
             header_crc32: U32::ZERO,
         };
         layout.header_crc32 = U32::new(crc32(&layout.as_bytes()[..CHECKED_BYTES]));

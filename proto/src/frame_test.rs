@@ -81,7 +81,7 @@ fn foreign_and_broken_headers_are_told_apart() {
     check(chunk_header(), |_| (), "ok");
     check(chunk_header(), |h| h[..4].copy_from_slice(b"GET "), "not a Heliograph frame: begins with [47, 45, 54, 20]");
     check(chunk_header(), |h| h[4] = 2, "frame header version 2, this build knows 1");
-    check(chunk_header(), |h| h[44] = 1, "reserved bytes of the frame header are not zero");
+    check(chunk_header(), |h| h[48] = 1, "reserved bytes of the frame header are not zero");
     check(chunk_header(), |h| h[59] = 1, "reserved bytes of the frame header are not zero");
     check(chunk_header(), |h| h[6..8].copy_from_slice(&[0xff, 4]), "unknown frame kind 0x04ff");
     check(chunk_header(), |h| h[6..8].copy_from_slice(&[0, 0]), "unknown frame kind 0x0000");

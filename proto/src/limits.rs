@@ -107,7 +107,9 @@ pub const LANE_CREDIT_BYTES: u64 = 16 << 20;
 /// The oldest protocol version that this build speaks.
 pub const PROTOCOL_VERSION_MIN: u16 = 7;
 /// The newest protocol version that this build speaks.
-pub const PROTOCOL_VERSION_MAX: u16 = 7;
+pub const PROTOCOL_VERSION_MAX: u16 = 8;
+/// The first version that continues a body which was cut off (`frame::Kept`).
+pub const PROTOCOL_VERSION_KEPT: u16 = 8;
 
 const _: () = assert!(CHUNK_HEADER_BYTES + CHUNK_BYTES_MAX <= DMA_BUFFER_BYTES);
 const _: () = assert!(DMA_BUFFER_BYTES.is_multiple_of(BLOCK_BYTES));

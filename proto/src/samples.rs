@@ -12,7 +12,7 @@ use crate::client::{
 use crate::codec::{self, DecodeError, Encoder};
 use crate::counts::{Counts, Histogram};
 use crate::error::Refusal;
-use crate::frame::{FRAME_HEADER_BYTES, FrameError, FrameHeader, FrameLimits, Kind, KindGroup};
+use crate::frame::{FRAME_HEADER_BYTES, FrameError, FrameHeader, FrameLimits, Kept, Kind, KindGroup};
 use crate::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     RequestId, RingEpoch, Sequence, SessionId, Term,
@@ -41,6 +41,8 @@ pub enum Message {
     Welcome(PeerWelcome),
     /// Back on a link.
     Credit(LinkCredit),
+    /// Between a client and a node, in both directions.
+    Kept(Kept),
     /// Between cores.
     Peer(PeerMessage),
 }
@@ -75,6 +77,7 @@ impl Message {
         all.extend(Lane::ALL.map(peer_hello).map(Message::Hello));
         all.extend(peer_welcomes().into_iter().map(Message::Welcome));
         all.push(Message::Credit(LinkCredit { credit: 1 << 40 }));
+        all.push(Message::Kept(Kept { length: 1000, crc32: 7, bytes: 600 }));
         all.extend(peer_messages().into_iter().map(Message::Peer));
         all
     }
@@ -89,6 +92,7 @@ impl Message {
             Message::Hello(hello) => codec::encode_peer_hello(encoder, hello, &mut out),
             Message::Welcome(welcome) => codec::encode_peer_welcome(encoder, welcome, &mut out),
             Message::Credit(credit) => codec::encode_link_credit(encoder, credit, &mut out),
+            Message::Kept(kept) => codec::encode_kept(encoder, *kept, &mut out),
             Message::Peer(message) => {
                 codec::encode_peer_message(encoder, SOURCE, TARGET, message, body_bytes, &mut out);
             }
@@ -122,6 +126,7 @@ impl Message {
             (KindGroup::ClientReply, _) => codec::decode_client_reply(header, meta).map(Message::Reply),
             (KindGroup::Link, Kind::LinkHello) => codec::decode_peer_hello(header, meta).map(Message::Hello),
             (KindGroup::Link, Kind::LinkCredit) => codec::decode_link_credit(header, meta).map(Message::Credit),
+            (KindGroup::Link, Kind::LinkKept) => codec::decode_kept(header, meta).map(Message::Kept),
             (KindGroup::Link, _) => codec::decode_peer_welcome(header, meta).map(Message::Welcome),
             (KindGroup::Peer, _) => codec::decode_peer_message(header, meta).map(Message::Peer),
         }

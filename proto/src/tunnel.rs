@@ -134,6 +134,11 @@ impl Tunnel {
         self.incoming.end += count;
     }
 
+    /// After `read` found nothing: whether the beginning of a record has arrived.
+    pub fn is_inside_record(&self) -> bool {
+        self.incoming.start < self.incoming.end
+    }
+
     /// Decrypts bytes that were received. Returns how many are now in `into`; 0 if more must be received first.
     pub fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let ready = self.plain.filled().len().min(into.len());

@@ -22,9 +22,12 @@ const QUIET_AGAIN: Duration = Duration::from_secs(2);
 /// Time until the next check after a problem was reported.
 const TOLD_AGAIN: Duration = Duration::from_secs(10);
 
+/// Whether bytes have moved on a slow line since the last call.
+type Line = Box<dyn FnMut() -> bool + Send>;
+
 /// As long as this value lives, it tells the user why a command makes no progress.
 pub struct Watch {
-    news: Sender<()>,
+    news: Sender<Option<Line>>,
     is_over: Arc<Mutex<bool>>,
 }
 
@@ -48,7 +51,12 @@ impl Watch {
     /// Reports progress.
     pub fn on_news(&self) {
         // The thread that listens ends only with this watch.
-        let _ = self.news.send(());
+        let _ = self.news.send(None);
+    }
+
+    /// From now on, bytes that move on the line of `sender` are progress, too. A check would only crowd that line, and time out.
+    pub fn follow(&self, sender: &client::Sender) {
+        let _ = self.news.send(Some(Box::new(sender.watch_line())));
     }
 }
 
@@ -58,16 +66,18 @@ impl Drop for Watch {
     }
 }
 
-fn watch(options: &Options, news: &Receiver<()>, tell: impl Fn(&str)) {
+fn watch(options: &Options, news: &Receiver<Option<Line>>, tell: impl Fn(&str)) {
     let patience = options.deadline.unwrap_or(Duration::MAX);
     let (mut since, mut wait) = (Instant::now(), QUIET);
+    let mut has_moved: Line = Box::new(|| false);
     loop {
         match news.recv_timeout(wait) {
-            Ok(()) => (since, wait) = (Instant::now(), QUIET),
+            Ok(line) => (since, wait, has_moved) = (Instant::now(), QUIET, line.unwrap_or(has_moved)),
             Err(RecvTimeoutError::Disconnected) => return,
+            Err(RecvTimeoutError::Timeout) if has_moved() => (since, wait) = (Instant::now(), TOLD_AGAIN),
             // The command gives up now, or has no deadline for what it does.
             Err(RecvTimeoutError::Timeout) if since.elapsed() >= patience => wait = Duration::MAX,
-            Err(RecvTimeoutError::Timeout) => match status::trouble(options) {
+            Err(RecvTimeoutError::Timeout) => match status::trouble(options).filter(|_| !has_moved()) {
                 Some(failure) => {
                     let left = patience.saturating_sub(since.elapsed()).as_secs_f64().ceil();
                     if left > 0.0 {

@@ -3,7 +3,7 @@
 //! Layout as on disk: header sector (512 bytes), payload, zeros up to a whole block of 4096 bytes.
 //!
 //! Invariants:
-//! - `used_bytes` counts every buffer of `take` and of chunk reads until it is dropped.
+//! - `used_bytes` counts every buffer of chunk reads until it is dropped, and every buffer of `take` as long as its permit lives.
 //! - Buffers from `take` together never exceed the budget: the caller waits, and with it the socket it would read from.
 //!   Buffers from disk reads are counted but never wait, so uploads cannot starve deliveries; `logic` bounds the reads.
 //! - The padding after the payload is zero when a buffer is handed out, so old memory contents never reach the disk.
@@ -63,6 +63,11 @@ impl BufferPool {
         self.fill(blocks, payload_bytes, permit)
     }
 
+    /// Room for a buffer whose permit was dropped. Waits like `take`.
+    pub async fn readmit(&self, buffer: &mut ChunkBuffer) {
+        buffer.origin = Origin::Taken(Some(self.inner.room.acquire(u64::from(buffer.blocks())).await));
+    }
+
     /// As `take`, but `None` instead of waiting.
     #[must_use]
     pub fn try_take(&self, payload_bytes: usize) -> Option<ChunkBuffer> {
@@ -90,7 +95,7 @@ impl BufferPool {
         let mut dma = allocate_dma_buffer_global(bytes);
         dma.as_bytes_mut()[..CHUNK_HEADER_BYTES].fill(0);
         dma.as_bytes_mut()[CHUNK_HEADER_BYTES + payload_bytes..].fill(0);
-        ChunkBuffer { dma: Rc::new(dma), origin: Origin::Taken(permit), pool: self.inner.clone() }
+        ChunkBuffer { dma: Rc::new(dma), origin: Origin::Taken(Some(permit)), pool: self.inner.clone() }
     }
 
     /// Wraps the buffer of a finished read. It is read-only, and counted until it is dropped.
@@ -118,8 +123,8 @@ pub struct ChunkBuffer {
 }
 
 enum Origin {
-    /// Writable, counted by its permit.
-    Taken(#[allow(dead_code, reason = "held for its Drop")] Permit),
+    /// Writable; counted by its permit, until that is taken.
+    Taken(Option<Permit>),
     /// From a read of this many bytes; glommio makes it read-only.
     Read(u64),
 }
@@ -136,6 +141,14 @@ impl ChunkBuffer {
     pub fn bytes_mut(&mut self) -> &mut [u8] {
         assert!(matches!(self.origin, Origin::Taken(_)), "buffers of reads are read-only");
         Rc::get_mut(&mut self.dma).expect("filled before it is shared").as_bytes_mut()
+    }
+
+    /// Its room in the pool. Once that is dropped, another bound must cover the buffer.
+    pub fn take_permit(&mut self) -> Option<Permit> {
+        match &mut self.origin {
+            Origin::Taken(permit) => permit.take(),
+            Origin::Read(_) => None,
+        }
     }
 
     /// Writes a slot into the header sector, while others may read the payload.

@@ -21,6 +21,7 @@ pub mod mending;
 mod questions;
 mod recovery;
 mod rejoin;
+mod revoking;
 mod running;
 mod scrub;
 pub mod snapshot;

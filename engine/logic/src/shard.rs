@@ -9,6 +9,7 @@ use proto::counts::Counts;
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId, ObjectId, Term};
 use proto::peer::{LeaderAnswer, LeaderRequest, PeerMessage};
+use proto::ring::Member;
 
 use crate::group::Group;
 use crate::group::consensus::{Dropped, Standing};
@@ -21,6 +22,7 @@ use crate::image::ingest::Ingest;
 use crate::image::relays::Relays;
 use crate::image::store::chunks::{Chunks, ReadPurpose, Unread};
 use crate::image::store::space::Space;
+use crate::seam::backlogs::Backlogs;
 use crate::seam::context::{Context, Suspects, Tickets};
 use crate::seam::io::{Body, ConnId, CoreNote, DiskError, Effect, Input, Now, Room, Ticket, View};
 use crate::seam::limits::REPORT_US;
@@ -34,6 +36,7 @@ pub struct Shard {
     me: Address,
     view: Arc<View>,
     suspects: Suspects,
+    backlogs: Backlogs,
     requests: Requests,
     tickets: Tickets,
     counts: Counts,
@@ -121,6 +124,7 @@ impl Shard {
             me,
             view: Arc::default(),
             suspects: Suspects::default(),
+            backlogs: Backlogs::default(),
             requests: Requests::new(first),
             tickets,
             counts: Counts::default(),
@@ -209,6 +213,7 @@ impl Shard {
             me: self.me,
             view: &self.view,
             suspects: &mut self.suspects,
+            backlogs: &mut self.backlogs,
             requests: &mut self.requests,
             tickets: &mut self.tickets,
             counts: &mut self.counts,
@@ -271,6 +276,9 @@ impl Stages {
             Input::ClientOpened { conn, hello, caller } => self.clients.on_opened(cx, conn, &hello, caller),
             Input::Client { conn, message, body } => self.on_client(cx, conn, message, body),
             Input::ClientClosed { conn } => self.on_client_closed(cx, conn),
+            Input::ClientPulse { conn } if self.clients.knows(conn) => self.ingest.on_pulse(conn, cx.now),
+            Input::ClientPulse { .. } => {}
+            Input::PeerPulse { at, lane } => cx.backlogs.on_pulse(at, lane, cx.now),
             Input::Peer { from, incarnation, link, message, body } => {
                 self.on_peer(cx, (from, incarnation), link, message, body);
             }
@@ -467,6 +475,7 @@ impl Stages {
     fn on_unreachable(&mut self, cx: &mut Context<'_>, node: NodeId) {
         cx.suspects.insert(node, cx.now);
         self.ingest.on_unreachable(cx, node);
+        self.delivery.on_unreachable(cx, node);
         if let Some(group) = &mut self.group {
             group.on_unreachable(cx, node);
         }
@@ -482,6 +491,14 @@ impl Stages {
         if !Arc::ptr_eq(&cx.view.grants, &older.grants) || !Arc::ptr_eq(&cx.view.revoking, &older.revoking) {
             self.clients.look(cx);
             cx.out.push(Effect::Revoked { keys: cx.view.revoked() });
+        }
+        if cx.view.ring.epoch() != older.ring.epoch() {
+            let changed = cx.view.ring.changed_since(&older.ring);
+            let is_down = |member: &&Member| !member.up && member.node != cx.me.node;
+            for node in changed.filter(is_down).map(|member| member.node).collect::<Vec<_>>() {
+                cx.out.push(Effect::HangUp { node });
+                self.delivery.on_unreachable(cx, node);
+            }
         }
         self.delivery.on_view(cx);
         self.relays.look(cx);

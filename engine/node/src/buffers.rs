@@ -5,9 +5,9 @@
 //! Effect::Release: holds -= 1                                  its end, or its cancellation: uses -= 1, by Drop
 //! holds = 0 and uses = 0: the buffer goes back to its pool, its number is never used again
 //! ```
-//! Credit: a buffer that came over a connection keeps the credit of its sender. The credit is returned when the buffer
-//! is freed, or as soon as its bytes are on disk and no operation uses it. If logic keeps the buffer after that, it is
-//! part of the cache, which has its own bound (`cache_bytes`) and must not stop the sender.
+//! Dues: a buffer that came over a connection keeps the credit of its sender and its room in a pool, as long as it is in transit.
+//! That ends when it is on disk, cached or released, and has left for the other holders. Whatever keeps it after that has a bound
+//! of its own and must not stop any sender: the cache, or the queue of a slow receiver.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -34,10 +34,11 @@ struct Entry {
     chunk: Rc<ChunkBuffer>,
     length: u32,
     crc64: u64,
-    holds: u32,   // of logic
-    uses: u32,    // by operations; holds + uses > 0
-    stored: bool, // written to disk once
-    dues: Option<Dues>,
+    holds: u32,                           // of logic
+    uses: u32,                            // by operations; holds + uses > 0
+    transits: u32,                        // those of the uses that its sender waits for
+    is_kept: bool,                        // written to disk, or cached
+    dues: Option<(Dues, Option<Permit>)>, // with its room in the pool
 }
 
 /// What the sender of some bytes gets back once they are on disk.
@@ -54,6 +55,17 @@ impl From<Option<CreditGuard>> for Dues {
     fn from(credit: Option<CreditGuard>) -> Dues {
         Dues { credit, share: None }
     }
+}
+
+/// What an operation does with a buffer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Use {
+    /// Writes it to disk.
+    Store,
+    /// Sends it to a holder.
+    Forward,
+    /// Sends it to somebody who asked for it. That may be slow, and is no concern of its sender.
+    Serve,
 }
 
 /// A buffer with its header, payload and padding in place.
@@ -85,12 +97,12 @@ impl Buffers {
 
     /// Adds a filled buffer. Logic gets one hold on it, with the body that is returned.
     pub(crate) fn add(&self, filled: Filled, dues: impl Into<Dues>) -> Body {
-        let Filled { chunk, length, crc32, crc64 } = filled;
+        let Filled { mut chunk, length, crc32, crc64 } = filled;
         let buf = BufId(self.table.next.get() + 1);
         self.table.next.set(buf.0);
         trace(buf, &chunk, "held");
-        let entry =
-            Entry { chunk: Rc::new(chunk), length, crc64, holds: 1, uses: 0, stored: false, dues: Some(dues.into()) };
+        let (dues, chunk) = (Some((dues.into(), chunk.take_permit())), Rc::new(chunk));
+        let entry = Entry { chunk, length, crc64, holds: 1, uses: 0, transits: 0, is_kept: false, dues };
         let before = self.table.entries.borrow_mut().insert(buf, entry);
         assert!(before.is_none(), "{buf:?} was added twice");
         Body { buf, length, crc32, crc64 }
@@ -114,14 +126,21 @@ impl Buffers {
         });
     }
 
+    /// The bytes are on disk, or in the cache.
+    pub(crate) fn set_kept(&self, buf: BufId) {
+        self.table.with(buf, |entry| entry.is_kept = true);
+    }
+
     /// Keeps the buffer for an operation, until the value is dropped.
-    pub(crate) fn use_for(&self, buf: BufId, operation: &'static str) -> BufferUse {
+    pub(crate) fn use_for(&self, buf: BufId, purpose: Use) -> BufferUse {
+        let transits = u32::from(purpose != Use::Serve);
         let (chunk, length) = self.table.with(buf, |entry| {
             entry.uses += 1;
+            entry.transits += transits;
             (entry.chunk.clone(), entry.length)
         });
-        trace(buf, &chunk, operation);
-        BufferUse { table: self.table.clone(), buf, chunk, length }
+        trace(buf, &chunk, if purpose == Use::Store { "stored" } else { "sent" });
+        BufferUse { table: self.table.clone(), buf, chunk, length, transits }
     }
 
     pub(crate) fn counts(&self) -> BufferCounts {
@@ -131,7 +150,7 @@ impl Buffers {
             bytes: entries.values().map(|entry| u64::from(entry.length)).sum(),
             with_credit: entries
                 .values()
-                .filter(|entry| entry.dues.as_ref().is_some_and(|dues| dues.credit.is_some()))
+                .filter(|entry| entry.dues.as_ref().is_some_and(|(dues, _)| dues.credit.is_some()))
                 .count(),
         }
     }
@@ -144,7 +163,8 @@ impl Table {
         let mut entries = self.entries.borrow_mut();
         let entry = entries.get_mut(&buf).expect("logic names only buffers that it holds");
         let value = change(entry);
-        let dues = if entry.stored && entry.uses == 0 { entry.dues.take() } else { None };
+        let has_arrived = (entry.is_kept || entry.holds == 0) && entry.transits == 0;
+        let dues = if has_arrived { entry.dues.take() } else { None };
         let freed = if entry.holds == 0 && entry.uses == 0 { entries.remove(&buf) } else { None };
         drop(entries);
         drop(dues);
@@ -164,6 +184,7 @@ pub(crate) struct BufferUse {
     buf: BufId,
     chunk: Rc<ChunkBuffer>,
     length: u32,
+    transits: u32, // 0 or 1
 }
 
 impl BufferUse {
@@ -175,9 +196,9 @@ impl BufferUse {
         self.length
     }
 
-    /// The bytes are on disk (not yet durable): the sender may send more once nothing uses the buffer.
+    /// The bytes are on disk.
     pub(crate) fn set_stored(&self) {
-        self.table.with(self.buf, |entry| entry.stored = true);
+        self.table.with(self.buf, |entry| entry.is_kept = true);
     }
 }
 
@@ -193,6 +214,7 @@ impl Drop for BufferUse {
         self.table.with(self.buf, |entry| {
             assert!(entry.uses > 0, "{:?} has no use to end", self.buf);
             entry.uses -= 1;
+            entry.transits -= self.transits;
         });
     }
 }
@@ -205,7 +227,7 @@ mod tests {
 
     use logic::seam::io::BodyRef;
 
-    use super::{BufferCounts, Buffers, Filled};
+    use super::{BufferCounts, Buffers, Filled, Use};
 
     const WINDOW: u64 = 8 << 20;
 
@@ -222,7 +244,7 @@ mod tests {
     fn buffer_lives_until_logic_and_every_operation_let_go() {
         on_executor(|pool, meter, buffers| {
             let body = buffers.add(filled(&pool, 1000), Some(meter.on_body(1000).unwrap()));
-            let sending = buffers.use_for(body.buf, "sent");
+            let sending = buffers.use_for(body.buf, Use::Forward);
             let again = buffers.again(BodyRef { buf: body.buf, length: 1000, crc32: 7 });
             assert_eq!(again, body, "sending to the own core keeps buffer and checksums");
             buffers.release(body.buf);
@@ -239,7 +261,7 @@ mod tests {
     fn cached_buffer_gives_its_credit_back_when_stored_and_unused() {
         on_executor(|pool, meter, buffers| {
             let buf = buffers.add(filled(&pool, 5), Some(meter.on_body(5).unwrap())).buf;
-            let (writing, sending) = (buffers.use_for(buf, "stored"), buffers.use_for(buf, "sent"));
+            let (writing, sending) = (buffers.use_for(buf, Use::Store), buffers.use_for(buf, Use::Forward));
             writing.set_stored();
             drop(writing);
             assert_eq!(meter.held(), 5, "still on its way to the next holder");
@@ -248,6 +270,19 @@ mod tests {
             assert_eq!(buffers.counts(), BufferCounts { buffers: 1, bytes: 5, with_credit: 0 });
             buffers.release(buf);
             assert_eq!(pool.used_bytes(), 0);
+        });
+    }
+
+    #[test]
+    fn cache_and_slow_receiver_keep_neither_credit_nor_room() {
+        on_executor(|pool, meter, buffers| {
+            for end_transit in [Buffers::set_kept, Buffers::release] {
+                let buf = buffers.add(filled(&pool, 5), Some(meter.on_body(5).unwrap())).buf;
+                let _serving = buffers.use_for(buf, Use::Serve);
+                assert_eq!((meter.held(), pool.used_bytes()), (5, 4096));
+                end_transit(&buffers, buf);
+                assert_eq!((meter.held(), pool.used_bytes()), (0, 0));
+            }
         });
     }
 

@@ -20,9 +20,9 @@ use link::{Accepted, CreditMeter, Frame, FrameReader, Outbox, OutboxLimits, RawS
 
 use logic::seam::io::{Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest, Target};
-use proto::codec::decode_client_request;
+use proto::codec::{DecodeError, decode_client_request, decode_kept};
 use proto::error::Refusal;
-use proto::frame::FrameLimits;
+use proto::frame::{FrameLimits, Kind};
 use proto::ids::CoreId;
 use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::ring::core_of;
@@ -30,9 +30,9 @@ use proto::ring::core_of;
 use crate::buffers::{Dues, Filled};
 use crate::core::{Core, MeshItem};
 use crate::keys::{caller, key_id};
-use crate::limits::CLIENT_REST;
+use crate::limits::{CLIENT_REST, SLOW_PULSE_BYTES};
 use crate::passing::{Passage, Voucher};
-use crate::shares::{ClientSource, Share, SharedBuffer};
+use crate::uploads::{SharedBuffer, Upload};
 
 /// On core 0: hands a new connection to the core it belongs to.
 pub(crate) async fn place(core: Rc<Core>, accepted: Accepted) {
@@ -114,10 +114,12 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted, hello: ClientReque
     let outbox = Outbox::new(OutboxLimits::CLIENT);
     let meter = CreditMeter::new(UPLOAD_CREDIT_BYTES);
     let reader = connection.reader(FrameLimits::CLIENT_REQUEST).with_credit(meter.clone());
+    let reader = reader.with_pulse(pulse(&core, conn, &meter));
+    let upload = Upload::new(&core, (conn, caller), &hello, share, &outbox);
     core.inputs.push(Input::ClientOpened { conn, hello, caller });
     let registered = Registered::new(&core, conn, &outbox);
     let passable = voucher.is_none().then(|| (connection.raw(), caller));
-    let reading = or(read(&core, registered, &outbox, reader, share, passable), grant(&core, &outbox, &meter));
+    let reading = or(read(&core, registered, &outbox, reader, &upload, passable), grant(&core, &outbox, &meter));
     let disowned = async {
         let Some(voucher) = voucher else { return future::pending().await };
         voucher.until_void(&core, vouching_key).await;
@@ -125,6 +127,17 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted, hello: ClientReque
     };
     let end = connection.serve(&outbox, or(reading, disowned)).await;
     tracing::debug!(conn = conn.0, %peer, ?end, "a client connection ended");
+}
+
+/// Tells a slow client, and logic, that its bytes are arriving: both would otherwise hear nothing for a whole chunk.
+fn pulse(core: &Core, conn: ConnId, meter: &CreditMeter) -> impl Fn(u64) + 'static {
+    let (inputs, meter) = (core.inputs.clone(), meter.clone());
+    move |bytes| {
+        if bytes < SLOW_PULSE_BYTES {
+            meter.pulse();
+            inputs.push(Input::ClientPulse { conn });
+        }
+    }
 }
 
 /// A connection that logic knows. Dropping it for any reason tells logic that it is gone.
@@ -156,14 +169,20 @@ async fn read(
     registered: Registered,
     outbox: &Outbox,
     mut reader: FrameReader,
-    share: Share,
+    upload: &Upload<'_>,
     mut passable: Option<(RawStream, Caller)>,
 ) -> ReadError {
     let conn = registered.conn;
-    let buffers = ClientSource { pool: core.pools.of_clients().clone(), share };
     loop {
-        let breach = match reader.next(&buffers).await {
-            Ok(frame) => match understand(core, conn, frame) {
+        let breach = match reader.next(upload).await {
+            Ok(frame) if frame.header.kind() == Kind::LinkKept => match decode_kept(&frame.header, frame.meta) {
+                Ok(kept) => {
+                    outbox.omit(kept);
+                    continue;
+                }
+                Err(error) => malformed(&error),
+            },
+            Ok(frame) => match understand(core, conn, frame, upload).await {
                 Ok(input) => {
                     // Only at the first request: after that, logic may have something to say on this connection.
                     if let Some((client, caller)) = passable.take()
@@ -172,16 +191,21 @@ async fn read(
                         && let Some(passage) = Box::pin(Passage::open(core, &client, name, caller)).await
                     {
                         drop(registered);
+                        reader = reader.with_pulse(|_| {}); // Only the home may write from now on.
                         outbox.drained_below(1).await;
                         if !outbox.is_closed() {
-                            Box::pin(passage.carry(core, first.clone(), &mut reader, &client)).await;
+                            Box::pin(passage.carry(core, (outbox.kept(), first.clone()), &mut reader, &client)).await;
                         }
                         outbox.close();
                         return future::pending().await;
                     }
-                    if let Input::Client { message: ClientRequest::Peek { .. }, .. } = input {
+                    match &input {
                         // One piece at a time: who does not read must not fill the memory.
-                        outbox.drained_below(1).await;
+                        Input::Client { message: ClientRequest::Peek { .. }, .. } => outbox.drained_below(1).await,
+                        Input::Client { message: ClientRequest::Begin(begin), .. } if begin.resumes => {
+                            upload.offer(begin.image).await;
+                        }
+                        _ => {}
                     }
                     core.inputs.push_when_room(input).await;
                     if core.outboxes.take_rest(conn) {
@@ -205,12 +229,21 @@ async fn read(
     }
 }
 
-fn understand(core: &Core, conn: ConnId, frame: Frame<'_, SharedBuffer>) -> Result<Input, (Refusal, String)> {
-    let message =
-        decode_client_request(&frame.header, frame.meta).map_err(|error| (error.refusal(), error.to_string()))?;
+fn malformed(error: &DecodeError) -> (Refusal, String) {
+    (error.refusal(), error.to_string())
+}
+
+async fn understand(
+    core: &Core,
+    conn: ConnId,
+    frame: Frame<'_, SharedBuffer>,
+    upload: &Upload<'_>,
+) -> Result<Input, (Refusal, String)> {
+    let message = decode_client_request(&frame.header, frame.meta).map_err(|error| malformed(&error))?;
     let body = match (&message, frame.body) {
         (ClientRequest::Hello { .. }, _) => return Err((Refusal::NotMember, "a second hello".to_owned())),
-        (ClientRequest::Chunk(_), Some(body)) => {
+        (ClientRequest::Chunk(_), Some(mut body)) => {
+            upload.on_complete(&mut body.buffer).await;
             let ReceivedBody { buffer: SharedBuffer { chunk, share }, length, crc32, crc64, credit } = body;
             Some(core.buffers.add(Filled { chunk, length, crc32, crc64 }, Dues { credit, share }))
         }
@@ -220,7 +253,7 @@ fn understand(core: &Core, conn: ConnId, frame: Frame<'_, SharedBuffer>) -> Resu
     Ok(Input::Client { conn, message, body })
 }
 
-/// Grants the client new credit as its bytes are freed.
+/// Grants the client new credit as its bytes are freed, and sends its pulses.
 async fn grant(core: &Core, outbox: &Outbox, meter: &CreditMeter) -> ReadError {
     loop {
         let credit = meter.grant().await;

@@ -32,6 +32,7 @@ use crate::pools::Pools;
 use crate::queue::Queue;
 use crate::relays::Relays;
 use crate::shares::Shares;
+use crate::uploads::SlowChunks;
 use crate::waiting::Waiting;
 
 /// What one core of a node sends to another.
@@ -105,6 +106,7 @@ pub(crate) struct Core {
     pub(crate) group: Option<GroupFiles>,
     pub(crate) revoked: RefCell<Vec<KeyId>>, // certificates that are not accepted, ascending
     pub(crate) shares: Shares,
+    pub(crate) slow: SlowChunks,
     /// With keys, all connections are encrypted.
     pub(crate) keys: Option<Keys>,
     /// Connections of clients and links of peers that came over the mesh.

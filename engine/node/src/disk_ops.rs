@@ -14,7 +14,7 @@ use logic::seam::io::{BufId, Extent, FileId, Input, LogWrite, SegmentId, Ticket}
 use proto::checksum::Sums;
 use proto::limits::SECTOR_BYTES;
 
-use crate::buffers::{BufferUse, Filled};
+use crate::buffers::{BufferUse, Filled, Use};
 use crate::core::{Core, GroupFiles, SmallWrite};
 use crate::limits::{SPACE_INTERVAL_US, SUM_PIECE_BYTES};
 
@@ -23,7 +23,7 @@ type Sector = Box<[u8; SECTOR_BYTES]>;
 /// `Effect::ChunkWrite`.
 pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunks: Vec<(BufId, [u8; SLOT_BYTES])>) {
     let own = core.clone();
-    let used: Vec<_> = chunks.iter().map(|&(buf, _)| own.buffers.use_for(buf, "stored")).collect();
+    let used: Vec<_> = chunks.iter().map(|&(buf, _)| own.buffers.use_for(buf, Use::Store)).collect();
     let parts = used.iter().zip(chunks).map(|(used, (_, slot))| (used.chunk().clone(), slot)).collect();
     core.operate("chunk write", async move {
         let _write = own.writes.begin();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use logic::seam::io::Effect;
 use proto::ids::CoreId;
 
+use crate::buffers::Use;
 use crate::core::{Core, MeshItem, SmallWrite, SnapshotChange};
 use crate::disk_ops::group;
 use crate::relays::Relays;
@@ -33,7 +34,7 @@ pub(crate) fn carry_out(core: &Rc<Core>, effects: &mut Vec<Effect>) {
 fn carry_out_one(core: &Rc<Core>, effect: Effect) {
     match effect {
         Effect::ClientSend { conn, message, body } => {
-            let body = body.map(|body| route::out_body(core, body));
+            let body = body.map(|body| route::out_body(core, body, Use::Serve));
             if Relays::has(conn) {
                 core.relays.tell(conn, message, body)
             } else {
@@ -47,6 +48,11 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect) {
         Effect::Send { to, lane, message, body } => route::send(core, to, lane, message, body),
         Effect::Tell { core: to, note } => route::tell(core, to, note),
         Effect::Release { buf } => core.buffers.release(buf),
+        Effect::Cached { buf } => core.buffers.set_kept(buf),
+        Effect::HangUp { node } => {
+            core.waiting.forget(node);
+            core.peers.hang_up(node);
+        }
         Effect::ChunkWrite { ticket, extent, chunks } => disk_ops::chunk_write(core, ticket, extent, chunks),
         Effect::ChunkRead { ticket, extent, length } => disk_ops::chunk_read(core, ticket, extent, length),
         Effect::FileCreate { file } => disk_ops::file_create(core, file),

@@ -45,6 +45,7 @@ mod shares;
 mod snapshots;
 mod start;
 pub mod stop;
+mod uploads;
 mod waiting;
 
 pub use beginning::is_new;

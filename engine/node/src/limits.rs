@@ -24,6 +24,14 @@ pub const QUEUED_INPUTS_MAX: usize = 2048;
 /// Maximum bytes of chunks from clients on one core. At this limit the core stops reading from clients, and their
 /// sockets fill up. The credit of one client is smaller.
 pub const CLIENT_BUFFER_BYTES: u64 = 64 << 20;
+/// A client from which fewer bytes arrive between two pulses is told that they do: about 2 MB/s. A faster one hears enough.
+pub const SLOW_PULSE_BYTES: u64 = 512 << 10;
+/// Chunks of clients that one core keeps because they arrive slowly or were cut off. They do not count in `CLIENT_BUFFER_BYTES`.
+pub const SLOW_CHUNKS_MAX: usize = 1024;
+/// A chunk that was cut off is kept for this long.
+pub const CUT_CHUNK_US: u64 = 600_000_000;
+/// Longest wait for an older connection to give up a chunk that its client continues on a new one.
+pub const TAKE_OVER: Duration = Duration::from_secs(1);
 /// Maximum bytes of chunks of one lane on one core. At this limit the core stops reading from its links. The full
 /// credit of two links fits; further bytes wait in their sockets.
 pub const LANE_BUFFER_BYTES: u64 = 2 * LANE_CREDIT_BYTES + (2 << 20);
@@ -58,8 +66,8 @@ pub const HANG_LOOK: Duration = Duration::from_millis(20);
 pub const END_PATIENCE: Duration = Duration::from_secs(2);
 /// How often the thread that started the cores checks whether one of them has ended.
 pub const WATCH_INTERVAL: Duration = Duration::from_millis(20);
-/// Longest time to connect to another cluster, and longest wait for its greeting.
-pub const RELAY_CONNECT: Duration = Duration::from_secs(3);
+/// Longest time for each step of connecting to another cluster. The relay usually gives up sooner.
+pub const RELAY_CONNECT: Duration = Duration::from_micros(client::limits::CONNECT_SLOW_US_MAX);
 /// Shortest and longest time between two looks of a relay.
 pub const RELAY_WAIT: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(3600));
 /// A relay reports at most this often.

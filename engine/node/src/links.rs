@@ -16,7 +16,7 @@ use proto::codec::{decode_client_request, decode_peer_hello};
 use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, NodeId};
 use proto::limits::{LANE_CREDIT_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
-use proto::peer::{PeerHello, PeerMessage, PeerWelcome};
+use proto::peer::{Lane, PeerHello, PeerMessage, PeerWelcome};
 use proto::tunnel::{has_name, name_of_node};
 
 use crate::core::{Core, MeshItem};
@@ -79,6 +79,12 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
     }
     let only_bootstrap = ours == ClusterId::UNKNOWN || hello.cluster == ClusterId::UNKNOWN;
     let pool = core.pools.of_lane(hello.lane);
+    let (inputs, at) = (core.inputs.clone(), hello.source);
+    let link = match hello.lane {
+        Lane::Control => link,
+        Lane::Store => link.with_pulse(|| {}), // Only the dialler waits for these bytes.
+        Lane::Fetch => link.with_pulse(move || inputs.push(Input::PeerPulse { at, lane: Lane::Fetch })),
+    };
     let carried = async {
         let (end, stats) = link.run(pool, async |message| take(&core, message, only_bootstrap).await).await;
         tracing::debug!(from = %hello.source, lane = ?hello.lane, ?end, ?stats, "a link ended");

@@ -7,7 +7,8 @@ use link::{OutBody, Outbox, SendError};
 
 use logic::seam::io::ConnId;
 use proto::client::ClientReply;
-use proto::codec::{Encoder, encode_client_reply};
+use proto::codec::{Encoder, encode_client_reply, encode_kept};
+use proto::frame::Kept;
 
 /// The client connections of one core that logic knows.
 #[derive(Default)]
@@ -49,6 +50,11 @@ impl Outboxes {
     pub(crate) fn queue(&self, outbox: &Outbox, reply: &ClientReply, body: Option<OutBody>) -> Result<(), SendError> {
         let body_bytes = body.as_ref().map_or(0, |body| body.length() as usize);
         outbox.try_send(body, |out| encode_client_reply(&mut self.encoder.borrow_mut(), reply, body_bytes, out))
+    }
+
+    /// Tells a client what it need not send again. If its queue is full, it sends everything.
+    pub(crate) fn offer(&self, outbox: &Outbox, kept: Kept) {
+        let _ = outbox.try_send(None, |out| encode_kept(&mut self.encoder.borrow_mut(), kept, out));
     }
 
     /// `Effect::ClientClose`: the connection ends once all its replies are sent.

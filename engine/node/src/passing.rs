@@ -28,11 +28,11 @@ use link::{Accepted, Connection, FrameReader, FreshBuffers, RawStream, ReadError
 use logic::seam::io::Caller;
 use logic::seam::view::View;
 use proto::client::{ClientReply, ClientRequest, Target};
-use proto::codec::decode_client_request;
-use proto::frame::FrameLimits;
+use proto::codec::{Encoder, decode_client_request, encode_kept};
+use proto::frame::{FrameLimits, Kept};
 use proto::grants::KeyId;
 use proto::ids::NodeId;
-use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use proto::limits::{PROTOCOL_VERSION_KEPT, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::links::is_outbox;
 use proto::tunnel::{has_name, name_of_node};
 
@@ -97,6 +97,7 @@ impl Voucher {
 /// A connection to the home of a receiver, which has welcomed it.
 pub(crate) struct Passage {
     home: NodeId,
+    can_omit: bool, // the home knows `Kept`
     connection: Connection,
 }
 
@@ -116,7 +117,9 @@ impl Passage {
             // The home says nothing after its welcome until it is asked, so the reader takes no further byte.
             let mut reader = connection.reader(FrameLimits::CLIENT_REPLY);
             match asking::ask(&connection, &mut reader, &hello).await {
-                Ok(ClientReply::Welcome { node, .. }) if node == home => Some(Passage { home, connection }),
+                Ok(ClientReply::Welcome { node, version, .. }) if node == home => {
+                    Some(Passage { home, can_omit: version >= PROTOCOL_VERSION_KEPT, connection })
+                }
                 answer => {
                     tracing::debug!(%home, name, ?answer, "the home does not take a connection that is passed on");
                     None
@@ -130,17 +133,29 @@ impl Passage {
         within(PASS_CONNECT, or(connect, given_up)).await.flatten()
     }
 
-    /// Carries `first`, further requests and all replies, until either end closes or the home counts as down. Nothing else may write to
+    /// Carries what the client has `kept`, its `first` request, further requests and all replies, until either end closes or the home counts as down. Nothing else may write to
     /// `client` meanwhile.
-    pub(crate) async fn carry(self, core: &Core, first: ClientRequest, reader: &mut FrameReader, client: &RawStream) {
+    pub(crate) async fn carry(
+        self,
+        core: &Core,
+        (kept, first): (Option<Kept>, ClientRequest),
+        reader: &mut FrameReader,
+        client: &RawStream,
+    ) {
         let replies = async {
             let end = self.connection.raw().pour_into(client, PASS_STALL).await;
             tracing::debug!(home = %self.home, ?end, "a connection that was passed on ended");
         };
-        or(or(replies, self.carry_requests(first, reader)), until_down(core, self.home)).await;
+        or(or(replies, self.carry_requests((kept, first), reader)), until_down(core, self.home)).await;
     }
 
-    async fn carry_requests(&self, mut request: ClientRequest, reader: &mut FrameReader) {
+    async fn carry_requests(&self, (kept, mut request): (Option<Kept>, ClientRequest), reader: &mut FrameReader) {
+        if let Some(kept) = kept.filter(|_| self.can_omit) {
+            let mut bytes = Vec::new();
+            encode_kept(&mut Encoder::new(), kept, &mut bytes);
+            // The socket is empty, and the next write reports a failure.
+            let _ = self.connection.write_first(&bytes).await;
+        }
         loop {
             match within(PASS_STALL, asking::write(&self.connection, &request)).await {
                 Some(Ok(())) => {}

@@ -1,11 +1,12 @@
 //! The memory of one core for bytes in transit, by origin.
 //!
 //! Each origin has its own bound, so that bytes of one kind never wait for room that another kind takes: chunks from
-//! clients wait for holders, and those for holders wait only for the disk.
+//! clients wait for holders, and those for holders wait only for the disk. A buffer leaves its pool when its transit ends (`buffers`).
 
 use disk::{BufferPool, ChunkBuffer};
 use link::{BufferSource, ReceivedBody};
 
+use proto::frame::FrameHeader;
 use proto::peer::Lane;
 
 use crate::buffers::Filled;
@@ -29,14 +30,18 @@ impl BufferSource for Source {
     async fn take(&self, payload_bytes: usize) -> ChunkBuffer {
         self.0.take(payload_bytes).await
     }
+
+    /// A slow or dead link must not stop the others. Its credit still bounds what it has.
+    fn on_slow(&self, _: &FrameHeader, _: &[u8], buffer: &mut ChunkBuffer) {
+        drop(buffer.take_permit());
+    }
 }
 
 impl Pools {
-    /// Chunks in logic's cache stay in the pool that they came from, so each pool has room for the whole cache.
-    pub(crate) fn new(cache_bytes: u64) -> Pools {
-        let lane = || Source(BufferPool::new(LANE_BUFFER_BYTES + cache_bytes));
+    pub(crate) fn new() -> Pools {
+        let lane = || Source(BufferPool::new(LANE_BUFFER_BYTES));
         Pools {
-            client: BufferPool::new(CLIENT_BUFFER_BYTES + cache_bytes),
+            client: BufferPool::new(CLIENT_BUFFER_BYTES),
             store: lane(),
             fetch: lane(),
             read: BufferPool::new(LANE_BUFFER_BYTES),

@@ -20,8 +20,8 @@ use link::{
 
 use logic::seam::io::{Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest, RelayStatus, Target};
-use proto::codec::{Encoder, decode_client_reply, encode_client_request};
-use proto::frame::FrameLimits;
+use proto::codec::{Encoder, decode_client_reply, decode_kept, encode_client_request};
+use proto::frame::{FrameLimits, Kind};
 use proto::ids::ClusterId;
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::links::Relay;
@@ -196,12 +196,13 @@ async fn carry(
         Err(DialError::Connect { error, .. }) => return tell(unreachable(error.to_string())),
         Err(error) => return tell(unreachable(error.to_string())),
     };
+    tell(LinkInput::Progress { link });
     let mut reader = connection.reader(FrameLimits::CLIENT_REPLY);
     let greet = async {
         let mut bytes = Vec::new();
         encode_client_request(&mut Encoder::new(), &hello, 0, &mut bytes);
         connection.write_first(&bytes).await?;
-        next_reply(&mut reader).await
+        next_reply(&mut reader, &outbox).await
     };
     match within(RELAY_CONNECT, greet).await.unwrap_or(Err(ReadError::TimedOut(RELAY_CONNECT))) {
         Err(error) => return tell(unreachable(error.to_string())),
@@ -215,7 +216,7 @@ async fn carry(
     }
     let reading = async {
         loop {
-            match next_reply(&mut reader).await {
+            match next_reply(&mut reader, &outbox).await {
                 Ok(reply) => tell(LinkInput::Reply { link, reply, body: None }),
                 Err(error) => return error,
             }
@@ -241,9 +242,15 @@ fn expected(access: &str, hello: &mut ClientRequest) -> Result<Option<Expected>,
     Ok(Some(Expected::any_node(key.client_config()?)))
 }
 
-async fn next_reply(reader: &mut FrameReader) -> Result<ClientReply, ReadError> {
-    let frame = reader.next(&FreshBuffers).await?;
-    Ok(decode_client_reply(&frame.header, frame.meta)?)
+/// What the other cluster has kept of a chunk concerns only the outbox.
+async fn next_reply(reader: &mut FrameReader, outbox: &Outbox) -> Result<ClientReply, ReadError> {
+    loop {
+        let frame = reader.next(&FreshBuffers).await?;
+        match frame.header.kind() {
+            Kind::LinkKept => outbox.omit(decode_kept(&frame.header, frame.meta)?),
+            _ => return Ok(decode_client_reply(&frame.header, frame.meta)?),
+        }
+    }
 }
 
 fn hello(target: Target, cluster: ClusterId) -> ClientRequest {

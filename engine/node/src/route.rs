@@ -17,6 +17,7 @@ use logic::seam::io::{BodyRef, CoreNote, Input};
 use proto::ids::{Address, CoreId};
 use proto::peer::{Lane, PeerMessage};
 
+use crate::buffers::Use;
 use crate::core::{Core, MeshItem};
 use crate::waiting::Held;
 
@@ -52,7 +53,8 @@ pub(crate) fn send(core: &Core, to: Address, lane: Lane, message: PeerMessage, b
             }
         }
         Way::Link => {
-            let held = Held { message, body: body.map(|body| out_body(core, body)) };
+            let purpose = if lane == Lane::Store { Use::Forward } else { Use::Serve };
+            let held = Held { message, body: body.map(|body| out_body(core, body, purpose)) };
             let refused =
                 if core.waiting.is_waiting((to, lane)) { Some(held) } else { send_on_link(core, to, lane, held) };
             if let Some(held) = refused
@@ -107,8 +109,8 @@ pub(crate) fn from_own_node(
 }
 
 /// The payload of a chunk buffer, for sending. The buffer lives until the last byte was written to the socket.
-pub(crate) fn out_body(core: &Core, body: BodyRef) -> OutBody {
-    let used = core.buffers.use_for(body.buf, "sent");
+pub(crate) fn out_body(core: &Core, body: BodyRef, purpose: Use) -> OutBody {
+    let used = core.buffers.use_for(body.buf, purpose);
     assert_eq!(used.length(), body.length, "a body is sent whole");
     OutBody::new(Rc::new(used), body.length)
 }

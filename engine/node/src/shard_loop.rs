@@ -106,6 +106,7 @@ async fn send_ticks(core: &Core) -> io::Result<Infallible> {
             core.inputs.push(Input::End);
         }
         core.inputs.push(Input::Tick);
+        core.slow.expire(core.clock.now().mono_us);
         core.ticked.notify();
     }
 }

@@ -5,8 +5,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::{Rc, Weak};
 
-use disk::{Budget, BufferPool, ChunkBuffer, Permit};
-use link::BufferSource;
+use disk::Budget;
 
 use logic::seam::io::Caller;
 use proto::grants::KeyId;
@@ -45,37 +44,6 @@ impl Shares {
         let share = Rc::new(Budget::new(self.blocks));
         known.insert(key, Rc::downgrade(&share));
         Ok(Some(share))
-    }
-}
-
-/// Memory for what a client sends. While its share is used up, only its own connections wait.
-pub(crate) struct ClientSource {
-    pub(crate) pool: BufferPool,
-    pub(crate) share: Share,
-}
-
-/// A buffer that counts as part of a share until its bytes are on disk.
-pub(crate) struct SharedBuffer {
-    pub(crate) chunk: ChunkBuffer,
-    pub(crate) share: Option<Permit>,
-}
-
-impl AsMut<[u8]> for SharedBuffer {
-    fn as_mut(&mut self) -> &mut [u8] {
-        self.chunk.bytes_mut()
-    }
-}
-
-impl BufferSource for ClientSource {
-    type Buffer = SharedBuffer;
-
-    async fn take(&self, payload_bytes: usize) -> SharedBuffer {
-        let blocks = u64::from(disk::blocks_of(payload_bytes));
-        let share = match &self.share {
-            Some(share) => Some(share.acquire(blocks).await),
-            None => None,
-        };
-        SharedBuffer { chunk: self.pool.take(payload_bytes).await, share }
     }
 }
 

@@ -30,6 +30,7 @@ use logic::shard::{RecoveredGroup, RecoveredStore, Shard};
 use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreId, Incarnation, NodeId};
 use proto::limits::{BLOCK_BYTES, DMA_BUFFER_BYTES};
+use proto::peer::Lane;
 
 use crate::buffers::Buffers;
 use crate::clock::Clock;
@@ -45,6 +46,7 @@ use crate::pools::Pools;
 use crate::queue::Queue;
 use crate::relays::Relays;
 use crate::shares::Shares;
+use crate::uploads::SlowChunks;
 use crate::waiting::Waiting;
 use crate::{clients, disk_ops, links, mesh, route, shard_loop, snapshots};
 
@@ -108,7 +110,7 @@ pub(crate) async fn run_core(start: CoreStart) {
     } = start;
     let me = config.address;
     let mut effects = Vec::new();
-    let pools = Pools::new(config.cache_bytes);
+    let pools = Pools::new();
     let recovered = recover(&config, &dir, flush, clock, &pools, &mut effects).await;
     let (mut shard, files) = match recovered {
         Ok(recovered) => recovered,
@@ -153,6 +155,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         group: files.group,
         revoked: RefCell::default(),
         shares,
+        slow: SlowChunks::new(client_percent),
         keys,
         connections: Tasks::new(),
         background: Tasks::new(),
@@ -316,6 +319,8 @@ fn peer_events(own: NodeId, inputs: Rc<Inputs>, waiting: Rc<Waiting>, reached: m
             reached.borrow_mut().insert(to.node);
         }
         PeerEvent::Room { to, lane } => waiting.on_room((to, lane)),
+        PeerEvent::Pulse { to, lane: Lane::Store } => inputs.push(Input::PeerPulse { at: to, lane: Lane::Store }),
+        PeerEvent::Pulse { .. } => {}
         PeerEvent::Unreachable { node } => {
             waiting.forget(node);
             reached.borrow_mut().remove(&node);

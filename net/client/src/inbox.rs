@@ -146,6 +146,7 @@ impl InboxSession {
             InboxInput::Had(seq) => self.on_had(seq),
             InboxInput::Lost(seq) => self.on_lost(now_us, seq, actions),
             InboxInput::AskCaughtUp => self.end.want(),
+            InboxInput::Reopen => self.reopen(now_us, actions),
             InboxInput::Link(input) => {
                 let event = self.line.on_input(now_us, input, actions);
                 self.on_line(now_us, event, actions);
@@ -155,7 +156,7 @@ impl InboxSession {
             return;
         }
         match self.phase {
-            Phase::Asked { at } if now_us.saturating_sub(at) >= REQUEST_AGAIN_US => {
+            Phase::Asked { at } if now_us >= self.line.due_at(at, REQUEST_AGAIN_US) => {
                 self.line.note_refusal(Refusal::NotReady, "the node does not open the inbox");
                 self.leave(now_us, actions);
             }
@@ -178,7 +179,7 @@ impl InboxSession {
         }
         match self.phase {
             Phase::Idle | Phase::Failed => None,
-            Phase::Asked { at } => Some(line.min(at + REQUEST_AGAIN_US)),
+            Phase::Asked { at } => Some(line.min(self.line.due_at(at, REQUEST_AGAIN_US))),
             Phase::Open if self.ready_upto() > self.told_upto => Some(line.min(self.told_at + ACK_GAP_US)),
             _ => Some(line),
         }
@@ -458,7 +459,13 @@ impl InboxSession {
     fn on_lost(&mut self, now_us: u64, seq: InboxSeq, actions: &mut Actions) {
         let partly = self.partial.take_if(|partial| partial.head.seq == seq).is_some();
         let wholly = self.taken.get(&seq).is_some_and(|taken| !taken.is_stored) && self.taken.remove(&seq).is_some();
-        if (partly || wholly) && self.line.up().is_some() {
+        if partly || wholly {
+            self.reopen(now_us, actions);
+        }
+    }
+
+    fn reopen(&mut self, now_us: u64, actions: &mut Actions) {
+        if self.line.up().is_some() {
             self.line.move_on(now_us, actions);
             self.on_down();
         }

@@ -25,15 +25,26 @@ pub const BACKOFF_MAX_US: u64 = 1_000_000;
 pub const PING_AFTER_US: u64 = 1_500_000;
 /// A connection that stays silent for this long after a ping is given up: its machine may have lost power.
 pub const SILENCE_FIRST_US: u64 = 1_250_000;
-/// The line may just be slow, so the client waits twice as long the next time, and at most this long. Sending a full credit window over a
-/// slow line (8 MiB at 2 MB/s) must take less.
+/// The line may just be slow, so the client waits twice as long the next time, and at most this long.
 pub const SILENCE_MAX_US: u64 = 6_000_000;
 /// After so long without such a silence, the first one counts as such again.
 pub const SILENCE_FORGOTTEN_US: u64 = 600_000_000;
-/// An attempt to connect is given up after this time.
+/// Each wait for a node is longer by so many round trips: a lost packet takes several to be repeated.
+pub const PATIENCE_ROUND_TRIPS: u64 = 12;
+/// It is longer by at most this.
+pub const PATIENCE_ADDED_US_MAX: u64 = 20_000_000;
+/// An upload counts as slow if the node's last pulse came at most so long before its last message.
+pub const PULSE_RECENT_US: u64 = 3_000_000;
+/// A shell reports at most this often that bytes move.
+pub const PROGRESS_GAP_US: u64 = 50_000;
+/// A step of an attempt to connect is given up after this time.
 pub const CONNECT_US_MAX: u64 = 3_000_000;
 /// The same while there is another node that was not tried yet.
 pub const CONNECT_FIRST_US_MAX: u64 = 1_000_000;
+/// The same for one of `CONNECT_SLOW_EVERY` attempts in a row that got no answer: the line may be crowded. No step takes longer.
+pub const CONNECT_SLOW_US_MAX: u64 = 12_000_000;
+/// See `CONNECT_SLOW_US_MAX`.
+pub const CONNECT_SLOW_EVERY: u32 = 5;
 /// A sender repeats the `Begin` of an image that had no news for this long.
 pub const ASK_AFTER_US: u64 = 6_000_000;
 /// How often a sender checks waits and deadlines while something is unfinished.
@@ -71,10 +82,14 @@ pub const RELAY_STUCK_US: u64 = 10_000_000;
 pub const COMMANDS_MAX: usize = 64;
 /// Commands and replies that a sender handles before it sends what they caused.
 pub const SENDER_TURN_INPUTS_MAX: usize = 64;
+/// A receiver that has waited this long for its acknowledgements, while an image crawls in, opens its inbox again.
+pub const FLUSH_REOPEN_AFTER: Duration = Duration::from_secs(3);
 /// Delivery frames put aside while a receiver waits for its acknowledgements only.
 pub const STASH_FRAMES_MAX: usize = 4_096;
 /// A write that moves nothing for this long ends the connection: nodes always read what they gave credit for.
 pub const WRITE_STALL_US_MAX: u64 = 10_000_000;
+/// A session waits this long for a write. Then it keeps the rest in memory, at most its credit, and listens again.
+pub const WRITE_WAIT_US_MAX: u64 = 100_000;
 /// A chunk up to this size is copied and leaves with others: a copy costs less than a system call.
 pub const BODY_COPIED_BYTES_MAX: usize = 16 << 10;
 /// Bytes gathered before a write of small frames.

@@ -14,7 +14,11 @@
 //! ends: its cluster was re-created, or the addresses are wrong.
 //!
 //! The addresses that the cluster names for its nodes may be out of this client's reach: see `reach`.
+//!
+//! Any byte shows that a node lives (`LinkInput::Progress`). A node that receives slowly says so by repeating its credit: a pulse.
+//! It keeps a chunk that is cut off, so the line goes back there: at once, or as soon as another node shows that the network works.
 
+mod pace;
 mod reach;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,11 +29,12 @@ use proto::guide::{Contact, Guide};
 use proto::ids::{ClusterId, CoreId, NodeId};
 use proto::ring::core_of;
 
+use self::pace::Pace;
 use self::reach::Reach;
 use crate::backoff::Backoff;
 use crate::limits::{
     BACKOFF_FIRST_US, CONNECT_FIRST_US_MAX, CONNECT_US_MAX, GUIDE_UNCONFIRMED_US_MAX, HOME_AGAIN_US, HOME_FAILURES_MAX,
-    PING_AFTER_US, SILENCE_FIRST_US, SILENCE_FORGOTTEN_US, SILENCE_MAX_US,
+    PING_AFTER_US, PULSE_RECENT_US,
 };
 use crate::session::{
     Action, BodyFacts, ConnectFailure, LinkId, LinkInput, Routing, SessionFailure, SessionOptions, Trouble, Welcome,
@@ -67,6 +72,8 @@ pub(crate) struct Up {
     pub(crate) core: CoreId,
     target: Target,
     finding: String, // whose home the node was asked for last
+    credit: u64,     // as the node last said
+    pulse_at: Option<u64>,
     heard_at: u64,
     asked_at: Option<u64>,    // >= heard_at
     missed: BTreeSet<String>, // addresses that failed just before this one answered
@@ -96,8 +103,11 @@ pub(crate) struct Line {
     stranger: Option<SessionFailure>, // a node of another cluster, since then
     cursor: Option<String>,           // where the search for the next address begins
     backoff: Backoff,
-    silence_us: u64, // of a node after a ping, until it is given up
-    silent_at: u64,  // when one was given up for that
+    pace: Pace,
+    moved_at: u64,                    // the last pulse or progress
+    was_slow: bool,                   // there ever was a pulse
+    cut_at: Option<(String, CoreId)>, // where a slow upload was cut off
+    detour: Option<(String, CoreId)>, // where the next attempt goes
     troubles: Troubles,
 }
 
@@ -119,8 +129,11 @@ impl Line {
             stranger: None,
             cursor: None,
             backoff: Backoff::new(options.seed),
-            silence_us: SILENCE_FIRST_US,
-            silent_at: 0,
+            pace: Pace::new(),
+            moved_at: 0,
+            was_slow: false,
+            cut_at: None,
+            detour: None,
             troubles: Troubles::default(),
         }
     }
@@ -153,6 +166,27 @@ impl Line {
             return self.troubles.clone().judge(&Guide::default());
         }
         self.troubles.clone().judge(&self.guide)
+    }
+
+    /// When an answer is overdue that was asked for at `since_us` and takes up to `local_us` on a local network. It may be queued
+    /// behind other bytes, so the time counts from when those last moved.
+    pub(crate) fn due_at(&self, since_us: u64, local_us: u64) -> u64 {
+        since_us.max(self.moved_at) + self.pace.patience_us(local_us)
+    }
+
+    /// When bytes last moved without completing a message.
+    pub(crate) fn moved_at(&self) -> u64 {
+        self.moved_at
+    }
+
+    /// Whether a node ever received slowly.
+    pub(crate) fn was_slow(&self) -> bool {
+        self.was_slow
+    }
+
+    /// Whether the node was receiving slowly when it was last heard.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.up().is_some_and(|up| up.pulse_at.is_some_and(|at| up.heard_at <= at + PULSE_RECENT_US))
     }
 
     /// A wait after `failures` failures in a row, for the session's own retries.
@@ -216,8 +250,20 @@ impl Line {
                 }
                 _ => LineEvent::Nothing,
             },
+            LinkInput::Progress { link } => {
+                self.on_progress(now_us, link);
+                LineEvent::Nothing
+            }
             LinkInput::Reply { link, reply, body } => match &mut self.state {
                 State::Up(up) if up.link == link => {
+                    match (&reply, up.asked_at) {
+                        (ClientReply::Pong, Some(asked_at)) => self.pace.on_pong(now_us.saturating_sub(asked_at)),
+                        (&ClientReply::Credit { credit }, _) if credit > up.credit => up.credit = credit,
+                        (ClientReply::Credit { .. }, _) => {
+                            (up.pulse_at, self.moved_at, self.was_slow) = (Some(now_us), now_us, true);
+                        }
+                        _ => {}
+                    }
                     up.heard_at = now_us;
                     up.asked_at = None;
                     self.on_reply(now_us, reply, body, actions)
@@ -270,20 +316,19 @@ impl Line {
             State::Dialing { address, .. } => {
                 let address = address.clone();
                 self.note("no answer to the attempt to connect");
+                self.pace.on_unanswered();
                 self.leave(now_us, actions);
                 self.on_failed(address)
             }
             State::Up(up) => match up.asked_at {
                 None if now_us.saturating_sub(up.heard_at) >= PING_AFTER_US => {
                     up.asked_at = Some(now_us);
-                    if now_us >= self.silent_at + SILENCE_FORGOTTEN_US {
-                        self.silence_us = SILENCE_FIRST_US;
-                    }
+                    self.pace.on_ping(now_us);
                     actions.push(Action::Send { link: up.link, request: ClientRequest::Ping });
                     LineEvent::Nothing
                 }
-                Some(asked_at) if now_us.saturating_sub(asked_at) >= self.silence_us => {
-                    (self.silence_us, self.silent_at) = ((2 * self.silence_us).min(SILENCE_MAX_US), now_us);
+                Some(asked_at) if now_us.saturating_sub(asked_at) >= self.pace.silence_us() => {
+                    self.pace.on_silent(now_us);
                     self.note("the node no longer responds");
                     self.leave(now_us, actions);
                     LineEvent::Down
@@ -298,7 +343,7 @@ impl Line {
         match &self.state {
             State::Down { retry_at } => *retry_at,
             State::Dialing { until, .. } => *until,
-            State::Up(Up { asked_at: Some(asked_at), .. }) => asked_at.saturating_add(self.silence_us),
+            State::Up(Up { asked_at: Some(asked_at), .. }) => asked_at.saturating_add(self.pace.silence_us()),
             State::Up(up) => up.heard_at.saturating_add(PING_AFTER_US),
         }
     }
@@ -327,6 +372,15 @@ impl Line {
         (up.node, up.core) == (home.node, core_of(client, home.cores))
     }
 
+    fn on_progress(&mut self, now_us: u64, on: LinkId) {
+        let local_us = self.address().map_or(0, |address| self.patience_us(&address));
+        match &mut self.state {
+            State::Dialing { link, until, .. } if *link == on => *until = self.pace.on_step(now_us, local_us),
+            State::Up(up) if up.link == on => (up.heard_at, up.asked_at, self.moved_at) = (now_us, None, now_us),
+            _ => {}
+        }
+    }
+
     fn on_connected<E>(
         &mut self,
         now_us: u64,
@@ -344,6 +398,12 @@ impl Line {
             self.close(actions);
             return self.on_wrong_node(now_us, address, Refusal::WrongCluster, text);
         }
+        self.pace.on_connected(now_us);
+        if let Some(cut_at) = self.cut_at.take().filter(|(there, _)| *there != address) {
+            self.close(actions);
+            (self.detour, self.state) = (Some(cut_at), State::Down { retry_at: now_us });
+            return LineEvent::Nothing;
+        }
         self.cluster = welcome.cluster;
         self.answered = true;
         let missed = std::mem::take(&mut self.failed);
@@ -354,8 +414,19 @@ impl Line {
         self.take_guide(now_us, welcome.guide.clone());
         let (node, core) = (welcome.node, welcome.core);
         let finding = String::new();
-        self.state =
-            State::Up(Up { link, address, node, core, target, finding, heard_at: now_us, asked_at: None, missed });
+        self.state = State::Up(Up {
+            link,
+            address,
+            node,
+            core,
+            target,
+            finding,
+            credit: welcome.credit,
+            pulse_at: None,
+            heard_at: now_us,
+            asked_at: None,
+            missed,
+        });
         LineEvent::Up(welcome)
     }
 
@@ -435,7 +506,8 @@ impl Line {
     }
 
     fn dial<E>(&mut self, now_us: u64, client: Option<&str>, actions: &mut Vec<Action<E>>) {
-        let (address, target) = match self.choose(now_us, client) {
+        let detour = self.detour.take().map(|(address, core)| Ok((address, Target::Core(core))));
+        let (address, target) = match detour.unwrap_or_else(|| self.choose(now_us, client)) {
             Ok(chosen) => chosen,
             Err(retry_at) => {
                 self.state = State::Down { retry_at };
@@ -446,15 +518,15 @@ impl Line {
         let link = LinkId(self.link_last);
         self.cursor = Some(address.clone());
         actions.push(Action::Connect { link, address: address.clone(), target: target.clone(), cluster: self.cluster });
-        let until = now_us + self.patience_us(&address).min(self.reach.on_dial(now_us, &address, &self.failed));
+        let until = self.pace.on_dial(now_us, self.patience_us(&address));
+        let until = until.min(now_us.saturating_add(self.reach.on_dial(now_us, &address, &self.failed)));
         self.state = State::Dialing { link, address, target, until };
     }
 
     /// How long to wait for a node that does not answer: less while there is another one that may.
     fn patience_us(&self, address: &str) -> u64 {
         let has_other = self.candidates().iter().any(|other| other != address && !self.failed.contains(other));
-        // The shell gives up by itself after `CONNECT_US_MAX`; more is for a shell that does not.
-        if has_other { CONNECT_FIRST_US_MAX } else { CONNECT_US_MAX + CONNECT_US_MAX / 2 }
+        if has_other { CONNECT_FIRST_US_MAX } else { CONNECT_US_MAX }
     }
 
     /// The next address, or when to look again.
@@ -536,6 +608,10 @@ impl Line {
 
     /// The present address failed: avoid it for a while, look for another one at once.
     fn fall(&mut self, now_us: u64) {
+        if let Some(up) = self.up().filter(|_| self.is_slow()) {
+            self.cut_at = Some((up.address.clone(), up.core));
+            self.detour.clone_from(&self.cut_at);
+        }
         if let Some(address) = self.address() {
             let failures = self.spots.get(&address).map_or(0, |spot| spot.failures).saturating_add(1);
             let avoid_until = now_us + self.backoff.wait_us(failures);

@@ -177,7 +177,7 @@ impl RelaySession {
             self.home = Home::Opening;
             actions.push(Action::Event(RelayEvent::Open));
         }
-        if self.is_owed() && now_us.saturating_sub(self.news_at) >= REQUEST_AGAIN_US {
+        if self.is_owed() && now_us >= self.line.due_at(self.news_at, REQUEST_AGAIN_US) {
             self.start_over(now_us, "the other cluster does not answer", actions);
         }
         self.reach(now_us, actions);
@@ -190,7 +190,7 @@ impl RelaySession {
         let home = if let Home::Closed { open_at } = self.home { open_at } else { u64::MAX };
         let is_idle = self.images.is_empty() && self.line.up().is_none();
         let line = if is_idle { u64::MAX } else { self.line.wake_at() };
-        let answer = if self.is_owed() { self.news_at + REQUEST_AGAIN_US } else { u64::MAX };
+        let answer = if self.is_owed() { self.line.due_at(self.news_at, REQUEST_AGAIN_US) } else { u64::MAX };
         home.min(line).min(answer)
     }
 

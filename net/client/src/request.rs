@@ -201,9 +201,9 @@ impl RequestSession {
         let deadline_us = self.deadline_us.unwrap_or(u64::MAX);
         let up = self.line.up().is_some();
         let due = |open: &Open| {
-            let next = if open.asked.is_some() { open.ask_at + REQUEST_AGAIN_US } else { open.ask_at };
+            let next = if open.asked.is_some() { self.line.due_at(open.ask_at, REQUEST_AGAIN_US) } else { open.ask_at };
             // While the line is down nothing is sent: only the deadline counts.
-            open.since.saturating_add(deadline_us).min(if up { next } else { u64::MAX })
+            open.since.max(self.line.moved_at()).saturating_add(deadline_us).min(if up { next } else { u64::MAX })
         };
         Some(self.open.values().map(due).min().unwrap_or(u64::MAX).min(self.line.wake_at()))
     }
@@ -339,7 +339,7 @@ impl RequestSession {
 
     fn give_up(&mut self, now_us: u64, actions: &mut Actions) {
         let Some(deadline_us) = self.deadline_us else { return };
-        let late = |open: &Open| now_us.saturating_sub(open.since) >= deadline_us;
+        let late = |open: &Open| now_us.saturating_sub(open.since.max(self.line.moved_at())) >= deadline_us;
         let requests: Vec<RequestId> =
             self.open.iter().filter(|(_, open)| late(open)).map(|(request, _)| *request).collect();
         for request in requests {
@@ -351,7 +351,7 @@ impl RequestSession {
 
     /// Leaves a node that has not answered a question for too long. The next node gets all open questions.
     fn ask_again(&mut self, now_us: u64, actions: &mut Actions) {
-        let silent = |open: &Open| open.asked.is_some() && now_us.saturating_sub(open.ask_at) >= REQUEST_AGAIN_US;
+        let silent = |open: &Open| open.asked.is_some() && now_us >= self.line.due_at(open.ask_at, REQUEST_AGAIN_US);
         if self.line.up().is_some() && self.open.values().any(silent) {
             self.line.note_refusal(Refusal::NotReady, "the node does not answer");
             self.leave(now_us, actions);

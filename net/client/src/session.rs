@@ -137,6 +137,11 @@ pub enum LinkInput {
         /// For people.
         text: String,
     },
+    /// Bytes moved that make no whole frame yet, or a step of connecting is done. A shell that never says so needs fast lines.
+    Progress {
+        /// On which.
+        link: LinkId,
+    },
     /// A frame came in.
     Reply {
         /// On which.

@@ -6,7 +6,7 @@
 //! ```
 //! The receiver holds at most `window` bytes of bodies for one connection: a body counts from its receipt until the
 //! last clone of its `CreditGuard` is dropped. A new total is announced when it is worth a frame, or at once if the
-//! sender may have too little credit for one more chunk.
+//! sender may have too little credit for one more chunk. The same total once more is a pulse: the sender's bytes are arriving.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -27,6 +27,7 @@ struct Account {
     announced: Cell<u64>,
     received: Cell<u64>,
     freed: Cell<u64>,
+    is_pulse_due: Cell<bool>,
     changed: Event,
 }
 
@@ -61,6 +62,7 @@ impl CreditMeter {
             announced: Cell::new(window),
             received: Cell::new(0),
             freed: Cell::new(0),
+            is_pulse_due: Cell::new(false),
             changed: Event::new(),
         };
         CreditMeter { account: Rc::new(account) }
@@ -94,9 +96,17 @@ impl CreditMeter {
         self.account.take_grant()
     }
 
-    /// Waits until a new total is worth announcing. It then counts as announced.
+    /// Has `grant` repeat the total.
+    pub fn pulse(&self) {
+        self.account.is_pulse_due.set(true);
+        self.account.changed.notify();
+    }
+
+    /// Waits until a new total is worth announcing, or a pulse is due. The total then counts as announced.
     pub async fn grant(&self) -> u64 {
-        self.account.changed.until(|| self.account.take_grant()).await
+        let account = &self.account;
+        let pulse = || account.is_pulse_due.take().then(|| account.announced.get());
+        account.changed.until(|| account.take_grant().or_else(pulse)).await
     }
 }
 

@@ -66,16 +66,13 @@ pub(crate) struct Opened {
     pub(crate) credit: u64,
 }
 
-/// Connects to `address` ("host:port"). Each address that it resolves to gets `patience`. If somebody is expected there, the connection
-/// is encrypted.
+/// Connects to `address` ("host:port"). If somebody is expected there, the connection is encrypted. Each address that it resolves
+/// to gets `patience` for connecting, and as much again for encrypting.
 pub async fn connect(address: &str, patience: Duration, expected: Option<&Expected>) -> Result<Connection, DialError> {
     let resolved = resolve(address).await.map_err(|error| DialError::Resolve { address: address.to_owned(), error })?;
     let mut failed = None;
     for address in resolved {
-        match within(patience, connect_to(address, expected))
-            .await
-            .unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
-        {
+        match connect_to(address, patience, expected).await {
             Ok(connection) => return Ok(connection),
             Err(error) => failed = Some(DialError::Connect { address, error }),
         }
@@ -126,7 +123,7 @@ async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     executor::blocking(move || Ok(address.to_socket_addrs()?.collect())).await
 }
 
-async fn connect_to(address: SocketAddr, expected: Option<&Expected>) -> io::Result<Connection> {
+async fn connect_to(address: SocketAddr, patience: Duration, expected: Option<&Expected>) -> io::Result<Connection> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_nonblocking(true)?;
     let begun = socket.connect(&address.into());
@@ -134,7 +131,7 @@ async fn connect_to(address: SocketAddr, expected: Option<&Expected>) -> io::Res
     match begun {
         Ok(()) => {}
         Err(error) if is_in_progress(&error) => {
-            socket.writable().await?;
+            within(patience, socket.writable()).await.ok_or(io::ErrorKind::TimedOut)??;
             if let Some(error) = socket.get_ref().take_error()? {
                 return Err(error);
             }
@@ -143,7 +140,7 @@ async fn connect_to(address: SocketAddr, expected: Option<&Expected>) -> io::Res
     }
     let mut socket = secure::Socket::new(socket);
     if let Some(expected) = expected {
-        socket.expect(expected.clone()).await?;
+        within(patience, socket.expect(expected.clone())).await.ok_or(io::ErrorKind::TimedOut)??;
     }
     let (socket, tunnel) = socket.into_parts();
     Connection::of(OwnedFd::from(socket), address, tunnel, None)

@@ -107,6 +107,16 @@ impl IncomingLink {
         self.number
     }
 
+    /// While bytes queue up on their way here, calls `on_pulse` and tells the dialler, too: see `FrameReader::with_pulse`.
+    pub fn with_pulse(self, on_pulse: impl Fn() + 'static) -> IncomingLink {
+        let meter = self.meter.clone();
+        let reader = self.reader.with_pulse(move |_| {
+            meter.pulse();
+            on_pulse();
+        });
+        IncomingLink { reader, ..self }
+    }
+
     /// Body bytes received and not yet freed.
     pub fn meter(&self) -> &CreditMeter {
         &self.meter

@@ -9,6 +9,7 @@
 //! Everything but `Bound`, `Accepted` and `MeshSeat` belongs to one core and is not `Send`. Bodies are not copied in
 //! user space, in either direction, except for the few bytes that were read ahead with earlier frames.
 
+mod arrival;
 pub mod connection;
 pub mod credit;
 pub mod dial;

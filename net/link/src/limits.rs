@@ -22,13 +22,15 @@ pub const ENCRYPTED_BYTES_MAX: usize = 64 << 10;
 pub const BREATH_BYTES: usize = 512 << 10;
 /// The same for each of many tasks that write at the same time.
 pub const BREATH_BYTES_MIN: usize = 32 << 10;
-/// The first frame of a connection must be complete within this time.
-pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The first frame of a connection must be complete within this time: two round trips of a satellite link, each with a lost packet.
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same while more than a quarter of a listener's connections have said nothing.
 pub const HASTY_TIMEOUT: Duration = Duration::from_millis(500);
-/// A frame that has begun must be complete within this time. Between frames a connection may be silent for ever.
+/// A frame that has begun must get another byte within this time. Between frames a connection may be silent for ever.
 pub const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
-/// The other end must take at least one byte of a write within this time.
+/// A reader that has been in the middle of frames for this long says so, and again after each such time in which bytes arrived.
+pub const PULSE_INTERVAL: Duration = Duration::from_millis(250);
+/// The other end must take at least one byte of a write within this time. The kernel checks that: only it sees each byte leave.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for the other end to read the last frame and to close.
 pub const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,10 +38,8 @@ pub const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 pub const LINGER_BYTES_MAX: usize = 16 << 20;
 /// After this much silence the kernel begins to probe whether the machine at the other end is still there.
 pub const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
-/// Time between two probes.
+/// Time between two probes. The connection fails when none was answered for `WRITE_TIMEOUT`.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(3);
-/// The connection fails after this many unanswered probes.
-pub const KEEPALIVE_PROBES: u32 = 3;
 /// Pause of the accept loop after an error that would repeat at once, such as having no file descriptor left.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 /// A listener logs at most one warning in this time, so that nobody can fill the log by connecting.
@@ -47,8 +47,8 @@ pub const WARN_INTERVAL: Duration = Duration::from_secs(1);
 /// Connections that the kernel queues until they are accepted.
 pub const ACCEPT_BACKLOG: i32 = 1024;
 
-/// A link must be connected within this time, or its node counts as unreachable.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
+/// A link must be connected within this time, or its node counts as unreachable. The kernel repeats a lost first packet after 1 s.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(1600);
 /// The answer to `PeerHello` must come within this time. Longer than `CONNECT_TIMEOUT`: connecting needs only the
 /// kernel of the other machine, the answer needs its process.
 pub const WELCOME_TIMEOUT: Duration = Duration::from_secs(2);

@@ -14,13 +14,12 @@ use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::rc::Rc;
 use std::task::Poll;
-use std::time::Duration;
 
-use proto::frame::FRAME_HEADER_BYTES;
+use proto::frame::{FRAME_HEADER_BYTES, Kept};
 use proto::limits::CHUNK_HEADER_BYTES;
 
-use crate::limits::{BODY_COPIED_BYTES_MAX, OutboxLimits, PIECE_BYTES, WRITE_TIMEOUT};
-use crate::local::{Deadline, Event, Writing, breathe};
+use crate::limits::{BODY_COPIED_BYTES_MAX, OutboxLimits, PIECE_BYTES};
+use crate::local::{Event, Writing, breathe};
 use crate::stream::Stream;
 
 /// The most pieces of memory that one call writes.
@@ -35,6 +34,7 @@ const SPARE_SEGMENTS_MAX: usize = 2;
 pub struct OutBody {
     holder: Rc<dyn AsRef<[u8]>>,
     length: u32,
+    omitted: u32, // at its beginning: the other end has them
 }
 
 impl OutBody {
@@ -43,7 +43,7 @@ impl OutBody {
     pub fn new(holder: Rc<dyn AsRef<[u8]>>, length: u32) -> OutBody {
         let bytes = (*holder).as_ref().len();
         assert!(bytes >= CHUNK_HEADER_BYTES + length as usize, "a payload of {length} in {bytes} bytes");
-        OutBody { holder, length }
+        OutBody { holder, length, omitted: 0 }
     }
 
     /// Payload bytes.
@@ -51,8 +51,9 @@ impl OutBody {
         self.length
     }
 
+    /// The bytes that are sent.
     fn payload(&self) -> &[u8] {
-        &(*self.holder).as_ref()[CHUNK_HEADER_BYTES..CHUNK_HEADER_BYTES + self.length as usize]
+        &(*self.holder).as_ref()[CHUNK_HEADER_BYTES..][self.omitted as usize..self.length as usize]
     }
 }
 
@@ -70,10 +71,7 @@ pub enum SendError {
 /// Why writing ended early.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    /// The other end does not read.
-    #[error("the other end has read nothing for {0:?}")]
-    TimedOut(Duration),
-    /// The connection failed.
+    /// The connection failed, or the other end has read nothing for `WRITE_TIMEOUT`.
     #[error("cannot write: {0}")]
     Io(#[from] io::Error),
 }
@@ -100,7 +98,8 @@ struct Inner {
     aborted: Event,          // wakes the writer in the middle of a frame
     drained: Event,          // wakes tasks that wait for room
     room_hook: RefCell<Option<RoomHook>>,
-    refused: Cell<bool>, // a frame was refused since the queue last had room
+    kept: Cell<Option<Kept>>, // by the other end, of a body that is still to come
+    refused: Cell<bool>,      // a frame was refused since the queue last had room
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -124,7 +123,7 @@ struct Segment {
 
 impl Segment {
     fn length(&self) -> usize {
-        self.bytes.len() + self.body.as_ref().map_or(0, |body| body.length as usize)
+        self.bytes.len() + self.body.as_ref().map_or(0, |body| (body.length - body.omitted) as usize)
     }
 }
 
@@ -159,6 +158,7 @@ impl Outbox {
             aborted: Event::new(),
             drained: Event::new(),
             room_hook: RefCell::new(None),
+            kept: Cell::new(None),
             refused: Cell::new(false),
         };
         Outbox { inner: Rc::new(inner) }
@@ -178,7 +178,7 @@ impl Outbox {
         }
         let body_bytes = body.as_ref().map_or(0, |body| u64::from(body.length));
         // Dropped only after the queue is free again, since that may wake tasks.
-        let (body, copied) = match body {
+        let (mut body, mut copied) = match body {
             Some(body) if body_bytes <= BODY_COPIED_BYTES_MAX as u64 => (None, Some(body)),
             body => (body, None),
         };
@@ -193,6 +193,13 @@ impl Outbox {
             let before = segment.length();
             encode(&mut segment.bytes);
             assert!(segment.bytes.len() >= before + FRAME_HEADER_BYTES, "not a frame");
+            if let Some(body) = body.as_mut().or(copied.as_mut())
+                && let Some(kept) = inner.kept.get()
+                && kept.omit_from(&mut segment.bytes[before..])
+            {
+                body.omitted = kept.bytes;
+                inner.kept.set(None);
+            }
             copied.iter().for_each(|body| segment.bytes.extend_from_slice(body.payload()));
             segment.body = body;
             segment.body_bytes += body_bytes;
@@ -203,6 +210,16 @@ impl Outbox {
         inner.frames.set(inner.frames.get() + 1);
         inner.changed.notify();
         Ok(())
+    }
+
+    /// The other end has the beginning of a body: it is omitted when that body is taken. Replaces the one before.
+    pub fn omit(&self, kept: Kept) {
+        self.inner.kept.set(Some(kept));
+    }
+
+    /// What is still to be omitted.
+    pub fn kept(&self) -> Option<Kept> {
+        self.inner.kept.get()
     }
 
     /// Bytes not yet written, bodies included.
@@ -342,7 +359,6 @@ impl Inner {
 
     /// Writes a piece of the batch. Returns its bytes (0 if aborted meanwhile), and whether it had to wait.
     async fn write_some(&self, stream: &Stream, batch: &VecDeque<Segment>) -> Result<(usize, bool), WriteError> {
-        let mut deadline = None;
         let mut waited = false;
         let written = poll_fn(|context| {
             if self.state.get() == State::Closed {
@@ -356,8 +372,7 @@ impl Inner {
                 Poll::Pending => {
                     waited = true;
                     self.aborted.register(context);
-                    let deadline = deadline.get_or_insert_with(|| Deadline::after(WRITE_TIMEOUT));
-                    deadline.poll(context).map(|()| Err(WriteError::TimedOut(WRITE_TIMEOUT)))
+                    Poll::Pending
                 }
             }
         })

@@ -69,6 +69,13 @@ pub enum PeerEvent {
         /// For people.
         text: String,
     },
+    /// The other end says that it is still receiving what was sent a while ago.
+    Pulse {
+        /// The other end.
+        to: Address,
+        /// The lane of the link.
+        lane: Lane,
+    },
     /// The queue of a link that had answered `Full` is less than half full again.
     Room {
         /// The other end.
@@ -208,11 +215,14 @@ impl Peers {
         let identity = PeerIdentity { cluster, incarnation, ..self.inner.identity.get() };
         self.inner.identity.set(identity);
         let links = self.inner.links.take();
-        for link in links.into_values() {
-            let dropped = link.outbox.queued_frames();
-            link.outbox.abort();
-            self.inner.count(|stats| stats.dropped += dropped as u64);
-        }
+        links.values().for_each(|link| self.inner.abort(link));
+    }
+
+    /// Closes the links that carry bytes to `node`, and drops their queues. The next message dials again.
+    pub fn hang_up(&self, node: NodeId) {
+        let is_meant = |&(to, lane): &(Address, Lane), _: &mut Rc<Link>| to.node == node && lane != Lane::Control;
+        let links: Vec<_> = self.inner.links.borrow_mut().extract_if(is_meant).collect();
+        links.iter().for_each(|(_, link)| self.inner.abort(link));
     }
 
     /// Closes all links and ends their tasks. After that nothing is sent.
@@ -251,6 +261,12 @@ impl Inner {
         let mut stats = self.stats.get();
         change(&mut stats);
         self.stats.set(stats);
+    }
+
+    fn abort(&self, link: &Link) {
+        let dropped = link.outbox.queued_frames();
+        link.outbox.abort();
+        self.count(|stats| stats.dropped += dropped as u64);
     }
 
     fn hello(&self, link: &Link) -> PeerHello {
@@ -359,7 +375,9 @@ async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
                     inner.addresses.borrow().get(&link.to.node).is_some_and(|known| known.rules_out(&address))
                 };
                 let moved = announced.until(|| inner.upgrade().is_some_and(is_wrong).then_some(ReadError::Closed));
-                let end = carry(opened, &link.outbox, moved).await;
+                let pulse = PeerEvent::Pulse { to: link.to, lane: link.lane };
+                let on_pulse = || inner.upgrade().into_iter().for_each(|inner| (inner.on_event)(pulse.clone()));
+                let end = carry(opened, &link.outbox, moved, on_pulse).await;
                 if begun.elapsed() < REDIAL_PAUSE_MAX {
                     // Do not dial in a tight loop if the other end welcomes and closes at once.
                     pause = REDIAL_PAUSE_MIN;
@@ -373,21 +391,30 @@ async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
 }
 
 /// Ends with the connection, or when the node has `moved`.
-async fn carry(opened: Opened, outbox: &Outbox, moved: impl Future<Output = ReadError>) -> ConnectionEnd {
+async fn carry(
+    opened: Opened,
+    outbox: &Outbox,
+    moved: impl Future<Output = ReadError>,
+    on_pulse: impl Fn(),
+) -> ConnectionEnd {
     let Opened { connection, mut reader, credit } = opened;
     outbox.restart(credit);
-    connection.carry(outbox, or(hear_credit(&mut reader, outbox), moved)).await
+    connection.carry(outbox, or(hear_credit(&mut reader, outbox, credit, on_pulse), moved)).await
 }
 
 /// Applies the credit that the listener grants, until the link ends.
-async fn hear_credit(reader: &mut FrameReader, outbox: &Outbox) -> ReadError {
+async fn hear_credit(reader: &mut FrameReader, outbox: &Outbox, mut credit: u64, on_pulse: impl Fn()) -> ReadError {
     loop {
         let frame = match reader.next(&FreshBuffers).await {
             Ok(frame) => frame,
             Err(error) => return error,
         };
         match decode_link_credit(&frame.header, frame.meta) {
-            Ok(grant) => outbox.limit_credit(grant.credit),
+            Ok(grant) if grant.credit <= credit => on_pulse(),
+            Ok(grant) => {
+                credit = grant.credit;
+                outbox.limit_credit(credit);
+            }
             Err(error) => return error.into(),
         }
     }

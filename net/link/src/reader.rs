@@ -9,24 +9,23 @@
 //!
 //! A malformed frame ends the connection: after any `ReadError` the reader must not be used again.
 
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::io;
-use std::task::Poll;
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_lite::future::poll_once;
 use glommio::allocate_dma_buffer_global;
 use glommio::io::DmaBuffer;
 use proto::checksum::Sums;
 use proto::codec::DecodeError;
-use proto::frame::{BodyMismatch, FRAME_HEADER_BYTES, FrameError, FrameHeader, FrameLimits};
+use proto::frame::{BodyMismatch, FRAME_HEADER_BYTES, FrameError, FrameHeader, FrameLimits, Kept};
 use proto::ids::Address;
 use proto::limits::{BLOCK_BYTES, CHUNK_HEADER_BYTES};
 
+use crate::arrival::Arrival;
 use crate::credit::{CreditExceeded, CreditGuard, CreditMeter};
-use crate::limits::{
-    BODY_COPIED_BYTES_MAX, BREATH_BYTES, FRAME_TIMEOUT, PIECE_BYTES, READ_AHEAD_BYTES, READ_AHEAD_CHUNK_BYTES,
-};
-use crate::local::{Deadline, breathe};
+use crate::limits::{BODY_COPIED_BYTES_MAX, PIECE_BYTES, READ_AHEAD_BYTES, READ_AHEAD_CHUNK_BYTES};
 use crate::stream::Stream;
 
 /// Provides the buffers into which bodies are received.
@@ -37,6 +36,17 @@ pub trait BufferSource {
     /// A buffer with room for the header sector and `payload_bytes`, laid out as a chunk: the header sector and the
     /// bytes after the payload are zero. This may wait for memory; the connection is not read meanwhile.
     fn take(&self, payload_bytes: usize) -> impl Future<Output = Self::Buffer>;
+
+    /// The body of this frame is slow to arrive. Its buffer must not keep other connections from getting one.
+    fn on_slow(&self, _header: &FrameHeader, _meta: &[u8], _buffer: &mut Self::Buffer) {}
+
+    /// The connection ended in the middle of a body. `buffer` has its beginning.
+    fn on_cut(&self, _kept: Kept, _buffer: Self::Buffer) {}
+
+    /// The buffer of `on_cut`, if the other end was told of it.
+    fn take_kept(&self, _kept: Kept) -> Option<Self::Buffer> {
+        None
+    }
 }
 
 /// Allocates each buffer anew: for connections that seldom have bodies, for measurements and for tests.
@@ -109,8 +119,8 @@ pub enum ReadError {
     /// The sender had no credit for the body.
     #[error(transparent)]
     Credit(#[from] CreditExceeded),
-    /// A frame began and was not complete in time.
-    #[error("a frame was not complete after {0:?}")]
+    /// A frame began, or an answer was due, and nothing more came.
+    #[error("nothing has arrived for {0:?}")]
     TimedOut(Duration),
     /// The connection failed.
     #[error("cannot read: {0}")]
@@ -130,7 +140,7 @@ pub struct ReadStats {
 
 /// Reads the frames of one connection.
 pub struct FrameReader {
-    input: Input,
+    input: Arrival,
     limits: FrameLimits,
     meter: Option<CreditMeter>,
     ahead: Box<[u8]>,
@@ -144,7 +154,7 @@ pub struct FrameReader {
 impl FrameReader {
     pub(crate) fn new(stream: Stream, limits: FrameLimits) -> FrameReader {
         FrameReader {
-            input: Input { stream, timeout: FRAME_TIMEOUT, deadline: None, hurried: false, busy_bytes: 0 },
+            input: Arrival::new(stream),
             limits,
             meter: None,
             ahead: vec![0; READ_AHEAD_BYTES].into_boxed_slice(),
@@ -162,9 +172,16 @@ impl FrameReader {
         self
     }
 
-    /// Frames must be complete within `timeout` instead of `FRAME_TIMEOUT`.
+    /// A frame that has begun must get another byte within `timeout` instead of `FRAME_TIMEOUT`.
     pub fn with_frame_timeout(mut self, timeout: Duration) -> FrameReader {
         self.input.timeout = timeout;
+        self
+    }
+
+    /// While frames are slow to arrive, or one follows the other without a pause, calls `on_pulse` every `PULSE_INTERVAL` with the
+    /// bytes that arrived, if any did.
+    pub fn with_pulse(mut self, on_pulse: impl Fn(u64) + 'static) -> FrameReader {
+        self.input.on_pulse = Some(Box::new(on_pulse));
         self
     }
 
@@ -177,8 +194,7 @@ impl FrameReader {
     ///
     /// If the returned future is dropped before it is done, bytes may be lost: then drop the connection, too.
     pub async fn next<S: BufferSource>(&mut self, buffers: &S) -> Result<Frame<'_, S::Buffer>, ReadError> {
-        self.input.deadline = None;
-        self.input.hurried = self.tail > self.head;
+        self.input.is_inside_frame = self.tail > self.head;
         self.fill(FRAME_HEADER_BYTES).await?;
         let bytes = self.ahead[self.head..].first_chunk().expect("fill read a whole header");
         let header = FrameHeader::parse(bytes, self.limits)?;
@@ -192,19 +208,17 @@ impl FrameReader {
         let body = match header.body_bytes() {
             0 => None,
             length => {
-                let buffer = buffers.take(length).await;
-                // The time spent waiting for memory does not count against the sender.
-                self.input.deadline = None;
                 self.large_bodies = length > BODY_COPIED_BYTES_MAX;
-                Some(self.take_body(&header, buffer, credit).await?)
+                Some(self.take_body((&header, meta_at), buffers, credit).await?)
             }
         };
         self.stats.frames += 1;
-        let meta = match meta_at {
-            Some(at) => &self.ahead[at..at + header.meta_bytes()],
-            None => &self.meta[..],
-        };
-        Ok(Frame { header, meta, body })
+        Ok(Frame { header, meta: self.meta_of(&header, meta_at), body })
+    }
+
+    /// The meta that `take_meta` took.
+    fn meta_of(&self, header: &FrameHeader, at: Option<usize>) -> &[u8] {
+        at.map_or(&self.meta, |at| &self.ahead[at..at + header.meta_bytes()])
     }
 
     /// Reads until `ahead` has at least `bytes` unused bytes, in one piece.
@@ -250,29 +264,46 @@ impl FrameReader {
         Ok(None)
     }
 
-    async fn take_body<B: AsMut<[u8]>>(
-        &mut self,
-        header: &FrameHeader,
-        mut buffer: B,
-        credit: Option<CreditGuard>,
-    ) -> Result<ReceivedBody<B>, ReadError> {
-        let length = header.body_bytes();
-        let bytes = buffer.as_mut();
-        assert!(bytes.len() >= CHUNK_HEADER_BYTES + length, "a buffer of {} bytes for {length}", bytes.len());
-        let payload = &mut bytes[CHUNK_HEADER_BYTES..CHUNK_HEADER_BYTES + length];
-
-        let mut sums = Sums::new();
-        let copied = length.min(self.tail - self.head);
-        payload[..copied].copy_from_slice(&self.ahead[self.head..self.head + copied]);
-        self.head += copied;
-        sums.update(&payload[..copied]);
-        let mut filled = copied;
-        while filled < length {
-            let end = length.min(filled + PIECE_BYTES);
-            let read = self.input.read(&mut payload[filled..end]).await?;
-            sums.update(&payload[filled..filled + read]);
-            filled += read;
+    /// The buffer for a body: a new one, or the one that has its beginning.
+    async fn buffer_for<S: BufferSource>(&mut self, header: &FrameHeader, source: &S) -> Result<S::Buffer, ReadError> {
+        if let Some(kept) = header.omitted() {
+            return source.take_kept(kept).ok_or_else(|| header.omits_too_much().into());
         }
+        let mut taking = pin!(source.take(header.body_bytes()));
+        if let Some(buffer) = poll_once(&mut taking).await {
+            return Ok(buffer);
+        }
+        self.input.restart();
+        Ok(taking.await)
+    }
+
+    async fn take_body<S: BufferSource>(
+        &mut self,
+        (header, meta_at): (&FrameHeader, Option<usize>),
+        source: &S,
+        credit: Option<CreditGuard>,
+    ) -> Result<ReceivedBody<S::Buffer>, ReadError> {
+        let (length, omitted) = (header.body_bytes(), header.omitted().map_or(0, |kept| kept.bytes as usize));
+        let buffer = Some(self.buffer_for(header, source).await?);
+        let copied = (length - omitted).min(self.tail - self.head);
+        let mut body = Arriving { source, header, buffer, filled: omitted + copied };
+        let payload = &mut body.buffer().as_mut()[CHUNK_HEADER_BYTES..][..length];
+        payload[omitted..omitted + copied].copy_from_slice(&self.ahead[self.head..self.head + copied]);
+        self.head += copied;
+        let mut sums = Sums::new();
+        sums.update(&payload[..omitted + copied]);
+        let mut is_slow = false;
+        while body.filled < length {
+            let filled = body.filled;
+            let piece = &mut body.buffer().as_mut()[CHUNK_HEADER_BYTES..][filled..length.min(filled + PIECE_BYTES)];
+            let read = self.input.read(piece).await?;
+            sums.update(&piece[..read]);
+            body.filled += read;
+            if read == 0 && !std::mem::replace(&mut is_slow, true) {
+                source.on_slow(header, self.meta_of(header, meta_at), body.buffer());
+            }
+        }
+        let buffer = body.buffer.take().expect("it is only taken here");
         self.stats.body_bytes += length as u64;
         self.stats.body_bytes_copied += copied as u64;
         let (found, crc64) = sums.finish();
@@ -285,39 +316,24 @@ impl FrameReader {
     }
 }
 
-/// Reads the bytes of the connection. Ends frames that take too long, and lets the other tasks of this core run.
-struct Input {
-    stream: Stream,
-    timeout: Duration,
-    deadline: Option<Deadline>, // for the rest of the frame; set when it makes this task wait for the first time
-    hurried: bool,              // the first byte of a frame has arrived: the rest must come in time
-    busy_bytes: usize,          // read since this task last waited
+/// A body that is arriving. If it is dropped before it is complete, its source gets what arrived.
+struct Arriving<'a, S: BufferSource> {
+    source: &'a S,
+    header: &'a FrameHeader,
+    buffer: Option<S::Buffer>, // until the body is complete
+    filled: usize,
 }
 
-impl Input {
-    /// Reads at least one byte. In the middle of a frame it waits no longer than the deadline.
-    async fn read(&mut self, into: &mut [u8]) -> Result<usize, ReadError> {
-        assert!(!into.is_empty());
-        if self.busy_bytes >= BREATH_BYTES {
-            self.busy_bytes = 0;
-            breathe().await;
+impl<S: BufferSource> Arriving<'_, S> {
+    fn buffer(&mut self) -> &mut S::Buffer {
+        self.buffer.as_mut().expect("it is only taken at the end")
+    }
+}
+
+impl<S: BufferSource> Drop for Arriving<'_, S> {
+    fn drop(&mut self) {
+        if let (Some(buffer), Some(kept)) = (self.buffer.take(), self.header.kept(self.filled)) {
+            self.source.on_cut(kept, buffer);
         }
-        let read = poll_fn(|context| match self.stream.poll_read(context, into) {
-            Poll::Ready(Ok(0)) if self.hurried => Poll::Ready(Err(ReadError::Truncated)),
-            Poll::Ready(Ok(0)) => Poll::Ready(Err(ReadError::Closed)),
-            Poll::Ready(read) => Poll::Ready(read.map_err(ReadError::Io)),
-            Poll::Pending => {
-                self.busy_bytes = 0;
-                if !self.hurried {
-                    return Poll::Pending;
-                }
-                let deadline = self.deadline.get_or_insert_with(|| Deadline::after(self.timeout));
-                deadline.poll(context).map(|()| Err(ReadError::TimedOut(self.timeout)))
-            }
-        })
-        .await?;
-        self.hurried = true;
-        self.busy_bytes += read;
-        Ok(read)
     }
 }

@@ -3,7 +3,7 @@
 //! Both use the same glommio stream, each with its own readiness; a borrow lasts for one poll. Without encryption, reads go
 //! straight into the given memory. With it, each byte is copied once more in either direction.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::Shutdown;
@@ -17,13 +17,14 @@ use glommio::net::TcpStream;
 use proto::tunnel::Tunnel;
 use socket2::{Socket, TcpKeepalive};
 
-use crate::limits::{ENCRYPTED_BYTES_MAX, KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, KEEPALIVE_PROBES};
+use crate::limits::{ENCRYPTED_BYTES_MAX, KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, WRITE_TIMEOUT};
 
 /// The connection, shared by its reader and its writer.
 #[derive(Clone)]
 pub(crate) struct Stream {
     tcp: Rc<RefCell<TcpStream>>,
     secure: Option<Rc<RefCell<Secure>>>,
+    received: Cell<u64>, // bytes that this clone took from the socket
 }
 
 /// An encrypted connection.
@@ -38,7 +39,7 @@ impl Stream {
         let socket = Socket::from(descriptor);
         set_options(&socket)?;
         let secure = tunnel.map(|tunnel| Rc::new(RefCell::new(Secure { tunnel, taken: 0 })));
-        Ok(Stream { tcp: Rc::new(RefCell::new(TcpStream::from(socket))), secure })
+        Ok(Stream { tcp: Rc::new(RefCell::new(TcpStream::from(socket))), secure, received: Cell::new(0) })
     }
 
     /// Reads some bytes. 0 means that the other end has closed, or that `into` is empty.
@@ -58,7 +59,19 @@ impl Stream {
     }
 
     fn poll_receive(&self, context: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.tcp.borrow_mut()).poll_read(context, into)
+        let received = ready!(Pin::new(&mut *self.tcp.borrow_mut()).poll_read(context, into))?;
+        self.received.set(self.received.get() + received as u64);
+        Poll::Ready(Ok(received))
+    }
+
+    /// Bytes received so far, including those that cannot be decrypted yet.
+    pub(crate) fn received(&self) -> u64 {
+        self.received.get()
+    }
+
+    /// After `Pending`: whether bytes have arrived that can only be decrypted together with further ones.
+    pub(crate) fn is_inside_record(&self) -> bool {
+        self.secure.as_ref().is_some_and(|secure| secure.borrow().tunnel.is_inside_record())
     }
 
     /// Writes some bytes of `slices`. After `Pending` the next call must have the same bytes.
@@ -93,10 +106,9 @@ impl Stream {
     }
 }
 
-/// Sends small frames without delay, and has the kernel probe whether the other machine is still there.
+/// Sends small frames without delay, and has the kernel end the connection when the other end is gone or takes nothing.
 fn set_options(socket: &Socket) -> io::Result<()> {
     socket.set_tcp_nodelay(true)?;
-    let keepalive =
-        TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL).with_retries(KEEPALIVE_PROBES);
-    socket.set_tcp_keepalive(&keepalive)
+    socket.set_tcp_user_timeout(Some(WRITE_TIMEOUT))?;
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL))
 }

@@ -6,10 +6,11 @@ use super::{
     receiver_names, seal,
 };
 use crate::client::{Begin, ClientReply, ClientRequest, ImageHead, NodeStatus, Target};
+use crate::frame::Kept;
 use crate::inboxes::{InboxStatus, WaitingImage};
 use crate::limits::{
-    CORES_MAX, CREDENTIALS_BYTES_MAX, GRANTS_PAGE, HOLDERS_MAX, INBOXES_MAX, LINKS_MAX, PROBE_BYTES_MAX, RECEIVERS_MAX,
-    WAITING_PAGE,
+    CORES_MAX, CREDENTIALS_BYTES_MAX, FRAME_BODY_BYTES_MAX, GRANTS_PAGE, HOLDERS_MAX, INBOXES_MAX, LINKS_MAX,
+    PROBE_BYTES_MAX, RECEIVERS_MAX, WAITING_PAGE,
 };
 use crate::links::OUTBOXES;
 use crate::name::check_prefix;
@@ -64,6 +65,14 @@ impl ClientRequest {
             | ClientRequest::Grants { .. }
             | ClientRequest::Ping => Ok(()),
         }
+    }
+}
+
+impl Kept {
+    /// Whether the message keeps the rules.
+    pub fn check(&self) -> Result<(), CheckError> {
+        length("length", self.length as usize, 2, FRAME_BODY_BYTES_MAX)?;
+        length("bytes", self.bytes as usize, 1, self.length as usize - 1)
     }
 }
 

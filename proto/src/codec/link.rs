@@ -4,7 +4,7 @@ use flatbuffers::WIPOffset;
 
 use super::parts::{put_text, take_refusal, take_text};
 use super::{DecodeError, Encoder, check_meta, root};
-use crate::frame::{BodyHead, FrameHeader, Kind};
+use crate::frame::{BodyHead, FrameHeader, Kept, Kind};
 use crate::generated::link as wire;
 use crate::ids::Incarnation;
 use crate::peer::{Lane, LinkCredit, PeerHello, PeerWelcome};
@@ -99,6 +99,25 @@ pub fn decode_link_credit(header: &FrameHeader, meta: &[u8]) -> Result<LinkCredi
     check_meta(header, meta)?;
     let Kind::LinkCredit = header.kind() else { return Err(DecodeError::KindUnexpected { kind: header.kind() }) };
     Ok(LinkCredit { credit: root::<wire::Credit<'_>>(meta)?.credit() })
+}
+
+/// Appends the frame for `kept` to `out`.
+pub fn encode_kept(encoder: &mut Encoder, kept: Kept, out: &mut Vec<u8>) {
+    debug_assert_eq!(kept.check(), Ok(()), "{kept:?}");
+    encoder.start();
+    let Kept { length, crc32, bytes } = kept;
+    let root = wire::Kept::create(&mut encoder.builder, &wire::KeptArgs { length, crc32, bytes });
+    finish(encoder, Kind::LinkKept, root, out);
+}
+
+/// Decodes what the other end has kept of a body.
+pub fn decode_kept(header: &FrameHeader, meta: &[u8]) -> Result<Kept, DecodeError> {
+    check_meta(header, meta)?;
+    let Kind::LinkKept = header.kind() else { return Err(DecodeError::KindUnexpected { kind: header.kind() }) };
+    let m = root::<wire::Kept<'_>>(meta)?;
+    let kept = Kept { length: m.length(), crc32: m.crc32(), bytes: m.bytes() };
+    kept.check()?;
+    Ok(kept)
 }
 
 fn finish<T>(encoder: &mut Encoder, kind: Kind, root: WIPOffset<T>, out: &mut Vec<u8>) {

@@ -586,6 +586,136 @@ impl ::core::fmt::Debug for Credit<'_> {
       ds.finish()
   }
 }
+pub enum KeptOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Kept<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Kept<'a> {
+  type Inner = Kept<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Kept<'a> {
+  pub const VT_LENGTH: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CRC32: ::flatbuffers::VOffsetT = 6;
+  pub const VT_BYTES: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Kept { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args KeptArgs
+  ) -> ::flatbuffers::WIPOffset<Kept<'bldr>> {
+    let mut builder = KeptBuilder::new(_fbb);
+    builder.add_bytes(args.bytes);
+    builder.add_crc32(args.crc32);
+    builder.add_length(args.length);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn length(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Kept::VT_LENGTH, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn crc32(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Kept::VT_CRC32, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Kept::VT_BYTES, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Kept<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u32>("length", Self::VT_LENGTH, false)?
+     .visit_field::<u32>("crc32", Self::VT_CRC32, false)?
+     .visit_field::<u32>("bytes", Self::VT_BYTES, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct KeptArgs {
+    pub length: u32,
+    pub crc32: u32,
+    pub bytes: u32,
+}
+impl<'a> Default for KeptArgs {
+  #[inline]
+  fn default() -> Self {
+    KeptArgs {
+      length: 0,
+      crc32: 0,
+      bytes: 0,
+    }
+  }
+}
+
+pub struct KeptBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> KeptBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_length(&mut self, length: u32) {
+    self.fbb_.push_slot::<u32>(Kept::VT_LENGTH, length, 0);
+  }
+  #[inline]
+  pub fn add_crc32(&mut self, crc32: u32) {
+    self.fbb_.push_slot::<u32>(Kept::VT_CRC32, crc32, 0);
+  }
+  #[inline]
+  pub fn add_bytes(&mut self, bytes: u32) {
+    self.fbb_.push_slot::<u32>(Kept::VT_BYTES, bytes, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> KeptBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    KeptBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Kept<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Kept<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Kept");
+      ds.field("length", &self.length());
+      ds.field("crc32", &self.crc32());
+      ds.field("bytes", &self.bytes());
+      ds.finish()
+  }
+}
 }  // pub mod link
 
 #[allow(unused_imports, dead_code)]

@@ -32,4 +32,5 @@ mod seals;
 mod sending;
 mod setup;
 mod snapshots;
+mod stalls;
 mod storage;

@@ -50,6 +50,8 @@ pub struct Checks {
     pub copies_min: usize,
     /// How often other nodes voted from then on.
     pub elected: u64,
+    /// How often a node was marked as down.
+    pub marked_down: u64,
     /// Checks made.
     pub made: u64,
     /// Copies that records declare lost.
@@ -98,6 +100,7 @@ impl Checks {
         Checks {
             copies_min: (voters as usize).div_ceil(2),
             elected: 0,
+            marked_down: 0,
             made: 0,
             lost: 0,
             leaders: BTreeMap::new(),
@@ -247,6 +250,7 @@ impl Checks {
                     *life = incarnation;
                 }
             }
+            RecordBody::RingChange { up: false, .. } => self.marked_down += 1,
             RecordBody::Lost(lost) => {
                 // A holder must not give up copies that it still has.
                 self.made += 1;

@@ -1,7 +1,7 @@
 //! A deterministic simulation of whole clusters: the real logic and client sessions; everything else is simulated.
 //!
 //! Each run has one thread and one seed. `world` keeps time and events and carries out effects; `node` has the processes,
-//! `disk` their disks, `network` their connections. `user` has senders and receivers, `clerk` an operator. `faults` go
+//! `disk` their disks, `network` their connections, with `credit` and slow `lines`. `user` has senders and receivers, `clerk` an operator. `faults` go
 //! wrong, `checks` must hold after every step, and `scenario` is a whole run. `shrink` reduces a failing run. `mutants`
 //! are wrong decisions that must be caught.
 
@@ -10,8 +10,10 @@ mod book;
 mod checks;
 mod clerk;
 mod clock;
+mod credit;
 mod disk;
 pub mod faults;
+pub mod lines;
 pub mod links;
 mod members;
 pub mod mutants;

@@ -5,14 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::seam::io::{BodyRef, BufId, Caller, ConnId, Input};
+use logic::seam::io::{BodyRef, Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{Address, CoreId, NodeId};
 use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::peer::{Lane, PeerMessage};
 
+use crate::credit::Payer;
 use crate::disk::Facts;
 use crate::faults::Fault;
+use crate::lines::Pulse;
 use crate::world::{Event, Heard, Wire, World};
 
 /// Links and connections, and what blocks them.
@@ -23,9 +25,8 @@ pub(crate) struct Network {
     lanes: BTreeMap<(Address, Address, Lane), u64>, // last arrival, to keep the order of a lane
     conns: BTreeMap<ConnId, Conn>,
     next_conn: u64,
-    uploads: BTreeMap<BufId, ConnId>, // buffers whose bytes count against a sender's credit
-    cut: BTreeSet<(NodeId, NodeId)>,  // from, to: all messages are lost
-    is_holder_lane_cut: bool,         // everywhere
+    cut: BTreeSet<(NodeId, NodeId)>,          // from, to: all messages are lost
+    is_holder_lane_cut: bool,                 // everywhere
     clogged: BTreeMap<(NodeId, NodeId), u64>, // from, to: extra delay
     told_unreachable: BTreeMap<(NodeId, NodeId), u64>,
     sent: BTreeMap<NodeId, Sent>,
@@ -122,9 +123,18 @@ impl World {
         }
     }
 
+    /// `Effect::HangUp`. What is not on the line yet is dropped.
+    pub(crate) fn hang_up_on(&mut self, from: Address, node: NodeId) {
+        self.drop_waiting(|source, to| source == from && to.node == node);
+        let is_meant = |to: &Address, wire: &Wire| wire.from == from && to.node == node && wire.lane != Lane::Control;
+        self.events.retain(|_, event| !matches!(event, Event::Input { to, input, .. } if is_meant(to, input)));
+        self.network.lanes.retain(|(source, to, lane), _| (*source, to.node) != (from, node) || *lane == Lane::Control);
+    }
+
     /// `Effect::Send` to another core.
     pub(crate) fn send(&mut self, from: Address, to: Address, lane: Lane, message: PeerMessage, body: Option<BodyRef>) {
         let facts = body.map(|body| self.facts(from, body.buf));
+        let dues = body.filter(|_| lane == Lane::Store).and_then(|body| self.buffer(from, body.buf).dues.clone());
         let incarnation = self.nodes[&from.node].lives.incarnation;
         if let PeerMessage::Raft(message) = &message {
             let node = &self.nodes[&from.node];
@@ -138,7 +148,7 @@ impl World {
             return;
         }
         if from.node == to.node {
-            let wire = Wire { from, incarnation, link: 0, lane, message, facts };
+            let wire = Wire { from, incarnation, link: 0, lane, message, facts, dues };
             let delay = self.random.within(5, 30);
             return self.carry(to, wire, delay, true);
         }
@@ -146,7 +156,7 @@ impl World {
         sent.all += 1;
         sent.beats += u64::from(matches!(message, PeerMessage::Beat { .. }));
         let link = self.network.link(from.node, to.node);
-        let wire = Wire { from, incarnation, link, lane, message, facts };
+        let wire = Wire { from, incarnation, link, lane, message, facts, dues };
         if self.is_hit(self.rates.loss, Fault::Loss) {
             self.trace.add(self.now_us, || format!("lost: {to} {wire:?}"));
             return;
@@ -159,7 +169,14 @@ impl World {
         let delay = self.random.within(50, 600) + clogged_us;
         let overtakes = self.is_hit(self.rates.reorder, Fault::Reorder);
         let late_us = if overtakes { self.random.within(0, 20_000) } else { 0 };
-        self.carry(to, wire, delay + late_us, !overtakes);
+        let bytes = facts.map_or(0, |facts| u64::from(facts.length));
+        self.lines.node_bytes += bytes;
+        let (hearer, at) = if lane == Lane::Store { (from, to) } else { (to, from) };
+        let pulse = Pulse::Lane { to: hearer, start: self.nodes[&hearer.node].start, at, lane };
+        let free_us =
+            self.network.lanes.get(&(from, to, lane)).filter(|_| bytes > 0 && self.lines.nodes.bytes_per_second > 0);
+        let line_us = self.cross(self.lines.nodes, bytes, free_us.copied().unwrap_or(0), pulse) - self.now_us;
+        self.carry(to, wire, delay + late_us + line_us, !overtakes);
     }
 
     fn is_hit(&mut self, rate: u64, fault: Fault) -> bool {
@@ -214,8 +231,12 @@ impl World {
     pub fn request(&mut self, conn: ConnId, request: ClientRequest, facts: Option<Facts>) {
         let delay = self.random.within(20, 300);
         let now_us = self.now_us;
-        let Some(state) = self.network.open_conn(conn) else { return };
-        state.last_us = (now_us + delay).max(state.last_us + 1);
+        let Some(free_us) = self.network.open_conn(conn).map(|state| state.last_us) else { return };
+        let bytes = facts.map_or(0, |facts| u64::from(facts.length));
+        self.lines.client_bytes += bytes;
+        let crossed_us = self.cross(self.lines.clients, bytes, free_us, Pulse::Client(conn));
+        let state = self.network.open_conn(conn).expect("it was open above");
+        state.last_us = (now_us + self.lines.clients.delay_us + delay).max(crossed_us + 1);
         let wait = state.last_us - now_us;
         self.after(wait, Event::Request { conn, request: Box::new(request), facts });
     }
@@ -270,10 +291,7 @@ impl World {
             let request = Box::new(request);
             return self.after(until_us - self.now_us, Event::Request { conn, request, facts });
         }
-        let body = facts.map(|facts| self.new_body(to, facts));
-        if let Some(body) = body {
-            self.network.uploads.insert(body.buf, conn);
-        }
+        let body = facts.map(|facts| self.new_body(to, facts, self.owe(Payer::Client(conn), facts.length.into())));
         let input = match request {
             ClientRequest::Hello { .. } => Input::ClientOpened { conn, hello: request, caller: Caller::Anyone },
             message => Input::Client { conn, message, body },
@@ -282,7 +300,7 @@ impl World {
     }
 
     pub(crate) fn tell_client(&mut self, conn: ConnId, event: Event) {
-        let delay = self.random.within(20, 300);
+        let delay = self.random.within(20, 300) + self.lines.clients.delay_us;
         let now_us = self.now_us;
         let Some(state) = self.network.open_conn(conn) else { return };
         state.last_back_us = (now_us + delay).max(state.last_back_us + 1);
@@ -303,11 +321,19 @@ impl World {
         self.heard.push(Heard::Closed(conn));
     }
 
-    /// The bytes have left the ingest's memory: their sender may send as many again.
-    pub(crate) fn give_credit(&mut self, buf: BufId, facts: Facts) {
-        let Some(conn) = self.network.uploads.remove(&buf) else { return };
+    /// Bytes of a client are arriving slowly. Its node repeats the credit, and tells logic.
+    pub(crate) fn pulse_client(&mut self, conn: ConnId) {
+        let Some(&mut Conn { to, start, .. }) = self.network.open_conn(conn) else { return };
+        if self.is_running(to.node, start) && self.nodes[&to.node].stopped_until_us <= self.now_us {
+            self.grant(conn, 0);
+            self.input(to, Input::ClientPulse { conn });
+        }
+    }
+
+    /// The transit of some bytes has ended: their sender may send as many again.
+    pub(crate) fn grant(&mut self, conn: ConnId, bytes: u64) {
         let Some(state) = self.network.conns.get_mut(&conn) else { return };
-        state.credit += u64::from(facts.length);
+        state.credit += bytes;
         let reply = Box::new(ClientReply::Credit { credit: state.credit });
         self.tell_client(conn, Event::Reply { conn, reply, facts: None });
     }

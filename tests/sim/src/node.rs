@@ -12,6 +12,7 @@ use logic::shard::Shard;
 use proto::ids::{Address, CoreId, LogIndex, NodeId};
 
 use crate::clock::Clock;
+use crate::credit::Dues;
 use crate::disk::{CoreDisk, Facts, GroupDisk, Tear};
 use crate::faults::Fault;
 use crate::mutants::Mutant;
@@ -35,7 +36,7 @@ const SPACE_INTERVAL_US: u64 = 1_000_000;
 /// A disk operation under way.
 #[derive(Debug)]
 pub(crate) enum Done {
-    ChunkWrite { ticket: Ticket, chunks: Vec<(Slot, Facts)> },
+    ChunkWrite { ticket: Ticket, chunks: Vec<(Slot, Facts)>, dues: Vec<Dues> },
     ChunkRead { ticket: Ticket, extent: Extent },
     File { file: FileId },
     FileOpen { file: FileId },
@@ -96,10 +97,18 @@ pub(crate) struct Node {
 /// A core's logic and the buffers it holds.
 pub(crate) struct Core {
     pub shard: Shard,
-    /// Each with the number of times that logic holds it.
-    pub buffers: BTreeMap<BufId, (Facts, u32)>,
+    pub buffers: BTreeMap<BufId, Buffer>,
     /// Its turn was postponed.
     pub is_turn_due: bool,
+}
+
+/// A chunk in memory.
+pub(crate) struct Buffer {
+    pub facts: Facts,
+    /// How often logic holds it.
+    pub holds: u32,
+    /// Until it is written or cached.
+    pub dues: Dues,
 }
 
 impl Node {
@@ -387,6 +396,7 @@ impl World {
         }
         node.group.snapshots.crash();
         self.close_conns_of(id);
+        self.drop_waiting(|from, to| from.node == id || to.node == id);
     }
 
     /// Corrupts data on the disk of a node. `true` if something was hit.
@@ -501,7 +511,8 @@ impl World {
         }
         let core = &mut node.cores[usize::from(at.core.0)];
         let input = match done {
-            Done::ChunkWrite { ticket, chunks } => {
+            Done::ChunkWrite { ticket, chunks, dues } => {
+                drop(dues);
                 chunks.into_iter().for_each(|(slot, facts)| core.write(slot, facts));
                 Input::ChunkWritten { ticket }
             }
@@ -516,7 +527,7 @@ impl World {
             Done::ChunkRead { ticket, extent } => {
                 let facts = core.read(extent).ok_or(DiskError::Unreadable);
                 let found = if is_refused(ticket) { Err(DiskError::Refused) } else { facts };
-                Input::ChunkRead { ticket, result: found.map(|facts| self.new_body(at, facts)) }
+                Input::ChunkRead { ticket, result: found.map(|facts| self.new_body(at, facts, None)) }
             }
             Done::File { file } => {
                 let no_descriptor = self.random.within(0, REFUSED_FILES) == 0;

@@ -230,6 +230,12 @@ impl Run {
         }
     }
 
+    /// The first sender sends one image to the first receiver.
+    pub(crate) fn submit_one(&mut self, length: u64) {
+        let want = self.book.want(Want { sender: 0, receivers: vec![0], length });
+        self.send(want);
+    }
+
     fn send(&mut self, want: usize) {
         let content = self.book.submit(want, self.world.now_us);
         let Want { sender, receivers, length } = self.book.wants[want].clone();
@@ -527,12 +533,16 @@ impl Run {
             self.pass(1_000_000);
             let left = self.world.under_way();
             let strangers = self.world.strangers();
-            if left.is_empty() && strangers.is_empty() && self.is_settled() {
+            let credit = self.world.held_credit();
+            if left.is_empty() && strangers.is_empty() && credit.is_empty() && self.is_settled() {
                 return;
             }
             self.empty_inbox_of_the_rude();
             if self.world.now_us >= deadline_us {
-                panic!("never released: {left:?}, no members: {strangers:?}\n{}", self.world.describe());
+                panic!(
+                    "never released: {left:?}, credit: {credit:?}, no members: {strangers:?}\n{}",
+                    self.world.describe()
+                );
             }
         }
     }

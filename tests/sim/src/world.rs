@@ -12,10 +12,12 @@ use proto::links::Relay;
 use proto::peer::{Lane, LeaderAnswer, PeerMessage};
 
 use crate::checks::Checks;
+use crate::credit::{Credit, Dues};
 use crate::disk::Facts;
 use crate::faults::{Counts, Fault, Rates};
+use crate::lines::{Lines, Pulse};
 use crate::network::Network;
-use crate::node::{Done, Node};
+use crate::node::{Buffer, Done, Node};
 use crate::random::Random;
 use crate::snapshots::SnapshotPart;
 use crate::trace::Trace;
@@ -33,6 +35,7 @@ const PULSE_US: u64 = 5_000;
 pub(crate) enum Event {
     /// Keeps time going when no process runs.
     Pulse,
+    Moving(Pulse),
     Tick {
         node: NodeId,
         start: u64,
@@ -89,7 +92,12 @@ impl Event {
             Event::Done { at, start, .. } | Event::Turn { at, start } | Event::Unreachable { at, start, .. } => {
                 Some((at.node, *start))
             }
-            Event::Pulse | Event::Reply { .. } | Event::Closed { .. } | Event::Request { .. } => None,
+            Event::Moving(Pulse::Lane { to, start, .. }) => Some((to.node, *start)),
+            Event::Pulse
+            | Event::Moving(Pulse::Client(_))
+            | Event::Reply { .. }
+            | Event::Closed { .. }
+            | Event::Request { .. } => None,
         }
     }
 }
@@ -103,6 +111,9 @@ pub(crate) struct Wire {
     pub lane: Lane,
     pub message: PeerMessage,
     pub facts: Option<Facts>,
+    /// Of whoever sent these bytes to `from`.
+    #[allow(dead_code, reason = "held for its Drop")]
+    pub dues: Dues,
 }
 
 /// What lies on the disks, for checks.
@@ -187,7 +198,10 @@ pub struct World {
     pub trace: Trace,
     pub(crate) plan: Plan,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
+    /// How slow and long the lines are.
+    pub lines: Lines,
     pub(crate) network: Network,
+    pub(crate) credit: Credit,
     pub(crate) events: BTreeMap<(u64, u64), Event>,
     next_event: u64,
     next_buf: u64,
@@ -223,7 +237,9 @@ impl World {
             trace: Trace::new(plan.trace_lines),
             plan,
             nodes: BTreeMap::new(),
+            lines: Lines::default(),
             network: Network::default(),
+            credit: Credit::default(),
             events: BTreeMap::new(),
             next_event: 0,
             next_buf: 1,
@@ -287,6 +303,7 @@ impl World {
             }
         }
         self.happen(event);
+        self.give_credit();
         std::mem::take(&mut self.heard)
     }
 
@@ -296,7 +313,9 @@ impl World {
         }
         match event {
             Event::Pulse => self.after(PULSE_US, Event::Pulse),
+            Event::Moving(pulse) => self.on_pulse(pulse),
             Event::Tick { node, start } => {
+                self.take_all_waiting(node);
                 for core in 0..self.plan.cores {
                     // A core may end the process.
                     if self.is_running(node, start) {
@@ -306,15 +325,7 @@ impl World {
                 let wait = self.nodes[&node].clock.real_us(TICK_US);
                 self.after(wait, Event::Tick { node, start });
             }
-            Event::Input { to, input, start } => {
-                let Wire { from, incarnation, link, message, facts, .. } = *input;
-                let body = facts.map(|facts| self.new_body(to, facts));
-                let dropped = self.dropped(to).filter(|_| matches!(message, PeerMessage::Raft(_)));
-                self.input(to, Input::Peer { from, incarnation, link, message, body });
-                if dropped.is_some() && dropped == self.dropped(to) {
-                    self.checks.taken((to.node, start), from.node, link);
-                }
-            }
+            Event::Input { to, input, start } => self.on_arrival(to, start, *input),
             Event::Done { at, done, .. } => self.finish(at, done),
             Event::Space { node, .. } => {
                 let room = Room { free_bytes: self.nodes[&node].room(), files: u64::MAX };
@@ -332,6 +343,18 @@ impl World {
             Event::Reply { conn, reply, facts } => self.hear_reply(conn, *reply, facts),
             Event::Closed { conn } => self.hear_closed(conn),
             Event::Request { conn, request, facts } => self.deliver_request(conn, *request, facts),
+        }
+    }
+
+    /// Gives a core a message. `dues` are those of its bytes.
+    pub(crate) fn take_wire(&mut self, to: Address, wire: Wire, dues: Dues) {
+        let Wire { from, incarnation, link, message, facts, .. } = wire;
+        let body = facts.map(|facts| self.new_body(to, facts, dues));
+        let (dropped, start) =
+            (self.dropped(to).filter(|_| matches!(message, PeerMessage::Raft(_))), self.nodes[&to.node].start);
+        self.input(to, Input::Peer { from, incarnation, link, message, body });
+        if dropped.is_some() && dropped == self.dropped(to) {
+            self.checks.taken((to.node, start), from.node, link);
         }
     }
 
@@ -519,19 +542,21 @@ impl World {
             }
             Effect::ClientClose { conn } => return self.tell_client(conn, Event::Closed { conn }),
             Effect::Release { buf } => return self.release(at, buf),
+            Effect::Cached { buf } => return drop(self.buffer(at, buf).dues.take()),
+            Effect::HangUp { node } => return self.hang_up_on(at, node),
             Effect::ChunkWrite { ticket, extent, chunks } => {
+                let dues = chunks.iter().map(|(buf, _)| self.buffer(at, *buf).dues.take()).collect();
                 let signature = self.nodes[&at.node].cores[usize::from(at.core.0)].files[&extent.file].signature;
                 let mut block = extent.block;
                 let chunks = chunks.into_iter().map(|(buf, slot)| {
                     let facts = self.facts(at, buf);
-                    self.give_credit(buf, facts);
                     let slot = Slot::decode(&slot, extent.file, block, signature).expect("each chunk has its slot");
                     block += slot.extent.blocks;
                     (slot, facts)
                 });
                 let chunks = chunks.collect();
                 assert_eq!(block, extent.block + extent.blocks, "the chunks fill their extent");
-                Done::ChunkWrite { ticket, chunks }
+                Done::ChunkWrite { ticket, chunks, dues }
             }
             Effect::FileOpen { file, .. } => Done::FileOpen { file },
             Effect::FileClose { file, table, .. } => Done::FileClose { file, table },
@@ -566,30 +591,31 @@ impl World {
     }
 
     fn release(&mut self, at: Address, buf: BufId) {
-        let core = self.core(at);
-        let (_, holds) = core.buffers.get_mut(&buf).unwrap_or_else(|| panic!("{at} released {buf:?} too often"));
-        *holds -= 1;
-        if *holds == 0 {
-            let (facts, _) = core.buffers.remove(&buf).expect("it was there a line above");
-            self.give_credit(buf, facts);
+        let buffer = self.buffer(at, buf);
+        buffer.holds -= 1;
+        if buffer.holds == 0 {
+            self.core(at).buffers.remove(&buf);
         }
     }
 
-    pub(crate) fn new_body(&mut self, at: Address, facts: Facts) -> Body {
+    pub(crate) fn new_body(&mut self, at: Address, facts: Facts, dues: Dues) -> Body {
         let buf = BufId(self.next_buf);
         self.next_buf += 1;
-        self.core(at).buffers.insert(buf, (facts, 1));
+        self.core(at).buffers.insert(buf, Buffer { facts, holds: 1, dues });
         Body { buf, length: facts.length, crc32: facts.crc32, crc64: facts.crc64 }
     }
 
     fn hold(&mut self, at: Address, body: BodyRef) -> Body {
-        let entry = self.core(at).buffers.get_mut(&body.buf);
-        let (facts, holds) = entry.unwrap_or_else(|| panic!("{at} used {:?} without holding it", body.buf));
+        let Buffer { facts, holds, .. } = self.buffer(at, body.buf);
         *holds += 1;
         Body { buf: body.buf, length: facts.length, crc32: facts.crc32, crc64: facts.crc64 }
     }
 
     pub(crate) fn facts(&mut self, at: Address, buf: BufId) -> Facts {
-        self.core(at).buffers.get(&buf).unwrap_or_else(|| panic!("{at} used {buf:?} without holding it")).0
+        self.buffer(at, buf).facts
+    }
+
+    pub(crate) fn buffer(&mut self, at: Address, buf: BufId) -> &mut Buffer {
+        self.core(at).buffers.get_mut(&buf).unwrap_or_else(|| panic!("{at} used {buf:?} without holding it"))
     }
 }

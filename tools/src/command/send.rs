@@ -78,7 +78,9 @@ fn send_all(arguments: &SendArguments, images: Vec<Chosen>, tally: &mut Tally<'_
         options.seals.pinned.clone_from(&arguments.receiver_key);
         let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
         let sender = arguments.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
-        Sender::connect(options, &sender).map_err(|error| connect::failure(&error))
+        Sender::connect(options, &sender)
+            .inspect(|sender| watch.follow(sender))
+            .map_err(|error| connect::failure(&error))
     };
     if let Some(key) = &arguments.idempotency_key {
         let mut counts: BTreeMap<String, u32> = BTreeMap::new();

@@ -10,6 +10,7 @@ use proto::ids::{Address, CoreId, NodeId};
 use crate::group::Group;
 use crate::group::consensus::{Outlook, RaftManager};
 use crate::group::forecast::config;
+use crate::seam::backlogs::Backlogs;
 use crate::seam::context::{Context, Suspects, Tickets};
 use crate::seam::io::{Effect, Input, Now, Ticket, View};
 use crate::seam::requests::Requests;
@@ -70,6 +71,7 @@ impl Mending {
             me: self.me,
             view: &view,
             suspects: &mut suspects,
+            backlogs: &mut Backlogs::default(),
             requests: &mut requests,
             tickets: &mut tickets,
             counts: &mut Counts::default(),

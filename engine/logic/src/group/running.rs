@@ -19,7 +19,6 @@ use proto::peer::{self, LeaderRequest, PeerMessage};
 use proto::record::{Copies, Ready, Record, RecordBody};
 use proto::ring::Member;
 
-use self::revoking::Revoking;
 use super::copying::Copying;
 use super::heard::Heard;
 use super::inboxes::{Asker, Receipts};
@@ -27,6 +26,7 @@ use super::incoming::{Failed, Incoming};
 use super::questions::Questions;
 use super::recovery::{Recovered, apply};
 use super::rejoin::{lives_in, text_of_replaced};
+use super::revoking::Revoking;
 use super::scrub::Scrub;
 use super::snapshots::{Kept, Snapshots};
 use super::voting::{self, Step};
@@ -47,8 +47,6 @@ use crate::seam::mutant::Mutant;
 use crate::seam::requests::Purpose;
 use crate::seam::start::{GroupStart, InitialMember, ShardConfig, StartError};
 use crate::seam::view::{View, revoked};
-
-mod revoking;
 
 /// Ticks without a leader before a node campaigns: the least, and the most (exclusive).
 const ELECTION_TICKS: (usize, usize) = (10, 20);
@@ -528,7 +526,8 @@ impl Running {
     /// Marks silent nodes down.
     fn watch(&mut self, cx: &mut Context<'_>, heard: &Heard) {
         let Some(leading) = self.leading.as_ref().filter(|_| self.manager.is_serving()) else { return };
-        let is_silent = |node| cx.now.mono_us > heard.silent_since_us(node).max(leading.since_us) + DOWN_US;
+        let since_us = |node| heard.silent_since_us(node).max(leading.since_us);
+        let is_silent = |node| cx.now.mono_us > since_us(node) + DOWN_US + self.manager.slack_us(node);
         let members = self.state.ring().members().iter().filter(|member| member.up && member.node != cx.me.node);
         let silent: Vec<NodeId> = members.map(|member| member.node).filter(|&node| is_silent(node)).collect();
         for node in silent {
@@ -881,7 +880,8 @@ impl Running {
     pub fn news(&self, cx: &Context<'_>, config: &ShardConfig, heard: &Heard, known: &View) -> Option<View> {
         let standing = self.manager.state();
         let leader = standing.leader.unwrap_or_default();
-        let is_heard = standing.leader.is_some() && cx.now.mono_us < heard.last_us(leader) + DOWN_US;
+        let until_us = heard.last_us(leader) + DOWN_US + self.manager.slack_us(leader);
+        let is_heard = standing.leader.is_some() && cx.now.mono_us < until_us;
         let contact = standing.role == consensus::RoleKind::Leader || is_heard;
         let log_growth_bytes = self.log_growth_bytes(config);
         let is_known = known.ring.epoch() == self.state.ring().epoch()

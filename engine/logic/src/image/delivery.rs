@@ -15,7 +15,7 @@ use std::ops::Bound;
 
 use proto::client::{ClientReply, ImageHead};
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, Holder as Holds, ImageId, InboxId, InboxSeq, LogIndex, ObjectId, RequestId};
+use proto::ids::{Address, CoreId, Holder as Holds, ImageId, InboxId, InboxSeq, LogIndex, NodeId, ObjectId, RequestId};
 use proto::limits::{ACKS_MAX, CHUNK_BYTES_MAX};
 use proto::links::is_outbox;
 use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
@@ -318,6 +318,13 @@ impl Delivery {
         }
     }
 
+    /// A node is down or cannot be reached: what it was asked for is fetched from the next holder.
+    pub fn on_unreachable(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        for request in self.wanted.hopeless(|at, _| at.node == node) {
+            self.on_fetch_failed(cx, request);
+        }
+    }
+
     /// Another home asks for a chunk of an image held here.
     pub fn on_fetch(
         &mut self,
@@ -366,7 +373,8 @@ impl Delivery {
     /// Fetches without an answer go to the next holder; receivers that had to wait are served again.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, holder: &mut Holder) {
         let now_us = cx.now.mono_us;
-        for request in self.wanted.late(now_us) {
+        let is_late = |at, asked_us| cx.backlogs.waited_us((at, Lane::Fetch), asked_us, cx.now) >= FETCH_TIMEOUT_US;
+        for request in self.wanted.hopeless(is_late) {
             self.on_fetch_failed(cx, request);
         }
         let paused: Vec<ConnId> = self
@@ -642,10 +650,17 @@ impl WantedChunks {
         cx.send(address, PeerMessage::Fetch { request, image, fingerprint, offset });
     }
 
-    /// Fetches that were not answered in time, and those that nobody needs any more.
-    fn late(&self, now_us: u64) -> Vec<RequestId> {
-        let is_late = |chunk| self.chunks.get(chunk).is_none_or(|wanted| now_us >= wanted.asked_us + FETCH_TIMEOUT_US);
-        self.fetches.iter().filter(|(_, chunk)| is_late(chunk)).map(|(&request, _)| request).collect()
+    /// Fetches that nobody needs any more, and those that will not be answered, judged by who was asked and when.
+    fn hopeless(&self, is_hopeless: impl Fn(Address, u64) -> bool) -> Vec<RequestId> {
+        let is_over = |wanted: &Wanted| {
+            let asked = wanted.tried.checked_sub(1).and_then(|last| wanted.holders.get(last));
+            asked.is_none_or(|&at| is_hopeless(at, wanted.asked_us))
+        };
+        self.fetches
+            .iter()
+            .filter(|(_, chunk)| self.chunks.get(chunk).is_none_or(is_over))
+            .map(|(&request, _)| request)
+            .collect()
     }
 
     /// Clients that wait for a piece to look at.

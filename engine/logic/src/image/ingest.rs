@@ -30,7 +30,8 @@ use crate::seam::requests::Purpose;
 #[derive(Debug, Default)]
 pub(crate) struct Ingest {
     uploads: BTreeMap<ImageId, Passing>,
-    contact_us: u64, // when a leader was last heard
+    pulses_us: BTreeMap<ConnId, u64>, // when bytes of a slow client last arrived
+    contact_us: u64,                  // when a leader was last heard
 }
 
 /// One image on its way.
@@ -56,11 +57,17 @@ struct Target {
     stored_end: u64,
     news_us: u64,          // when something was last sent to it or heard of it
     asked_us: Option<u64>, // since when it owes an answer
+    owes_us: u64,          // since when it lacks bytes that were sent, and has confirmed none
 }
 
 impl Target {
     fn new(address: Address, now: Now) -> Target {
-        Target { address, stored_end: 0, news_us: now.mono_us, asked_us: None }
+        Target { address, stored_end: 0, news_us: now.mono_us, asked_us: None, owes_us: now.mono_us }
+    }
+
+    /// For how long it has been waited for since `since_us`, without the time in which bytes were moving towards it.
+    fn waited_us(&self, cx: &Context<'_>, since_us: u64) -> u64 {
+        cx.backlogs.waited_us((self.address, Lane::Store), since_us, cx.now)
     }
 }
 
@@ -148,6 +155,9 @@ impl Ingest {
             let bytes = BodyRef { buf: body.buf, length: body.length, crc32 };
             for target in &mut passing.targets {
                 target.news_us = cx.now.mono_us;
+                if target.stored_end >= offset {
+                    target.owes_us = cx.now.mono_us;
+                }
                 cx.send_body(
                     Lane::Store,
                     target.address,
@@ -159,18 +169,28 @@ impl Ingest {
         cx.release(body.buf);
     }
 
+    /// Bytes of a client are arriving slowly: it is not idle.
+    pub fn on_pulse(&mut self, conn: ConnId, now: Now) {
+        self.pulses_us.insert(conn, now.mono_us);
+    }
+
     /// A holder says how much it has.
     pub fn on_told(&mut self, cx: &mut Context<'_>, from: Address, object: ObjectId, stored_end: u64) {
         let Some(passing) = self.passing(object) else { return };
         let Some(target) = passing.targets.iter_mut().find(|target| target.address == from) else { return };
         let was_asked = target.asked_us.take().is_some();
         target.news_us = cx.now.mono_us;
+        if stored_end > target.stored_end {
+            target.owes_us = cx.now.mono_us;
+        }
         target.stored_end = if was_asked { stored_end } else { target.stored_end.max(stored_end) };
+        // On a long or slow line, an answer may be older than the last chunks that were sent.
+        let is_overdue = was_asked && target.waited_us(cx, target.owes_us) >= RESEND_US;
         if passing.owes_answer {
             if passing.targets.iter().all(|target| target.asked_us.is_none()) {
                 passing.go_back(cx);
             }
-        } else if was_asked && stored_end < passing.received_end {
+        } else if is_overdue && stored_end < passing.received_end {
             passing.go_back(cx); // What was sent got lost.
         }
         passing.tell_progress(cx);
@@ -249,6 +269,7 @@ impl Ingest {
 
     /// The client is gone. What it sent stays with the holders, and it may continue anywhere.
     pub fn on_client_closed(&mut self, cx: &mut Context<'_>, conn: ConnId, shares: &mut Shares) {
+        self.pulses_us.remove(&conn);
         self.uploads.retain(|_, passing| {
             if passing.conn == conn {
                 shares.on_abandoned(passing.payer, passing.received_end);
@@ -279,7 +300,8 @@ impl Ingest {
         let idle_us = if is_crowded { idle_us.min(CROWDED_IDLE_US) } else { idle_us };
         let is_idle = |passing: &Passing| {
             let owes_bytes = !passing.owes_answer && passing.received_end < passing.begin.fingerprint.length;
-            owes_bytes && now_us >= passing.turn_us + idle_us
+            let pulse_us = || self.pulses_us.get(&passing.conn).copied().unwrap_or(0);
+            owes_bytes && now_us >= passing.turn_us + idle_us && now_us >= pulse_us() + idle_us
         };
         let over = self.uploads.iter().filter(|(_, passing)| is_mute || is_idle(passing));
         for image in over.map(|(&image, _)| image).collect::<Vec<_>>() {
@@ -385,15 +407,22 @@ impl Passing {
 
     /// Tells the client from where to send.
     fn go_back(&mut self, cx: &mut Context<'_>) {
-        let resume_from = self.targets.iter().map(|target| target.stored_end).min().unwrap_or(0);
+        let resume_from = self.stored_end();
+        self.targets.iter_mut().for_each(|target| target.owes_us = cx.now.mono_us);
         (self.owes_answer, self.received_end, self.turn_us) = (false, resume_from, cx.now.mono_us);
         cx.reply(self.conn, ClientReply::BeginAnswer { image: self.begin.image, resume_from });
     }
 
+    /// What all holders have.
+    fn stored_end(&self) -> u64 {
+        self.targets.iter().map(|target| target.stored_end).min().unwrap_or(0)
+    }
+
     fn tell_progress(&mut self, cx: &mut Context<'_>) {
-        let stored_end = self.targets.iter().map(|target| target.stored_end).min().unwrap_or(0);
+        let stored_end = self.stored_end();
         if stored_end > self.told_end {
-            self.told_end = stored_end;
+            // The client goes on after what it is told is stored.
+            (self.told_end, self.received_end) = (stored_end, self.received_end.max(stored_end));
             cx.reply(self.conn, ClientReply::Progress { image: self.begin.image, durable_end: stored_end });
         }
     }
@@ -403,14 +432,23 @@ impl Passing {
         self.recruit(cx);
         for position in 0..self.targets.len() {
             let target = &self.targets[position];
-            let is_up = cx.view.ring.member(target.address.node).is_some_and(|member| member.up);
-            let is_silent = target.asked_us.is_some_and(|since_us| now_us >= since_us + STALL_US);
+            let node = target.address.node;
+            let is_up = cx.view.ring.member(node).is_some_and(|member| member.up);
+            let is_silent = target.asked_us.is_some_and(|since_us| target.waited_us(cx, since_us) >= STALL_US);
             if (!is_up || is_silent) && self.replace(cx, position) {
+                // What waits for that node keeps the credit that the client needs to send it again.
+                cx.out.extend((node != cx.me.node).then_some(Effect::HangUp { node }));
                 continue;
             }
-            if now_us >= self.targets[position].news_us + RESEND_US {
-                self.ask(cx, position);
+            let target = &self.targets[position];
+            if now_us < target.news_us + RESEND_US {
+                continue;
             }
+            if target.waited_us(cx, target.owes_us) < RESEND_US {
+                // The lane is slow. Without news, the client would begin again and send everything twice.
+                cx.reply(self.conn, ClientReply::Progress { image: self.begin.image, durable_end: self.stored_end() });
+            }
+            self.ask(cx, position);
         }
     }
 

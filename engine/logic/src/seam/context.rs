@@ -11,6 +11,7 @@ use proto::ids::{Address, CoreId, NodeId};
 use proto::peer::{Lane, PeerMessage};
 use proto::ring::Member;
 
+use crate::seam::backlogs::Backlogs;
 use crate::seam::io::{BodyRef, BufId, ConnId, CoreNote, Effect, Now, Ticket, View};
 use crate::seam::limits::SUSPECT_US;
 use crate::seam::requests::Requests;
@@ -21,6 +22,7 @@ pub(crate) struct Context<'a> {
     pub me: Address,
     pub view: &'a Arc<View>,
     pub suspects: &'a mut Suspects,
+    pub backlogs: &'a mut Backlogs,
     pub requests: &'a mut Requests,
     pub tickets: &'a mut Tickets,
     pub counts: &'a mut Counts,

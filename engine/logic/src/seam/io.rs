@@ -13,6 +13,9 @@
 //! back. An effect that names a buffer has a hold of its own while the operation runs, so logic may release right after
 //! it. A chunk's buffer is laid out as on disk: header sector (the slot is written there before the chunk goes to disk),
 //! payload, zeros up to a whole block.
+//!
+//! Credit. Bytes that came over a connection keep their sender's credit until they are on disk and have left for the other holders,
+//! or until logic releases them or says `Effect::Cached`. The cache and the queues of receivers never keep credit.
 
 use std::sync::Arc;
 
@@ -157,6 +160,18 @@ pub enum Input {
     ClientClosed {
         /// The connection.
         conn: ConnId,
+    },
+    /// Bytes of that client are arriving slowly.
+    ClientPulse {
+        /// The connection.
+        conn: ConnId,
+    },
+    /// Bytes queue up on a lane, and are moving: on `Store` those for that core, on `Fetch` those from it.
+    PeerPulse {
+        /// The other core.
+        at: Address,
+        /// The lane.
+        lane: Lane,
     },
     /// A message of another core (or this one).
     Peer {
@@ -328,6 +343,16 @@ pub enum Effect {
     Release {
         /// Which buffer.
         buf: BufId,
+    },
+    /// Logic keeps a buffer in its cache without writing it: its sender gets the credit back.
+    Cached {
+        /// Which buffer.
+        buf: BufId,
+    },
+    /// Drops the image bytes that wait to be sent to a node, so that their senders get the credit back.
+    HangUp {
+        /// The node. It is down, or does not answer.
+        node: NodeId,
     },
     /// Writes chunks next to each other, each with its slot in front, and makes them durable.
     ChunkWrite {

@@ -15,7 +15,7 @@ pub const TERM_JUMP_MAX: u64 = 1 << 32;
 
 /// Time between two `Input::Tick`.
 pub const TICK_US: u64 = 50_000;
-/// Silence after which a node is marked down, and after which a node without leader stops serving as home.
+/// Silence after which a node is marked down, and after which a node without leader stops serving as home. Distant nodes get more.
 pub const DOWN_US: u64 = 600_000;
 /// A node pauses when its disk has finished no write for this long, so that others take its place.
 pub const DISK_HANGS_US: u64 = 2_000_000;
@@ -103,6 +103,14 @@ pub const LIST_LOOKS_MAX: usize = 65_536;
 pub const STALL_US: u64 = 3_000_000;
 /// Chunks that a holder has not confirmed for this long are sent again.
 pub const RESEND_US: u64 = 1_000_000;
+/// An answer is waited for so much longer at most while other bytes move on its lane.
+pub const BACKLOG_US_MAX: u64 = 60_000_000;
+/// Round trips by which the waits for a distant node are longer than on a local network.
+pub const SLACK_ROUND_TRIPS: u64 = 4;
+/// They are longer by at most so many ticks.
+pub const SLACK_TICKS_MAX: u8 = 30;
+/// The distance of a node is the shortest of so many round trips, so that a pause or a queue does not count.
+pub const ROUND_TRIPS_KEPT: usize = 16;
 /// A node that could not be reached is avoided for this long, then tried again.
 pub const SUSPECT_US: u64 = 2_000_000;
 /// Clients that wait at one node until an image is received; more are told to try again.

@@ -1,5 +1,6 @@
 //! Shared by all parts of a shard: inputs and effects, limits, the context of a step.
 
+pub(crate) mod backlogs;
 pub(crate) mod context;
 pub mod io;
 pub mod limits;

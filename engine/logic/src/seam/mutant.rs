@@ -120,6 +120,8 @@ mutants! {
     FreeUnclaimed = "free-unclaimed",
     /// An idle upload is dropped even if its bytes are complete and a record that names them may be on its way (P1).
     DropIdleCopy = "drop-idle-copy",
+    /// A chunk that was fetched keeps the credit of its lane while it is in the cache (P5).
+    CacheKeepsCredit = "cache-keeps-credit",
     /// Raft messages that arrive over a replaced link are accepted.
     OldLink = "old-link",
     /// A request is answered with the outcome of any record applied at its index, even one of another leader (P1).

@@ -392,6 +392,7 @@ fn receiver_that_cannot_reach_its_home_stays_at_the_given_address() {
         "0 start
          900 up 1
          2950 tick
+         2950 tick
          3800 up 3
          4400 opened 0
          4500 moved 2 2

@@ -21,6 +21,9 @@ pub enum InboxInput {
     Lost(InboxSeq),
     /// Finds out whether there is more: see `InboxSession::is_caught_up`, which is false until the answer.
     AskCaughtUp,
+    /// Opens the inbox again. On a slow line that is the quickest way to learn what is acknowledged: the answers on the present
+    /// connection are queued behind images.
+    Reopen,
     /// Time passed; due at `wake_at`.
     Tick,
 }

@@ -155,6 +155,11 @@ impl Flight {
         Moved::Durable(durable_end)
     }
 
+    /// Whether bytes from `offset` on were sent and are under way, as far as this image knows.
+    pub(super) fn has_sent(&self, offset: u64) -> bool {
+        self.stage == Stage::Sending && offset < self.sent_end
+    }
+
     /// Whether this image has bytes left and waits for its turn to send them.
     pub(super) fn waits_for_credit(&self) -> bool {
         self.next_chunk().is_some()

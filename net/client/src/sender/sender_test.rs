@@ -591,8 +591,8 @@ fn silent_node_gets_more_time_after_another_was_left() {
          2750 tick
          2751 up 2
          4251 tick
-         6750 tick
-         6751 tick",
+         6762 tick
+         6763 tick",
         "ping
          close
          connect b for any

@@ -7,6 +7,8 @@
 //! - After a transient refusal or a lost link the image is tried again, after a wait and if need be at another node. A
 //!   permanent refusal, or the deadline, ends it. If the cluster no longer knows the session, that ends with an error: an
 //!   image never gets a second id.
+//! - On a slow line a window of bytes takes minutes, and every later message waits behind it. So bytes that have become useless
+//!   are dropped with their connection, and none are sent while an earlier image still has to be begun again.
 //!
 //! Invariants: `low_water <= every sequence in flight < next_sequence <= low_water + SESSION_WINDOW`; `spent <= credit`;
 //! an image in flight is in `sendable` exactly if it has a next chunk.
@@ -155,6 +157,11 @@ impl SenderSession {
         self.image_bytes_max
     }
 
+    /// When bytes last moved on a slow line; 0 if the line was never slow.
+    pub fn moved_at(&self) -> u64 {
+        self.line.moved_at()
+    }
+
     /// Images submitted and not finished.
     pub fn unfinished(&self) -> usize {
         self.keys.len()
@@ -271,7 +278,11 @@ impl SenderSession {
                 self.on_session_opened(now_us, request, (session, next), actions);
             }
             ClientReply::BeginAnswer { image, resume_from } => {
+                let is_wasted = self.is_wasting(image, resume_from);
                 self.on_moved(now_us, image, actions, |flight| flight.on_begin_answer(now_us, resume_from));
+                if is_wasted {
+                    self.leave(now_us, actions);
+                }
             }
             ClientReply::Progress { image, durable_end } => {
                 self.on_moved(now_us, image, actions, |flight| flight.on_progress(now_us, durable_end));
@@ -292,6 +303,12 @@ impl SenderSession {
             // A reply to something that this session never asks is a node's mistake, and harmless.
             _ => {}
         }
+    }
+
+    /// Whether a slow line is carrying bytes of that image from `offset` on, which the node does not take any more.
+    fn is_wasting(&self, image: ImageId, offset: u64) -> bool {
+        let flight = self.flights.get(&image.sequence).filter(|_| self.session() == Some(image.session));
+        self.line.is_slow() && flight.is_some_and(|flight| flight.has_sent(offset))
     }
 
     fn on_session_opened(
@@ -362,6 +379,7 @@ impl SenderSession {
             actions.push(Action::Event(SenderEvent::Refused { key: flight.job.key, refusal, text }));
             return;
         }
+        let is_wasted = self.is_wasting(image, 0);
         let flight = self.flights.get_mut(&image.sequence).expect("it was there a moment ago");
         flight.trouble = Some(trouble);
         if matches!(flight.stage(), Stage::Parked | Stage::Pausing { .. }) {
@@ -373,7 +391,7 @@ impl SenderSession {
         flight.become_stage(Stage::Pausing { until }, now_us);
         self.sort(image.sequence);
         let fruitless = now_us.saturating_sub(self.accepted_at) > ASK_AFTER_US || self.accepted_here == 0;
-        if refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && fruitless && self.line.has_other(now_us) {
+        if is_wasted || refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && fruitless && self.line.has_other(now_us) {
             self.leave(now_us, actions);
         }
     }
@@ -410,7 +428,7 @@ impl SenderSession {
     fn on_tick(&mut self, now_us: u64, actions: &mut Actions) {
         self.give_up(now_us, actions);
         if let Phase::Asked { at, refusals, .. } = self.phase
-            && now_us.saturating_sub(at) >= REQUEST_AGAIN_US
+            && now_us >= self.line.due_at(at, REQUEST_AGAIN_US)
         {
             self.phase = Phase::Closed { ask_at: now_us, refusals };
             self.line.note_refusal(Refusal::NotReady, "the node does not answer the request for a session");
@@ -425,10 +443,10 @@ impl SenderSession {
         let is_due = |flight: &Flight| match flight.stage() {
             Stage::Parked => true,
             Stage::Pausing { until } => until <= now_us,
-            Stage::Asking => now_us.saturating_sub(flight.news_at) >= ASK_AFTER_US,
+            Stage::Asking => now_us >= self.line.due_at(flight.news_at, ASK_AFTER_US),
             Stage::Sending => {
                 let since = if flight.waits_for_credit() { flight.news_at.max(credit_at) } else { flight.news_at };
-                now_us.saturating_sub(since) >= ASK_AFTER_US
+                now_us >= self.line.due_at(since, ASK_AFTER_US)
             }
         };
         let due: Vec<Sequence> =
@@ -440,7 +458,8 @@ impl SenderSession {
 
     fn give_up(&mut self, now_us: u64, actions: &mut Actions) {
         let Some(deadline_us) = self.deadline_us else { return };
-        let is_over = |since: u64| now_us.saturating_sub(since) >= deadline_us;
+        let moved_at = self.line.moved_at();
+        let is_over = |since: u64| now_us.saturating_sub(since.max(moved_at)) >= deadline_us;
         let moving = self.progressed_at;
         let late: Vec<Sequence> = self
             .flights
@@ -509,6 +528,10 @@ impl SenderSession {
         let (Some(link), Some(session)) = (self.line.up().map(|up| up.link), self.session()) else { return };
         loop {
             let left = self.credit.saturating_sub(self.spent);
+            let earlier = || self.flights.range(..self.sendable.first().unwrap_or(&self.next_sequence));
+            if self.line.was_slow() && earlier().any(|(_, flight)| flight.stage() != Stage::Sending) {
+                return;
+            }
             if let Some(sequence) = self.sendable.first().copied() {
                 let flight = self.flights.get_mut(&sequence).expect("sendable are in flight");
                 let (offset, length) = flight.next_chunk().expect("sendable have a next chunk");

@@ -2,6 +2,9 @@
 //!
 //! Per small frame: no system call of its own, neither way (both directions are buffered). Per large chunk: one vectored
 //! write, or one to a few reads straight into the buffer that the caller gets; each byte is read once for its CRC-32.
+//!
+//! A session must keep listening while a slow line takes its bytes. So `queue` and `push` wait only briefly, and keep the rest as a
+//! backlog. What has arrived of a body when the connection ends can be continued on the next one (`Cut`).
 
 use std::io::{self, ErrorKind};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -9,13 +12,15 @@ use std::os::fd::BorrowedFd;
 use std::time::{Duration, Instant};
 
 use proto::client::{ClientReply, ClientRequest, Target};
-use proto::codec::{Encoder, decode_client_reply, encode_client_request};
-use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
+use proto::codec::{Encoder, decode_client_reply, decode_kept, encode_client_request, encode_kept};
+use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits, Kept, Kind};
 use proto::ids::ClusterId;
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 
 use crate::credentials::{Credentials, KeySource};
-use crate::limits::{BODY_COPIED_BYTES_MAX, READ_BUFFER_BYTES, WRITE_BUFFER_BYTES, WRITE_STALL_US_MAX};
+use crate::limits::{
+    BODY_COPIED_BYTES_MAX, READ_BUFFER_BYTES, WRITE_BUFFER_BYTES, WRITE_STALL_US_MAX, WRITE_WAIT_US_MAX,
+};
 use crate::session::{ConnectFailure, Welcome};
 use crate::shell::socket::Socket;
 
@@ -23,10 +28,23 @@ use crate::shell::socket::Socket;
 pub struct Connection {
     socket: Socket,
     encoder: Encoder,
-    out: Vec<u8>,         // at most WRITE_BUFFER_BYTES and one small frame
+    out: Vec<u8>,         // at most WRITE_BUFFER_BYTES and one small frame; a backlog at most the credit
+    out_sent: usize,      // of `out`
+    has_backlog: bool,    // the socket had no room for the rest of `out`
+    omit: Option<Kept>,   // the node has the beginning of a body that is still to be sent
+    cut: Option<Cut>,     // the node was told of it
+    is_moving: bool,      // see `has_moved`
+    body_bytes: u64,      // received since `take_body_bytes`
     ahead: Vec<u8>,       // received; at most READ_BUFFER_BYTES more than one header and meta
     used: usize,          // of `ahead`
     begun: Option<Begun>, // the frame whose body is arriving
+}
+
+/// The beginning of a body that was cut off.
+#[derive(Debug)]
+pub(super) struct Cut {
+    kept: Kept,
+    body: Vec<u8>, // as in `Begun`
 }
 
 struct Begun {
@@ -50,6 +68,17 @@ impl Connection {
         cluster: ClusterId,
         timeout: Duration,
     ) -> Result<(Connection, Welcome), ConnectFailure> {
+        Connection::open_in_steps(address, key, (target, cluster), timeout, || {})
+    }
+
+    /// As `open`, and calls `on_step` after each round trip but the last.
+    pub(super) fn open_in_steps(
+        address: &str,
+        key: Option<&KeySource>,
+        (target, cluster): (Target, ClusterId),
+        timeout: Duration,
+        on_step: impl Fn(),
+    ) -> Result<(Connection, Welcome), ConnectFailure> {
         let unreachable = |error: io::Error| ConnectFailure::Unreachable { text: error.to_string() };
         let unusable = |error| match key {
             Some(key) => ConnectFailure::Unreachable { text: format!("{key}: {error}") },
@@ -57,7 +86,9 @@ impl Connection {
         };
         let credentials = key.map(KeySource::load).transpose().map_err(unusable)?;
         let stream = dial(address, timeout).map_err(unreachable)?;
+        on_step();
         let mut connection = Connection::over(stream, credentials.as_ref(), timeout).map_err(unreachable)?;
+        credentials.iter().for_each(|_| on_step());
         let hello = ClientRequest::Hello {
             version_min: PROTOCOL_VERSION_MIN,
             version_max: PROTOCOL_VERSION_MAX,
@@ -79,29 +110,100 @@ impl Connection {
 
     fn over(stream: TcpStream, credentials: Option<&Credentials>, timeout: Duration) -> io::Result<Connection> {
         stream.set_nodelay(true)?;
-        stream.set_write_timeout(Some(Duration::from_micros(WRITE_STALL_US_MAX)))?;
         let socket = match credentials {
             Some(credentials) => Socket::secure(stream, credentials, timeout)?,
-            None => Socket::plain(stream),
+            None => Socket::plain(stream)?,
         };
-        Ok(Connection { socket, encoder: Encoder::new(), out: Vec::new(), ahead: Vec::new(), used: 0, begun: None })
+        Ok(Connection {
+            socket,
+            encoder: Encoder::new(),
+            out: Vec::new(),
+            out_sent: 0,
+            has_backlog: false,
+            omit: None,
+            cut: None,
+            is_moving: false,
+            body_bytes: 0,
+            ahead: Vec::new(),
+            used: 0,
+            begun: None,
+        })
     }
 
     /// Writes one frame into the buffer of this connection; `flush` sends it at the latest.
     ///
     /// `body` is that of a chunk, and empty for anything else. The request must keep the rules of the protocol.
     pub fn send(&mut self, request: &ClientRequest, body: &[u8]) -> io::Result<()> {
-        encode_client_request(&mut self.encoder, request, body.len(), &mut self.out);
-        if body.len() > BODY_COPIED_BYTES_MAX {
-            return self.write_with(body);
-        }
-        self.out.extend_from_slice(body);
-        if self.out.len() >= WRITE_BUFFER_BYTES { self.flush() } else { Ok(()) }
+        self.queue(request, body)?;
+        if self.has_backlog { self.flush() } else { Ok(()) }
     }
 
     /// Sends what is buffered.
     pub fn flush(&mut self) -> io::Result<()> {
-        self.write_with(&[])
+        loop {
+            let sent = self.socket.sent();
+            self.write_with(&[], Duration::from_micros(WRITE_STALL_US_MAX))?;
+            if !self.has_backlog {
+                return Ok(());
+            }
+            if self.socket.sent() == sent {
+                return Err(io::Error::new(ErrorKind::TimedOut, "the node stopped reading"));
+            }
+        }
+    }
+
+    /// As `send`, but leaves a backlog instead of waiting long.
+    pub(super) fn queue(&mut self, request: &ClientRequest, mut body: &[u8]) -> io::Result<()> {
+        let frame = self.out.len();
+        encode_client_request(&mut self.encoder, request, body.len(), &mut self.out);
+        if let Some(kept) = self.omit.take_if(|kept| kept.omit_from(&mut self.out[frame..])) {
+            body = &body[kept.bytes as usize..];
+        }
+        if body.len() > BODY_COPIED_BYTES_MAX {
+            return self.write_with(body, self.write_wait());
+        }
+        self.out.extend_from_slice(body);
+        if self.out.len() >= WRITE_BUFFER_BYTES { self.push() } else { Ok(()) }
+    }
+
+    /// As `flush`, but leaves a backlog instead of waiting long.
+    pub(super) fn push(&mut self) -> io::Result<()> {
+        self.write_with(&[], self.write_wait())
+    }
+
+    /// Whether the last `push` left something.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.has_backlog
+    }
+
+    /// Whether bytes have left the backlog or arrived since the last whole frame, and since `forget_moves`.
+    pub(super) fn has_moved(&self) -> bool {
+        self.is_moving
+    }
+
+    pub(super) fn forget_moves(&mut self) {
+        self.is_moving = false;
+    }
+
+    /// Bytes of bodies that have arrived since the last call, whole or not.
+    pub(super) fn take_body_bytes(&mut self) -> u64 {
+        std::mem::take(&mut self.body_bytes)
+    }
+
+    /// Tells the node what it need not send again. It must know `PROTOCOL_VERSION_KEPT`.
+    pub(super) fn offer(&mut self, cut: Cut) {
+        encode_kept(&mut self.encoder, cut.kept, &mut self.out);
+        self.cut = Some(cut);
+    }
+
+    /// Ends the connection. Returns what the next one can continue.
+    pub(super) fn close(self) -> Option<Cut> {
+        if self.has_backlog {
+            self.socket.discard_unsent();
+        }
+        let begun =
+            self.begun.and_then(|Begun { header, body, .. }| Some(Cut { kept: header.kept(body.len())?, body }));
+        begun.or(self.cut)
     }
 
     /// Reads one frame; its body replaces `body`. `None` if no frame was complete within `timeout`: the next call continues it.
@@ -116,7 +218,7 @@ impl Connection {
             if left == Some(Duration::ZERO) {
                 return Ok(None);
             }
-            self.socket.wait(None, left)?;
+            self.socket.wait(false, None, left)?;
         }
     }
 
@@ -132,17 +234,25 @@ impl Connection {
 
     /// The next message and its body, if all of it has arrived.
     pub(super) fn receive_now(&mut self) -> io::Result<Option<(ClientReply, Vec<u8>)>> {
+        let received = self.socket.received();
+        let frame = self.read_frame()?;
+        self.is_moving = frame.is_none() && (self.is_moving || self.socket.received() > received);
+        Ok(frame)
+    }
+
+    fn read_frame(&mut self) -> io::Result<Option<(ClientReply, Vec<u8>)>> {
         while self.begun.is_none() {
-            self.begun = self.begin()?;
-            if self.begun.is_none() && !self.read_ahead()? {
+            if !self.begin()? && !self.read_ahead()? {
                 return Ok(None);
             }
         }
         let Begun { header, body, .. } = self.begun.as_mut().expect("the loop ends with one");
         while body.len() < header.body_bytes() {
+            let filled = body.len();
             if !self.socket.read_now(body)? {
                 return Ok(None);
             }
+            self.body_bytes += (body.len() - filled) as u64;
         }
         let Begun { header, reply, body } = self.begun.take().expect("it was there above");
         if !body.is_empty() {
@@ -153,20 +263,33 @@ impl Connection {
 
     /// After `receive_now` found nothing: see `Socket::wait`.
     pub(super) fn wait(&self, other: Option<BorrowedFd<'_>>, timeout: Duration) -> io::Result<bool> {
-        self.socket.wait(other, Some(timeout))
+        self.socket.wait(self.has_backlog, other, Some(timeout))
     }
 
-    /// Begins the next frame if its header and meta were read ahead.
-    fn begin(&mut self) -> io::Result<Option<Begun>> {
-        let Some((header, rest)) = self.ahead[self.used..].split_first_chunk() else { return Ok(None) };
+    /// Takes the next frame's header and meta. False if they were not read ahead.
+    fn begin(&mut self) -> io::Result<bool> {
+        let Some((header, rest)) = self.ahead[self.used..].split_first_chunk() else { return Ok(false) };
         let header = FrameHeader::parse(header, FrameLimits::CLIENT_REPLY).map_err(invalid)?;
-        let Some((meta, rest)) = rest.split_at_checked(header.meta_bytes()) else { return Ok(None) };
+        let Some((meta, rest)) = rest.split_at_checked(header.meta_bytes()) else { return Ok(false) };
+        self.used += FRAME_HEADER_BYTES + meta.len();
+        if header.kind() == Kind::LinkKept {
+            self.omit = Some(decode_kept(&header, meta).map_err(invalid)?);
+            return Ok(true);
+        }
         let reply = decode_client_reply(&header, meta).map_err(invalid)?;
-        let mut body = Vec::with_capacity(header.body_bytes());
+        let mut body = match header.omitted() {
+            None => Vec::with_capacity(header.body_bytes()),
+            Some(kept) => {
+                self.cut.take_if(|cut| cut.kept == kept).ok_or_else(|| invalid(header.omits_too_much()))?.body
+            }
+        };
         assert_eq!(body.capacity(), header.body_bytes(), "a read must end with the frame");
-        body.extend_from_slice(&rest[..rest.len().min(header.body_bytes())]);
-        self.used += FRAME_HEADER_BYTES + meta.len() + body.len();
-        Ok(Some(Begun { header, reply, body }))
+        let ahead = rest.len().min(header.body_bytes() - body.len());
+        body.extend_from_slice(&rest[..ahead]);
+        self.used += ahead;
+        self.body_bytes += ahead as u64;
+        self.begun = Some(Begun { header, reply, body });
+        Ok(true)
     }
 
     /// False if nothing has arrived.
@@ -178,23 +301,39 @@ impl Connection {
         self.socket.read_now(&mut self.ahead)
     }
 
-    fn write_with(&mut self, body: &[u8]) -> io::Result<()> {
-        let (mut head, mut tail) = (&self.out[..], body);
-        while !head.is_empty() || !tail.is_empty() {
-            let written = match self.socket.write(head, tail) {
-                Ok(0) => return Err(ErrorKind::WriteZero.into()),
-                Ok(written) => written,
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                Err(error) if is_timeout(&error) => {
-                    return Err(io::Error::new(ErrorKind::TimedOut, "the node stopped reading"));
-                }
-                Err(error) => return Err(error),
-            };
-            let of_head = written.min(head.len());
-            head = &head[of_head..];
-            tail = &tail[written - of_head..];
+    fn write_wait(&self) -> Duration {
+        Duration::from_micros(if self.has_backlog { 0 } else { WRITE_WAIT_US_MAX })
+    }
+
+    /// Sends `out` and then `body`. What has not left after `wait` is the backlog.
+    fn write_with(&mut self, mut body: &[u8], wait: Duration) -> io::Result<()> {
+        let (sent, mut until) = (self.socket.sent(), None);
+        let is_done = loop {
+            let head = &self.out[self.out_sent..];
+            if head.is_empty() && body.is_empty() && !self.socket.has_unsent() {
+                break true;
+            }
+            if let Some(taken) = self.socket.write_now(head, body)? {
+                let of_head = taken.min(head.len());
+                self.out_sent += of_head;
+                body = &body[taken - of_head..];
+                continue;
+            }
+            let now = Instant::now();
+            match until.get_or_insert(now + wait).saturating_duration_since(now) {
+                Duration::ZERO => break false,
+                left => self.socket.wait_for_room(left)?,
+            }
+        };
+        // A socket with room takes bytes even if the node is dead.
+        self.is_moving |= self.has_backlog && self.socket.sent() > sent;
+        if 2 * self.out_sent >= self.out.len() {
+            self.out.drain(..std::mem::take(&mut self.out_sent));
         }
-        self.out.clear();
+        self.out.extend_from_slice(body);
+        if std::mem::replace(&mut self.has_backlog, !is_done) && is_done {
+            self.out.shrink_to(WRITE_BUFFER_BYTES);
+        }
         Ok(())
     }
 }
@@ -208,10 +347,6 @@ fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {
         }
     }
     Err(last)
-}
-
-fn is_timeout(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
 fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {

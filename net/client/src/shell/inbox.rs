@@ -13,7 +13,7 @@ use seal::{Keys, OpenError};
 
 use crate::error::ClientError;
 use crate::inbox::{InboxEvent, InboxInput, InboxSession};
-use crate::limits::STASH_FRAMES_MAX;
+use crate::limits::{FLUSH_REOPEN_AFTER, STASH_FRAMES_MAX};
 use crate::session::{Action, BodyFacts, LinkId, LinkInput, SessionFailure};
 use crate::shell::options::Options;
 use crate::shell::wire::{Told, Wire};
@@ -90,7 +90,7 @@ pub struct Inbox {
     stash: VecDeque<Frame>,   // deliveries that came while only acknowledgements were waited for
     writing: Option<Writing>, // begun, neither finished nor aborted
     memory: MemorySink,
-    received_bytes: u64,
+    is_slow: bool, // the last thing heard was a part of a frame
 }
 
 /// The image under way.
@@ -136,7 +136,7 @@ impl Inbox {
             stash: VecDeque::new(),
             writing: None,
             memory: MemorySink::default(),
-            received_bytes: 0,
+            is_slow: false,
         };
         let until = options.deadline.and_then(|deadline| Instant::now().checked_add(deadline));
         inbox.run(InboxInput::Start)?;
@@ -205,12 +205,17 @@ impl Inbox {
     pub fn flush(&mut self, timeout: Duration) -> Result<bool, ClientError> {
         let until = Instant::now().checked_add(timeout);
         let upto = self.session.stored_upto();
+        let mut reopen_at = Some(Instant::now() + FLUSH_REOPEN_AFTER);
         while self.session.acked_upto() < upto {
             let late = until.is_some_and(|until| Instant::now() >= until);
             if late || self.stash.len() >= STASH_FRAMES_MAX {
                 return Ok(false);
             }
+            self.is_slow = false;
             self.wait_aside(until)?;
+            if reopen_at.take_if(|at| self.is_slow && Instant::now() >= *at).is_some() {
+                self.run(InboxInput::Reopen)?;
+            }
         }
         Ok(true)
     }
@@ -234,7 +239,7 @@ impl Inbox {
 
     /// Image bytes received so far, to show progress.
     pub fn received_bytes(&self) -> u64 {
-        self.received_bytes
+        self.wire.body_bytes()
     }
 
     /// Whether the inbox is open at a node now. If not, receiving calls try to open it again.
@@ -270,7 +275,6 @@ impl Inbox {
             match frame {
                 None => self.step(InboxInput::Tick, Vec::new(), Some(&mut place))?,
                 Some(Told::Frame { link, reply, body, facts }) => {
-                    self.received_bytes += body.len() as u64;
                     let input = InboxInput::Link(LinkInput::Reply { link, reply, body: facts });
                     self.step(input, body, Some(&mut place))?;
                 }
@@ -307,6 +311,7 @@ impl Inbox {
     /// Handles everything but frames.
     fn on_told(&mut self, told: Told<()>) -> Result<(), ClientError> {
         let Told::Link(input) = told else { return Ok(()) };
+        self.is_slow = self.session.is_open() && matches!(input, LinkInput::Progress { .. });
         if let LinkInput::Connected { welcome, .. } = &input {
             self.cluster = welcome.cluster;
         }

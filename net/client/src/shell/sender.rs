@@ -2,7 +2,7 @@
 //!
 //! One thread drives the session, and reads and writes its connection. The user's thread reads an image
 //! once for its checksum (`submit`). The driving thread reads it again, a chunk at a time, when credit allows: 1 MiB of
-//! memory for each sender, however large the images.
+//! memory for each sender, however large the images, and on a slow line as much as the credit.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -223,6 +223,16 @@ impl Sender {
         self.hand_over(Outgoing { source, fingerprint, chunks: None, name, seals, repeat: None }, receivers)
     }
 
+    /// A function that tells whether bytes have moved on a slow line since it was last called. There, a whole chunk may take minutes,
+    /// and only whole chunks count as progress of an image.
+    pub fn watch_line(&self) -> impl FnMut() -> bool + Send + 'static {
+        let (shared, mut known) = (self.shared.clone(), 0);
+        move || {
+            let moved_at = shared.moved_at.load(Ordering::Relaxed);
+            std::mem::replace(&mut known, moved_at) != moved_at
+        }
+    }
+
     /// Largest image that the cluster accepts.
     pub fn image_bytes_max(&self) -> u64 {
         self.shared.lock().image_bytes_max
@@ -350,6 +360,7 @@ impl Slot {
 /// The state that the `Sender` and its driver share.
 #[derive(Debug, Default)]
 struct Shared {
+    moved_at: AtomicU64, // see `SenderSession::moved_at`
     state: Mutex<SharedState>,
     changed: Condvar,
 }
@@ -489,6 +500,7 @@ impl Driver {
 
     fn end_turn(&mut self) {
         self.wire.flush();
+        self.shared.moved_at.store(self.session.moved_at(), Ordering::Relaxed);
         if self.session.session().is_none() {
             self.shared.lock().troubles = self.session.troubles();
         }

@@ -1,4 +1,4 @@
-//! A socket, encrypted if its client has a key. Writes block; reads take what has arrived, and `wait` waits for more.
+//! A socket, encrypted if its client has a key. After the handshake only `wait` and `wait_for_room` block.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -8,6 +8,7 @@ use std::time::Duration;
 use rustix::buffer::spare_capacity;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
+use rustix::net::sockopt::set_socket_linger;
 use rustix::net::{RecvFlags, recv};
 use rustls::pki_types::ServerName;
 
@@ -20,12 +21,19 @@ use crate::limits::ENCRYPTED_BYTES_MAX;
 pub(crate) struct Socket {
     tcp: TcpStream,
     tunnel: Option<Box<Tunnel>>,
+    received: u64,
+    sent: u64,
 }
 
 impl Socket {
     /// Without encryption.
-    pub(crate) fn plain(tcp: TcpStream) -> Socket {
-        Socket { tcp, tunnel: None }
+    pub(crate) fn plain(tcp: TcpStream) -> io::Result<Socket> {
+        Socket::new(tcp, None)
+    }
+
+    fn new(tcp: TcpStream, tunnel: Option<Box<Tunnel>>) -> io::Result<Socket> {
+        tcp.set_nonblocking(true)?;
+        Ok(Socket { tcp, tunnel, received: 0, sent: 0 })
     }
 
     /// Encrypted. Whoever answers must be a node of the cluster that the key trusts. Each step may take `timeout`.
@@ -34,6 +42,7 @@ impl Socket {
         let name = ServerName::try_from(ANY_NODE).expect("a constant");
         let mut tunnel = Tunnel::to(credentials.client_config().map_err(refused)?, name)?;
         tcp.set_read_timeout(Some(timeout))?;
+        tcp.set_write_timeout(Some(timeout))?;
         loop {
             let awaits = tunnel.shake_hands();
             // Also after an error: the node is told why.
@@ -53,7 +62,7 @@ impl Socket {
                 },
             }
         }
-        Ok(Socket { tcp, tunnel: Some(Box::new(tunnel)) })
+        Socket::new(tcp, Some(Box::new(tunnel)))
     }
 
     /// Appends bytes that have arrived to `into`, which must have spare capacity and does not grow. False if there are none.
@@ -61,20 +70,36 @@ impl Socket {
         let filled = into.len();
         assert!(filled < into.capacity(), "no room after {filled} bytes");
         let Some(tunnel) = &mut self.tunnel else {
-            return Ok(received(recv(&self.tcp, spare_capacity(into), RecvFlags::DONTWAIT))? > 0);
+            let count = received(recv(&self.tcp, spare_capacity(into), RecvFlags::DONTWAIT))?;
+            self.received += count as u64;
+            return Ok(count > 0);
         };
         into.resize(into.capacity().min(filled + ENCRYPTED_BYTES_MAX), 0);
-        let read = decrypt(&self.tcp, tunnel, &mut into[filled..]);
+        let read = decrypt(&self.tcp, tunnel, &mut into[filled..], &mut self.received);
         into.truncate(filled + read.as_ref().unwrap_or(&0));
         Ok(read? > 0)
     }
 
-    /// After `read_now` found nothing: waits until bytes arrive, `other` can be read, or `timeout` has passed. May return earlier.
-    /// Returns whether `other` can be read.
-    pub(crate) fn wait(&self, other: Option<BorrowedFd<'_>>, timeout: Option<Duration>) -> io::Result<bool> {
+    /// After `read_now` found nothing: waits until bytes arrive, there is room if it `wants_room`, `other` can be read, or `timeout`
+    /// has passed. May return earlier. Returns whether `other` can be read.
+    pub(crate) fn wait(
+        &self,
+        wants_room: bool,
+        other: Option<BorrowedFd<'_>>,
+        timeout: Option<Duration>,
+    ) -> io::Result<bool> {
+        self.poll(if wants_room { PollFlags::IN | PollFlags::OUT } else { PollFlags::IN }, other, timeout)
+    }
+
+    /// After `write_now` found no room: waits until there is some, or `timeout` has passed. May return earlier.
+    pub(crate) fn wait_for_room(&self, timeout: Duration) -> io::Result<()> {
+        self.poll(PollFlags::OUT, None, Some(timeout)).map(drop)
+    }
+
+    fn poll(&self, wanted: PollFlags, other: Option<BorrowedFd<'_>>, timeout: Option<Duration>) -> io::Result<bool> {
         let own = self.tcp.as_fd();
         let mut both =
-            [own, other.unwrap_or(own)].map(|descriptor| PollFd::from_borrowed_fd(descriptor, PollFlags::IN));
+            [PollFd::from_borrowed_fd(own, wanted), PollFd::from_borrowed_fd(other.unwrap_or(own), PollFlags::IN)];
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
         match poll(&mut both[..=usize::from(other.is_some())], timeout.as_ref()) {
             Ok(_) | Err(Errno::INTR) => Ok(!both[1].revents().is_empty()),
@@ -82,20 +107,51 @@ impl Socket {
         }
     }
 
-    /// Writes some bytes of `head` and `tail`.
-    pub(crate) fn write(&mut self, head: &[u8], tail: &[u8]) -> io::Result<usize> {
-        let Some(tunnel) = &mut self.tunnel else {
-            return self.tcp.write_vectored(&[IoSlice::new(head), IoSlice::new(tail)]);
+    /// Takes some bytes of `head` and `tail`, or sends some that it took before. `None` if there is no room.
+    pub(crate) fn write_now(&mut self, head: &[u8], tail: &[u8]) -> io::Result<Option<usize>> {
+        let written = match &mut self.tunnel {
+            None => self.tcp.write_vectored(&[IoSlice::new(head), IoSlice::new(tail)]).map(|sent| (sent, sent)),
+            Some(tunnel) if tunnel.to_send().is_empty() => {
+                let mut taken = 0;
+                for bytes in [head, tail] {
+                    let now = bytes.len().min(ENCRYPTED_BYTES_MAX - taken);
+                    tunnel.write(&bytes[..now])?;
+                    taken += now;
+                }
+                Ok((taken, 0))
+            }
+            Some(tunnel) => self.tcp.write(tunnel.to_send()).inspect(|&sent| tunnel.sent(sent)).map(|sent| (0, sent)),
         };
-        let mut taken = 0;
-        for bytes in [head, tail] {
-            let now = bytes.len().min(ENCRYPTED_BYTES_MAX - taken);
-            tunnel.write(&bytes[..now])?;
-            taken += now;
+        match written {
+            Ok((0, 0)) => Err(ErrorKind::WriteZero.into()),
+            Ok((taken, sent)) => {
+                self.sent += sent as u64;
+                Ok(Some(taken))
+            }
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(None),
+            Err(error) => Err(error),
         }
-        self.tcp.write_all(tunnel.to_send())?;
-        tunnel.sent(tunnel.to_send().len());
-        Ok(taken)
+    }
+
+    /// Whether it has taken bytes that are not sent yet.
+    pub(crate) fn has_unsent(&self) -> bool {
+        self.tunnel.as_ref().is_some_and(|tunnel| !tunnel.to_send().is_empty())
+    }
+
+    /// Bytes given to the kernel so far.
+    pub(crate) fn sent(&self) -> u64 {
+        self.sent
+    }
+
+    /// Bytes taken from the kernel so far, including those that cannot be decrypted yet.
+    pub(crate) fn received(&self) -> u64 {
+        self.received
+    }
+
+    /// When the socket is dropped, the kernel discards what it has not sent. It would crowd the line for the next connection.
+    pub(crate) fn discard_unsent(&self) {
+        // Without it the bytes are only sent in vain.
+        let _ = set_socket_linger(&self.tcp, Some(Duration::ZERO));
     }
 
     /// The certificate of the node, if there is encryption.
@@ -113,7 +169,7 @@ impl Drop for Socket {
 }
 
 /// Decrypts what has arrived. Returns the number of bytes in `into`.
-fn decrypt(tcp: &TcpStream, tunnel: &mut Tunnel, into: &mut [u8]) -> io::Result<usize> {
+fn decrypt(tcp: &TcpStream, tunnel: &mut Tunnel, into: &mut [u8], total: &mut u64) -> io::Result<usize> {
     loop {
         let read = tunnel.read(into)?;
         if read > 0 {
@@ -121,7 +177,10 @@ fn decrypt(tcp: &TcpStream, tunnel: &mut Tunnel, into: &mut [u8]) -> io::Result<
         }
         match received(recv(tcp, tunnel.room(), RecvFlags::DONTWAIT))? {
             0 => return Ok(0),
-            count => tunnel.fill(count),
+            count => {
+                tunnel.fill(count);
+                *total += count as u64;
+            }
         }
     }
 }

@@ -15,11 +15,12 @@ use rustix::event::{EventfdFlags, eventfd};
 use proto::checksum::crc64;
 use proto::client::{ClientReply, ClientRequest, Target};
 use proto::ids::ClusterId;
+use proto::limits::PROTOCOL_VERSION_KEPT;
 
 use crate::credentials::KeySource;
-use crate::limits::{COMMANDS_MAX, CONNECT_US_MAX};
+use crate::limits::{COMMANDS_MAX, CONNECT_SLOW_US_MAX, PROGRESS_GAP_US};
 use crate::session::{BodyFacts, ConnectFailure, LinkId, LinkInput, Welcome};
-use crate::shell::connection::Connection;
+use crate::shell::connection::{Connection, Cut};
 
 /// So that no clock mistake can make a driver sleep for ever.
 const LISTEN_MAX: Duration = Duration::from_secs(1);
@@ -34,6 +35,7 @@ pub(crate) enum Told<C> {
 
 /// A message from another thread.
 enum Mail<C> {
+    Step(LinkId),
     Dialed(LinkId, Result<Box<(Connection, Welcome)>, ConnectFailure>),
     Command(C),
 }
@@ -49,13 +51,29 @@ pub(crate) struct Wire<C> {
     open: Option<(LinkId, Connection)>,
     dialing: Option<LinkId>,   // never while one is open
     broken: Option<LinkInput>, // a failure that the session must still hear of
+    cut: Option<Cut>,          // of the last connection
+    progress_at: Instant,      // when the session may hear again that bytes move
+    body_bytes: u64,
 }
 
 impl<C: Send + 'static> Wire<C> {
     /// `key` is the key file, if there is one.
     pub(crate) fn new(key: Option<KeySource>) -> Wire<C> {
         let (mailer, mail) = sync_channel(COMMANDS_MAX);
-        Wire { started: Instant::now(), key, mail, mailer, bell: None, open: None, dialing: None, broken: None }
+        let started = Instant::now();
+        Wire {
+            started,
+            key,
+            mail,
+            mailer,
+            bell: None,
+            open: None,
+            dialing: None,
+            broken: None,
+            cut: None,
+            progress_at: started,
+            body_bytes: 0,
+        }
     }
 
     /// Lets other threads send commands. Call it once.
@@ -69,6 +87,11 @@ impl<C: Send + 'static> Wire<C> {
         self.started.elapsed().as_micros() as u64
     }
 
+    /// Bytes of bodies received so far, whole or not.
+    pub(crate) fn body_bytes(&self) -> u64 {
+        self.body_bytes
+    }
+
     /// The next message. Waits until `wake_at` (on the clock of `now_us`) or `until` at most.
     pub(crate) fn listen(&mut self, wake_at: Option<u64>, until: Option<Instant>) -> Option<Told<C>> {
         let wake_at = wake_at.and_then(|wake_at| self.started.checked_add(Duration::from_micros(wake_at)));
@@ -79,7 +102,16 @@ impl<C: Send + 'static> Wire<C> {
             if let Some(told) = self.listen_now() {
                 return Some(told);
             }
-            let wait = due.checked_duration_since(Instant::now())?;
+            let (now, mut until) = (Instant::now(), due);
+            if let Some((link, connection)) = self.open.as_mut().filter(|(_, connection)| connection.has_moved()) {
+                if now >= self.progress_at {
+                    connection.forget_moves();
+                    self.progress_at = now + Duration::from_micros(PROGRESS_GAP_US);
+                    return Some(Told::Link(LinkInput::Progress { link: *link }));
+                }
+                until = until.min(self.progress_at);
+            }
+            let wait = until.checked_duration_since(now)?;
             if self.open.is_some() {
                 self.wait_for_socket(wait);
             } else if let Some(told) = self.on_mail(self.mail.recv_timeout(wait).ok()?) {
@@ -97,6 +129,9 @@ impl<C: Send + 'static> Wire<C> {
                 return Some(told);
             }
         }
+        if self.open.as_ref().is_some_and(|(_, connection)| connection.has_backlog()) {
+            self.flush();
+        }
         if let Some((link, Some((reply, body)))) = self.attempt(Connection::receive_now) {
             let facts = (!body.is_empty()).then(|| BodyFacts { length: body.len() as u64, crc64: crc64(&body) });
             return Some(Told::Frame { link, reply, body, facts });
@@ -105,11 +140,14 @@ impl<C: Send + 'static> Wire<C> {
     }
 
     pub(crate) fn connect(&mut self, link: LinkId, address: String, target: Target, cluster: ClusterId) {
-        (self.open, self.dialing) = (None, Some(link));
+        self.hang_up();
+        self.dialing = Some(link);
         let (mailer, key) = (self.mailer.clone(), self.key.clone());
         let dial = move || {
-            let timeout = Duration::from_micros(CONNECT_US_MAX);
-            let opened = Connection::open(&address, key.as_ref(), target, cluster, timeout);
+            let timeout = Duration::from_micros(CONNECT_SLOW_US_MAX);
+            // Without a step the session only gives up sooner.
+            let on_step = || drop(mailer.try_send(Mail::Step(link)));
+            let opened = Connection::open_in_steps(&address, key.as_ref(), (target, cluster), timeout, on_step);
             // Fails only if the driver has already ended.
             let _ = mailer.send(Mail::Dialed(link, opened.map(Box::new)));
         };
@@ -121,31 +159,41 @@ impl<C: Send + 'static> Wire<C> {
 
     pub(crate) fn close(&mut self, link: LinkId) {
         self.dialing.take_if(|dialing| *dialing == link);
-        if let Some((_, mut connection)) = self.open.take_if(|(open, _)| *open == link) {
+        if let Some((_, connection)) = self.open.as_mut().filter(|(open, _)| *open == link) {
             // Earlier messages, such as an acknowledgement, still leave if they can.
-            let _ = connection.flush();
+            let _ = connection.push();
+            self.hang_up();
         }
     }
 
     pub(crate) fn send(&mut self, link: LinkId, request: &ClientRequest, body: &[u8]) {
         if self.open.as_ref().is_some_and(|(open, _)| *open == link) {
-            self.attempt(|connection| connection.send(request, body));
+            self.attempt(|connection| connection.queue(request, body));
         }
     }
 
-    /// Sends what is buffered.
+    /// Sends what is buffered. On a slow line, the rest leaves while the driver listens.
     pub(crate) fn flush(&mut self) {
-        self.attempt(Connection::flush);
+        self.attempt(Connection::push);
+    }
+
+    fn hang_up(&mut self) {
+        if let Some((_, connection)) = self.open.take() {
+            self.cut = connection.close();
+        }
     }
 
     /// `None` for a link that was closed while it was dialled.
     fn on_mail(&mut self, mail: Mail<C>) -> Option<Told<C>> {
         let (link, opened) = match mail {
             Mail::Command(command) => return Some(Told::Command(command)),
+            Mail::Step(link) => return Some(Told::Link(LinkInput::Progress { link })),
             Mail::Dialed(link, opened) => (self.dialing.take_if(|dialing| *dialing == link)?, opened),
         };
         Some(Told::Link(match opened.map(|opened| *opened) {
-            Ok((connection, welcome)) => {
+            Ok((mut connection, welcome)) => {
+                let cut = self.cut.take().filter(|_| welcome.version >= PROTOCOL_VERSION_KEPT);
+                cut.into_iter().for_each(|cut| connection.offer(cut));
                 self.open = Some((link, connection));
                 LinkInput::Connected { link, welcome: Box::new(welcome) }
             }
@@ -164,10 +212,12 @@ impl<C: Send + 'static> Wire<C> {
     /// Does something with the open connection, if there is one. An error ends it.
     fn attempt<T>(&mut self, action: impl FnOnce(&mut Connection) -> io::Result<T>) -> Option<(LinkId, T)> {
         let &mut (link, ref mut connection) = self.open.as_mut()?;
-        match action(connection) {
+        let outcome = action(connection);
+        self.body_bytes += connection.take_body_bytes();
+        match outcome {
             Ok(value) => Some((link, value)),
             Err(error) => {
-                self.open = None;
+                self.hang_up();
                 self.broken = Some(LinkInput::Disconnected { link, text: error.to_string() });
                 None
             }
@@ -178,7 +228,7 @@ impl<C: Send + 'static> Wire<C> {
 impl<C> Drop for Wire<C> {
     fn drop(&mut self) {
         if let Some((_, connection)) = &mut self.open {
-            let _ = connection.flush();
+            let _ = connection.push();
         }
     }
 }

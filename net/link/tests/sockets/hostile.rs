@@ -162,3 +162,37 @@ fn frame_that_stalls_is_ended_but_silence_between_frames_is_not() {
         }
     });
 }
+
+#[test]
+fn frame_that_crawls_in_is_waited_for_and_causes_pulses() {
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    run(async {
+        let (dialled, accepted) = ends();
+        let (frame, pulses) = (chunk_frame(0, &payload(600, 1)), Rc::new(Cell::new(0)));
+        let counted = Rc::clone(&pulses);
+        let reader = accepted.reader(FrameLimits::CLIENT_REQUEST).with_frame_timeout(TIMEOUT);
+        let mut reader = reader.with_pulse(move |_| counted.set(counted.get() + 1));
+        let sending = async {
+            for piece in frame.chunks(frame.len() / 20) {
+                dialled.write_first(piece).await.unwrap();
+                glommio::timer::sleep(TIMEOUT / 10).await;
+            }
+        };
+        let (frame, ()) = future::zip(reader.next(&FreshBuffers), sending).await;
+        assert_eq!(frame.unwrap().body.unwrap().length, 600);
+        assert!(pulses.get() > 0);
+    });
+}
+
+#[test]
+fn body_that_omits_what_nobody_kept_is_refused() {
+    run(async {
+        let bytes = payload(600, 1);
+        let mut frame = chunk_frame(0, &bytes);
+        let kept = proto::frame::Kept { length: 600, crc32: proto::checksum::crc32(&bytes), bytes: 100 };
+        assert!(!proto::frame::Kept { crc32: !kept.crc32, ..kept }.omit_from(&mut frame), "another body");
+        assert!(kept.omit_from(&mut frame));
+        let error = error_of(&frame).await;
+        assert!(matches!(error, ReadError::Frame(proto::frame::FrameError::Omitted { found: 100, .. })), "{error:?}");
+    });
+}

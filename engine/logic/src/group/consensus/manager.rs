@@ -29,6 +29,7 @@ use proto::peer::{PeerMessage, RaftEntry, RaftMessage};
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState, Entry, Message, MessageType};
 use raft::{GetEntriesContext, INVALID_ID, ProgressState, RawNode, StateRole, StorageError};
 
+use crate::group::consensus::distance::Distance;
 use crate::group::consensus::durability::Durability;
 use crate::group::consensus::following::{Children, Following};
 use crate::group::consensus::hand_over::{HandOver, LogRoom};
@@ -48,7 +49,7 @@ use crate::group::consensus::{convert, outgoing, report};
 use crate::group::log::vote::{Healing, Vote};
 use crate::group::log::{FetchId, Log, LogFetch, LogRead, LogStats, SnapshotMark};
 use crate::seam::io::{DiskError, Effect, Now, SegmentId, Ticket};
-use crate::seam::limits::{POSITION_MAX, RETURN_LAG_MAX};
+use crate::seam::limits::{POSITION_MAX, RETURN_LAG_MAX, TICK_US};
 use crate::seam::mutant::Mutant;
 
 /// Only tickets of the manager have this bit, so `RaftManager::owns` recognises its completions.
@@ -134,6 +135,7 @@ pub struct RaftManager {
     beat_due: bool,    // observers may have to hear from this leader
     hand_over: HandOver,
     succession: Succession,
+    distance: Distance,
     observers: Observers,
     children: Children,
     following: Following,
@@ -189,6 +191,7 @@ impl RaftManager {
             beat_due: false,
             hand_over: HandOver::default(),
             succession: Succession::default(),
+            distance: Distance::default(),
             observers,
             children: Children::default(),
             following: Following::default(),
@@ -235,6 +238,9 @@ impl RaftManager {
             return; // Ticks only make a follower campaign, which this node must not do.
         }
         self.set_timeout();
+        if self.distance.holds_back(self.config.election_ticks_min, self.slack_ticks()) {
+            self.raw.raft.election_elapsed = self.raw.raft.election_elapsed.saturating_sub(1);
+        }
         self.raw.tick();
         self.succeed();
         if let Some(heir) = self.hand_over.on_tick(&self.raw.raft) {
@@ -254,8 +260,23 @@ impl RaftManager {
         let may_elect =
             self.healing.as_ref().is_none_or(|patient| patient.may_elect(self.extent(), (self.extent(), &self.voters)));
         if may_elect && self.takes_part() && self.unfit().is_none() {
-            self.succession.advance(&mut self.raw, &self.voters);
+            self.succession.advance(&mut self.raw, &self.voters, self.distance.told_ticks());
         }
+    }
+
+    /// Ticks by which this node waits longer for its leader, or as leader for a majority.
+    fn slack_ticks(&self) -> u8 {
+        if self.raw.raft.state != StateRole::Leader {
+            return self.distance.told_ticks();
+        }
+        let others = self.voters.iter().filter(|node| **node != self.config.node);
+        others.map(|node| self.distance.ticks_of(*node)).max().unwrap_or(0)
+    }
+
+    /// How much longer than on a local network a follower or the leader may be silent.
+    pub fn slack_us(&self, node: NodeId) -> u64 {
+        let leads = self.raw.raft.state == StateRole::Leader;
+        TICK_US * u64::from(if leads { self.distance.ticks_of(node) } else { self.distance.told_ticks() })
     }
 
     /// Sets the election timeout before each tick. raft draws its own at each change of role, which must never be used.
@@ -270,7 +291,7 @@ impl RaftManager {
     }
 
     /// A message of another node's consensus group. `from` and `link` are those of `Input::Peer`.
-    pub fn on_message(&mut self, _now: Now, from: NodeId, link: u64, message: RaftMessage) {
+    pub fn on_message(&mut self, now: Now, from: NodeId, link: u64, message: RaftMessage) {
         let newest = self.links.get(&from).copied().unwrap_or(0);
         if link < newest && !Mutant::OldLink.is_planted() {
             self.dropped.stale += 1;
@@ -317,6 +338,7 @@ impl RaftManager {
         if convert::kind_of(message.kind) == Some(MessageType::MsgHeartbeatResponse) {
             self.observers.on_answer(from, message.commit.0);
         }
+        self.distance.on_message(&mut message, &self.voters, now);
         let says_who_votes = message.entries.iter().any(|entry| voters_in(&entry.data).is_some());
         let may_replace = !message.entries.is_empty() && self.voters_pending;
         let message = convert::from_wire(message).expect("its kind was checked");
@@ -416,7 +438,7 @@ impl RaftManager {
             if !room || !self.raw.has_ready() {
                 break;
             }
-            self.take_ready(effects);
+            self.take_ready(now, effects);
         }
         if std::mem::take(&mut self.notices_due) {
             self.announce(&Audience::All, effects);
@@ -563,14 +585,15 @@ impl RaftManager {
         }
     }
 
-    fn take_ready(&mut self, effects: &mut Vec<Effect>) {
+    fn take_ready(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let mut ready = self.raw.ready();
         assert!(ready.snapshot().is_empty(), "raft is given no snapshot");
         if let Some(hard) = ready.hs() {
             self.durability.want_vote(Term(hard.term), NodeId(hard.vote));
         }
         let number = ready.number();
-        let at_once = outgoing::prepare(ready.take_messages());
+        let mut at_once = outgoing::prepare(ready.take_messages());
+        self.distance.stamp(&mut at_once, now);
         let mut promised = outgoing::prepare(ready.take_persisted_messages());
         if self.durability.vote_durable() {
             let raft = &self.raw.raft;

@@ -5,6 +5,7 @@
 //! - `durability`: which message waits for which write;
 //! - `healing`: a node whose log lost entries; `hand_over`: a leader whose log is damaged or has no room;
 //! - `observers`: members without a vote, and who passes the log on to whom; `following`: how;
+//! - `distance`: how much longer distant voters are waited for;
 //! - `validate`: the gate before raft, which panics on impossible input;
 //! - `outgoing`: raft's messages on their way out;
 //! - `notices`: which of them can wait, because they only say how far is committed;
@@ -13,6 +14,7 @@
 //! - `standing`: the state of consensus, for status and tests.
 
 mod convert;
+mod distance;
 mod durability;
 mod following;
 mod hand_over;

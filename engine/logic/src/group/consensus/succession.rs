@@ -1,5 +1,5 @@
 //! When the leader's process ends, its connections are refused. Nobody has to wait for the election timeout then: the other voters
-//! campaign in turns, one with each tick, so that they do not take each other's votes.
+//! campaign in turns, one with each tick, or with every other round trip if they are distant, so that they do not take each other's votes.
 //!
 //! The first of them often asks for votes before the others know that the leader is dead, and they ignore it. So its question is kept
 //! for a moment, and answered when they know.
@@ -22,6 +22,7 @@ use crate::seam::limits::SUCCESSION_TICKS;
 pub(super) struct Succession {
     dead: NodeId,
     ticks_left: u32,
+    wait_ticks: u8,                            // until the next turn
     early: Option<(NodeId, u64, RaftMessage)>, // a question for a pre-vote while the leader seemed alive, with sender and link
 }
 
@@ -34,7 +35,7 @@ impl Succession {
         }
         // A follower that knows a leader refuses its vote to all others.
         raft.become_follower(raft.term, INVALID_ID);
-        (self.dead, self.ticks_left) = (node, SUCCESSION_TICKS);
+        (self.dead, self.ticks_left, self.wait_ticks) = (node, SUCCESSION_TICKS, 0);
         true
     }
 
@@ -51,9 +52,13 @@ impl Succession {
     }
 
     /// Campaigns if it is this node's turn. Call it at once, and then with every tick.
-    pub fn advance(&mut self, raw: &mut RawNode<Log>, voters: &BTreeSet<NodeId>) {
+    pub fn advance(&mut self, raw: &mut RawNode<Log>, voters: &BTreeSet<NodeId>, slack_ticks: u8) {
         let raft = &raw.raft;
         if self.ticks_left == 0 || raft.leader_id != INVALID_ID {
+            return;
+        }
+        if self.wait_ticks > 0 {
+            self.wait_ticks -= 1;
             return;
         }
         // Ticks of two nodes can fall together and split the vote. Only a candidate that can still win keeps waiting.
@@ -63,7 +68,7 @@ impl Succession {
             return;
         }
         let turn = (SUCCESSION_TICKS - self.ticks_left) as usize;
-        self.ticks_left -= 1;
+        (self.ticks_left, self.wait_ticks) = (self.ticks_left - 1, slack_ticks / 2);
         if raft.promotable() && heirs.cycle().nth(turn) == Some(&NodeId(raft.id)) {
             // A refusal of raft, as while a snapshot is pending, only means that this turn passes.
             let _ = raw.campaign();

@@ -13,7 +13,7 @@ use raft::{CAMPAIGN_TRANSFER, StateRole};
 use super::convert;
 use crate::seam::limits::{POSITION_START_MAX, TERM_JUMP_MAX};
 
-/// Bytes of a heartbeat's context. raft uses it for reads only, with a key of ours of at most this size.
+/// Bytes of a heartbeat's context. raft only returns it in the answer; `distance` says what is in it.
 pub const CONTEXT_BYTES_MAX: usize = 32;
 
 /// What this node knows about itself, to check a message against.

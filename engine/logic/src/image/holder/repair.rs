@@ -13,7 +13,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Holder as Named, ImageId, LogIndex, ObjectId, RequestId};
 use proto::limits::{CHUNK_BYTES_MAX, LOST_MAX};
-use proto::peer::{LeaderAnswer, LeaderRequest, PeerMessage};
+use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::record::Copies;
 
 use super::{Chunk, Holder};
@@ -127,8 +127,10 @@ impl Holder {
 
     /// Continues what is late, begins what is due, and tells the leader what is lost.
     pub(super) fn repair(&mut self, cx: &mut Context<'_>) {
-        let now_us = cx.now.mono_us;
-        let is_late = |repair: &Repair| now_us >= repair.since_us + FETCH_TIMEOUT_US;
+        let is_late = |repair: &Repair| {
+            let asked = repair.holders.as_ref().and_then(|holders| holders.get(repair.tried));
+            cx.backlogs.waited_us((*asked.unwrap_or(&cx.me), Lane::Fetch), repair.since_us, cx.now) >= FETCH_TIMEOUT_US
+        };
         let late: Vec<ObjectId> =
             self.repairs.busy.iter().filter(|(_, repair)| is_late(repair)).map(|(&object, _)| object).collect();
         for object in late {

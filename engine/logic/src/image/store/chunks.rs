@@ -152,6 +152,9 @@ impl Chunks {
 
     /// Keeps a chunk in memory; takes over its hold.
     pub fn keep(&mut self, cx: &mut Context<'_>, object: ObjectId, offset: u64, body: Body) {
+        if !Mutant::CacheKeepsCredit.is_planted() {
+            cx.out.push(Effect::Cached { buf: body.buf });
+        }
         let mut released = Vec::new();
         self.cache.insert(object, offset, body, &mut released);
         release(cx, &released);

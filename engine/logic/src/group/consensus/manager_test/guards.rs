@@ -137,7 +137,7 @@ fn committed_backlog_is_handed_out_in_portions_within_the_bound() {
         if !manager.raw.has_ready() {
             break;
         }
-        manager.take_ready(&mut effects);
+        manager.take_ready(Now::default(), &mut effects);
         portions.push(manager.take_committed());
     }
     portions.retain(|portion| !portion.is_empty());

@@ -1,0 +1,27 @@
+//! Lanes on which bytes queue up. An answer that is late because of them is not lost.
+
+use std::collections::BTreeMap;
+
+use proto::ids::Address;
+use proto::peer::Lane;
+
+use crate::seam::io::Now;
+use crate::seam::limits::BACKLOG_US_MAX;
+
+/// When each lane last had a pulse (`Input::PeerPulse`). At most two entries for each core of the cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Backlogs {
+    pulses_us: BTreeMap<(Address, Lane), u64>,
+}
+
+impl Backlogs {
+    pub fn on_pulse(&mut self, at: Address, lane: Lane, now: Now) {
+        self.pulses_us.insert((at, lane), now.mono_us);
+    }
+
+    /// For how long something that was due on a lane at `since_us` has been waited for. Time in which bytes moved there does not count.
+    pub fn waited_us(&self, (at, lane): (Address, Lane), since_us: u64, now: Now) -> u64 {
+        let pulse_us = self.pulses_us.get(&(at, lane)).copied().unwrap_or(0);
+        now.mono_us.saturating_sub(pulse_us.clamp(since_us, since_us + BACKLOG_US_MAX))
+    }
+}

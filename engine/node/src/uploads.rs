@@ -1,0 +1,225 @@
+//! Memory for the chunks that clients send. A slow client keeps nobody waiting, and loses nothing with its connection.
+//!
+//! ```text
+//! share and pool --slow--> Arriving --complete--> share and pool
+//!                            |   ^
+//!           connection ends  v   |  on a new connection: `Begin` that resumes, `Kept` to the client, the rest of the body
+//!                             Cut --too old, or room is needed--> dropped
+//! ```
+//! The pool is for bytes that leave within milliseconds. A chunk that takes longer counts here instead. If there is no room here, it
+//! stays in the pool and in its client's share.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+
+use disk::{ChunkBuffer, Permit};
+use link::{BufferSource, Event, Outbox, within};
+
+use logic::seam::io::{Caller, ConnId};
+use proto::client::ClientRequest;
+use proto::codec::decode_client_request;
+use proto::frame::{FrameHeader, Kept};
+use proto::ids::ImageId;
+use proto::limits::PROTOCOL_VERSION_KEPT;
+
+use crate::core::Core;
+use crate::limits::{CUT_CHUNK_US, SLOW_CHUNKS_MAX, TAKE_OVER};
+use crate::shares::Share;
+
+/// The slow chunks of one core: at most one for each connection, open or not.
+pub(crate) struct SlowChunks {
+    chunks: RefCell<HashMap<ConnId, Slow>>,
+    client_max: usize, // of one key
+    changed: Event,
+}
+
+struct Slow {
+    caller: Caller,
+    image: ImageId,
+    state: State,
+}
+
+enum State {
+    Arriving(Outbox),
+    Cut { kept: Kept, chunk: ChunkBuffer, since_us: u64 },
+}
+
+impl Slow {
+    fn cut_us(&self) -> Option<u64> {
+        match self.state {
+            State::Arriving(_) => None,
+            State::Cut { since_us, .. } => Some(since_us),
+        }
+    }
+}
+
+impl SlowChunks {
+    /// One key may have so many percent of the room.
+    pub(crate) fn new(client_percent: u8) -> SlowChunks {
+        let client_max = SLOW_CHUNKS_MAX * usize::from(client_percent) / 100;
+        SlowChunks { chunks: RefCell::default(), client_max, changed: Event::new() }
+    }
+
+    /// Drops what nobody has continued.
+    pub(crate) fn expire(&self, now_us: u64) {
+        self.chunks.borrow_mut().retain(|_, slow| slow.cut_us().is_none_or(|cut_us| now_us < cut_us + CUT_CHUNK_US));
+    }
+
+    /// Whether there is room for one more chunk of `caller`, if need be that of the oldest one that was cut off.
+    fn make_room(&self, caller: Caller) -> bool {
+        let mut chunks = self.chunks.borrow_mut();
+        let own = chunks.values().filter(|slow| slow.caller == caller).count();
+        let is_over = caller != Caller::Anyone && own >= self.client_max;
+        if !is_over && chunks.len() < SLOW_CHUNKS_MAX {
+            return true;
+        }
+        let others = chunks.iter().filter(|(_, slow)| !is_over || slow.caller == caller);
+        let oldest = others.filter_map(|(conn, slow)| Some((slow.cut_us()?, *conn))).min();
+        oldest.is_some_and(|(_, conn)| chunks.remove(&conn).is_some())
+    }
+}
+
+/// A buffer that counts as part of a share until its bytes are on disk.
+pub(crate) struct SharedBuffer {
+    pub(crate) chunk: ChunkBuffer,
+    pub(crate) share: Option<Permit>,
+}
+
+impl AsMut<[u8]> for SharedBuffer {
+    fn as_mut(&mut self) -> &mut [u8] {
+        self.chunk.bytes_mut()
+    }
+}
+
+/// The buffers of one connection. While its client's share is used up, only that client's connections wait.
+pub(crate) struct Upload<'a> {
+    core: &'a Core,
+    conn: ConnId,
+    caller: Caller,
+    share: Share,
+    outbox: &'a Outbox,
+    can_omit: bool,                // the client knows `Kept`
+    is_slow: Cell<bool>,           // its chunk is `Arriving`
+    offered: Cell<Option<ConnId>>, // the client was told of the chunk of that connection
+}
+
+impl<'a> Upload<'a> {
+    pub(crate) fn new(
+        core: &'a Core,
+        (conn, caller): (ConnId, Caller),
+        hello: &ClientRequest,
+        share: Share,
+        outbox: &'a Outbox,
+    ) -> Upload<'a> {
+        let can_omit = matches!(hello, ClientRequest::Hello { version_max: PROTOCOL_VERSION_KEPT.., .. });
+        Upload { core, conn, caller, share, outbox, can_omit, is_slow: Cell::new(false), offered: Cell::new(None) }
+    }
+
+    /// A body is complete. If it was slow, waits until it has room in the share and in the pool again.
+    pub(crate) async fn on_complete(&self, buffer: &mut SharedBuffer) {
+        if self.is_slow.get() {
+            buffer.share = self.take_share(buffer.chunk.blocks()).await;
+            self.core.pools.of_clients().readmit(&mut buffer.chunk).await;
+            self.end_slow();
+        }
+    }
+
+    /// The client continues an image: tells it what has arrived of one of its chunks, if anything.
+    pub(crate) async fn offer(&self, image: ImageId) {
+        if self.can_omit
+            && let Some(kept) = self.take_over(image).await
+        {
+            self.core.outboxes.offer(self.outbox, kept);
+        }
+    }
+
+    /// The connection that brought the chunk may seem open, since a line can die without a word. It is ended.
+    async fn take_over(&self, image: ImageId) -> Option<Kept> {
+        let slow = &self.core.slow;
+        let conn = {
+            let chunks = slow.chunks.borrow();
+            if self.offered.get().and_then(|conn| chunks.get(&conn)).is_some_and(|other| other.image != image) {
+                return None; // One at a time, and images are continued in their order.
+            }
+            let found = chunks.iter().filter(|(_, slow)| (slow.caller, slow.image) == (self.caller, image));
+            let (&conn, found) = found.max_by_key(|(conn, _)| **conn)?;
+            if let State::Arriving(outbox) = &found.state {
+                outbox.abort();
+            }
+            conn
+        };
+        let settled = || match slow.chunks.borrow_mut().get_mut(&conn).map(|slow| &mut slow.state) {
+            Some(State::Arriving(_)) => None,
+            Some(State::Cut { kept, since_us, .. }) => {
+                *since_us = self.core.clock.now().mono_us;
+                Some(Some(*kept))
+            }
+            None => Some(None),
+        };
+        let kept = within(TAKE_OVER, slow.changed.until(settled)).await??;
+        self.offered.set(Some(conn));
+        Some(kept)
+    }
+
+    async fn take_share(&self, blocks: u32) -> Option<Permit> {
+        Some(self.share.as_ref()?.acquire(u64::from(blocks)).await)
+    }
+
+    fn begin_slow(&self, image: ImageId) {
+        let slow = Slow { caller: self.caller, image, state: State::Arriving(self.outbox.clone()) };
+        self.core.slow.chunks.borrow_mut().insert(self.conn, slow);
+        self.is_slow.set(true);
+    }
+
+    fn end_slow(&self) {
+        if self.is_slow.take() {
+            self.core.slow.chunks.borrow_mut().remove(&self.conn);
+            self.core.slow.changed.notify();
+        }
+    }
+}
+
+impl BufferSource for Upload<'_> {
+    type Buffer = SharedBuffer;
+
+    async fn take(&self, payload_bytes: usize) -> SharedBuffer {
+        let share = self.take_share(disk::blocks_of(payload_bytes)).await;
+        SharedBuffer { chunk: self.core.pools.of_clients().take(payload_bytes).await, share }
+    }
+
+    fn on_slow(&self, header: &FrameHeader, meta: &[u8], buffer: &mut SharedBuffer) {
+        if let Ok(ClientRequest::Chunk(head)) = decode_client_request(header, meta)
+            && !self.is_slow.get()
+            && self.core.slow.make_room(self.caller)
+        {
+            self.begin_slow(head.image);
+            drop((buffer.share.take(), buffer.chunk.take_permit()));
+        }
+    }
+
+    fn on_cut(&self, kept: Kept, SharedBuffer { chunk, .. }: SharedBuffer) {
+        let slow = &self.core.slow;
+        if let Some(own) = slow.chunks.borrow_mut().get_mut(&self.conn) {
+            own.state = State::Cut { kept, chunk, since_us: self.core.clock.now().mono_us };
+        }
+        self.is_slow.set(false);
+        slow.changed.notify();
+    }
+
+    fn take_kept(&self, omitted: Kept) -> Option<SharedBuffer> {
+        let found = self.core.slow.chunks.borrow_mut().remove(&self.offered.take()?)?;
+        match found.state {
+            State::Cut { kept, chunk, .. } if kept == omitted => {
+                self.begin_slow(found.image);
+                Some(SharedBuffer { chunk, share: None })
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Drop for Upload<'_> {
+    fn drop(&mut self) {
+        self.end_slow();
+    }
+}

@@ -1,0 +1,88 @@
+//! Takes the bytes of a connection as they arrive, and tells a slow line from a dead one.
+//!
+//! Between frames a connection may be silent for ever. While the reader waits inside frames, it looks every `PULSE_INTERVAL`
+//! whether bytes have arrived: any byte is progress, and causes a pulse. A line that is fast enough lets the reader wait between
+//! frames, and never gets that far.
+
+use std::future::poll_fn;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use crate::limits::{BREATH_BYTES, FRAME_TIMEOUT, PULSE_INTERVAL};
+use crate::local::{Deadline, breathe};
+use crate::reader::ReadError;
+use crate::stream::Stream;
+
+/// The receiving side of a connection.
+pub(crate) struct Arrival {
+    stream: Stream,
+    /// Longest time without a byte inside a frame.
+    pub(crate) timeout: Duration,
+    /// Called with the bytes that arrived since the last look.
+    pub(crate) on_pulse: Option<Box<dyn Fn(u64)>>,
+    /// The first byte of a frame has arrived.
+    pub(crate) is_inside_frame: bool,
+    look: Option<Look>,
+    busy_bytes: usize, // read since this task last waited
+}
+
+/// The next look at a reader that waits inside frames.
+struct Look {
+    due: Deadline,
+    received: u64,  // at the last one
+    idle: Duration, // since the last one that found new bytes
+}
+
+impl Arrival {
+    pub(crate) fn new(stream: Stream) -> Arrival {
+        Arrival { stream, timeout: FRAME_TIMEOUT, on_pulse: None, is_inside_frame: false, look: None, busy_bytes: 0 }
+    }
+
+    /// The reader had to wait for something else than bytes. That does not count against the line.
+    pub(crate) fn restart(&mut self) {
+        self.look = None;
+    }
+
+    /// Reads some bytes, or returns 0 after a look that found the line slow.
+    pub(crate) async fn read(&mut self, into: &mut [u8]) -> Result<usize, ReadError> {
+        assert!(!into.is_empty());
+        if self.busy_bytes >= BREATH_BYTES {
+            self.busy_bytes = 0;
+            breathe().await;
+        }
+        poll_fn(|context| match self.stream.poll_read(context, into)? {
+            Poll::Ready(0) if self.is_inside_frame => Poll::Ready(Err(ReadError::Truncated)),
+            Poll::Ready(0) => Poll::Ready(Err(ReadError::Closed)),
+            Poll::Ready(read) => {
+                self.is_inside_frame = true;
+                self.busy_bytes += read;
+                Poll::Ready(Ok(read))
+            }
+            Poll::Pending => {
+                self.busy_bytes = 0;
+                self.poll_look(context).map_ok(|()| 0)
+            }
+        })
+        .await
+    }
+
+    fn poll_look(&mut self, context: &mut Context<'_>) -> Poll<Result<(), ReadError>> {
+        if !self.is_inside_frame && !self.stream.is_inside_record() {
+            self.look = None;
+            return Poll::Pending;
+        }
+        let (interval, received) = (PULSE_INTERVAL.min(self.timeout), self.stream.received());
+        let next = |idle| Look { due: Deadline::after(interval), received, idle };
+        let look = self.look.get_or_insert_with(|| next(Duration::ZERO));
+        ready!(look.due.poll(context));
+        let arrived = received - look.received;
+        *look = next(if arrived > 0 { Duration::ZERO } else { look.idle + interval });
+        if look.idle >= self.timeout {
+            return Poll::Ready(Err(ReadError::TimedOut(self.timeout)));
+        }
+        if let Some(on_pulse) = self.on_pulse.as_ref().filter(|_| arrived > 0) {
+            on_pulse(arrived);
+        }
+        Poll::Ready(Ok(()))
+    }
+}
