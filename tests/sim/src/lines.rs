@@ -75,11 +75,12 @@ impl Run {
         assert_eq!(terms(&self.world), before, "a needless election");
     }
 
-    /// Nothing of one node reaches any other for `us`, and then all of it does, as after a lost packet.
+    /// Nothing of one node reaches any other for `us`, and then all of it does, as after a lost packet. Returns when the answers
+    /// are back, so that two delays never add up.
     pub fn hold_up(&mut self, node: NodeId, us: u64) {
         self.world.nodes().into_iter().for_each(|other| self.world.clog(node, other, us));
         self.pass(100_000);
         self.world.heal_network();
-        self.pass(us);
+        self.pass(us + 4 * self.world.lines.nodes.delay_us);
     }
 }
