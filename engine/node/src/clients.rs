@@ -31,8 +31,9 @@ use crate::buffers::{Dues, Filled};
 use crate::core::{Core, MeshItem};
 use crate::keys::{caller, key_id};
 use crate::limits::{CLIENT_REST, SLOW_PULSE_BYTES};
-use crate::passing::{Passage, Voucher};
+use crate::passing::Passage;
 use crate::uploads::{SharedBuffer, Upload};
+use crate::voucher::Voucher;
 
 /// On core 0: hands a new connection to the core it belongs to.
 pub(crate) async fn place(core: Rc<Core>, accepted: Accepted) {

@@ -27,12 +27,12 @@ use crate::hanging::Writes;
 use crate::inputs::Inputs;
 use crate::members::Members;
 use crate::outboxes::Outboxes;
-use crate::passing::Voucher;
 use crate::pools::Pools;
 use crate::queue::Queue;
 use crate::relays::Relays;
 use crate::shares::Shares;
-use crate::uploads::SlowChunks;
+use crate::slow_chunks::SlowChunks;
+use crate::voucher::Voucher;
 use crate::waiting::Waiting;
 
 /// What one core of a node sends to another.

@@ -42,10 +42,12 @@ mod route;
 pub mod run;
 mod shard_loop;
 mod shares;
+mod slow_chunks;
 mod snapshots;
 mod start;
 pub mod stop;
 mod uploads;
+mod voucher;
 mod waiting;
 
 pub use beginning::is_new;

@@ -10,12 +10,6 @@
 //! The home serves the connection like any other: it alone decides which session of an inbox is the newest, and judges each request by
 //! the client's key. It never passes the connection on again. If passing fails, logic answers `NotHome`.
 //!
-//! The voucher stands in the `credentials` of the hello, and says whom this node has authenticated. With keys, the home believes it only
-//! if the connection shows the certificate of that member.
-//!
-//! ```text
-//! "pass" | node, u64 little-endian | 0 anyone, 1 client, 2 administrator, 3 node | id of the key, 32 bytes
-//! ```
 //! Bounds: a passed connection counts twice at this node's port for clients and has one buffer. The home takes none while its port for
 //! peers is half full.
 
@@ -40,15 +34,7 @@ use crate::asking;
 use crate::core::Core;
 use crate::keys::key_id;
 use crate::limits::{PASS_CONNECT, PASS_LOOK, PASS_STALL};
-
-const MAGIC: &[u8; 4] = b"pass";
-
-/// The word of a member about who has connected to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Voucher {
-    node: NodeId,
-    pub(crate) caller: Caller,
-}
+use crate::voucher::Voucher;
 
 impl Voucher {
     /// The voucher in the hello of a connection to the port for peers, if there is one and it can be believed.
@@ -73,24 +59,6 @@ impl Voucher {
 
     fn holds(&self, core: &Core, key: Option<KeyId>) -> bool {
         core.view().ring.member(self.node).is_some() && !key.is_some_and(|key| core.is_revoked(&key))
-    }
-
-    fn encode(&self) -> Vec<u8> {
-        let (kind, KeyId(key)) = match self.caller {
-            Caller::Anyone => (0, KeyId([0; 32])),
-            Caller::Client(key) => (1, key),
-            Caller::Administrator(key) => (2, key),
-            Caller::Node(key) => (3, key),
-        };
-        [&MAGIC[..], &self.node.0.to_le_bytes(), &[kind], &key].concat()
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Voucher> {
-        let (node, rest) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
-        let (kind, key) = rest.split_first()?;
-        let key = KeyId(key.try_into().ok()?);
-        let callers = [Caller::Anyone, Caller::Client(key), Caller::Administrator(key), Caller::Node(key)];
-        Some(Voucher { node: NodeId(u64::from_le_bytes(*node)), caller: *callers.get(usize::from(*kind))? })
     }
 }
 
@@ -187,24 +155,5 @@ fn home_elsewhere(view: &View, own: NodeId, name: &str) -> Option<NodeId> {
 async fn until_down(core: &Core, node: NodeId) {
     while core.view().ring.member(node).is_some_and(|member| member.up) {
         sleep(PASS_LOOK).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn voucher_is_read_back_and_nothing_else_is_one() {
-        let key = KeyId([7; 32]);
-        for caller in [Caller::Anyone, Caller::Client(key), Caller::Administrator(key), Caller::Node(key)] {
-            let voucher = Voucher { node: NodeId(3), caller };
-            let mut bytes = voucher.encode();
-            assert_eq!(Voucher::decode(&bytes), Some(voucher));
-            assert!((0..bytes.len()).all(|end| Voucher::decode(&bytes[..end]).is_none()));
-            assert_eq!(Voucher::decode(&[&bytes[..], &[0]].concat()), None);
-            bytes[12] = 4;
-            assert_eq!(Voucher::decode(&bytes), None);
-        }
     }
 }

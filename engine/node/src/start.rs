@@ -46,7 +46,7 @@ use crate::pools::Pools;
 use crate::queue::Queue;
 use crate::relays::Relays;
 use crate::shares::Shares;
-use crate::uploads::SlowChunks;
+use crate::slow_chunks::SlowChunks;
 use crate::waiting::Waiting;
 use crate::{clients, disk_ops, links, mesh, route, shard_loop, snapshots};
 

@@ -6,14 +6,13 @@
 //!           connection ends  v   |  on a new connection: `Begin` that resumes, `Kept` to the client, the rest of the body
 //!                             Cut --too old, or room is needed--> dropped
 //! ```
-//! The pool is for bytes that leave within milliseconds. A chunk that takes longer counts here instead. If there is no room here, it
+//! The pool is for bytes that leave within milliseconds. A chunk that takes longer counts in `slow_chunks` instead. Without room there, it
 //! stays in the pool and in its client's share.
 
-use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use std::cell::Cell;
 
 use disk::{ChunkBuffer, Permit};
-use link::{BufferSource, Event, Outbox, within};
+use link::{BufferSource, Outbox, within};
 
 use logic::seam::io::{Caller, ConnId};
 use proto::client::ClientRequest;
@@ -23,61 +22,9 @@ use proto::ids::ImageId;
 use proto::limits::PROTOCOL_VERSION_KEPT;
 
 use crate::core::Core;
-use crate::limits::{CUT_CHUNK_US, SLOW_CHUNKS_MAX, TAKE_OVER};
+use crate::limits::TAKE_OVER;
 use crate::shares::Share;
-
-/// The slow chunks of one core: at most one for each connection, open or not.
-pub(crate) struct SlowChunks {
-    chunks: RefCell<HashMap<ConnId, Slow>>,
-    client_max: usize, // of one key
-    changed: Event,
-}
-
-struct Slow {
-    caller: Caller,
-    image: ImageId,
-    state: State,
-}
-
-enum State {
-    Arriving(Outbox),
-    Cut { kept: Kept, chunk: ChunkBuffer, since_us: u64 },
-}
-
-impl Slow {
-    fn cut_us(&self) -> Option<u64> {
-        match self.state {
-            State::Arriving(_) => None,
-            State::Cut { since_us, .. } => Some(since_us),
-        }
-    }
-}
-
-impl SlowChunks {
-    /// One key may have so many percent of the room.
-    pub(crate) fn new(client_percent: u8) -> SlowChunks {
-        let client_max = SLOW_CHUNKS_MAX * usize::from(client_percent) / 100;
-        SlowChunks { chunks: RefCell::default(), client_max, changed: Event::new() }
-    }
-
-    /// Drops what nobody has continued.
-    pub(crate) fn expire(&self, now_us: u64) {
-        self.chunks.borrow_mut().retain(|_, slow| slow.cut_us().is_none_or(|cut_us| now_us < cut_us + CUT_CHUNK_US));
-    }
-
-    /// Whether there is room for one more chunk of `caller`, if need be that of the oldest one that was cut off.
-    fn make_room(&self, caller: Caller) -> bool {
-        let mut chunks = self.chunks.borrow_mut();
-        let own = chunks.values().filter(|slow| slow.caller == caller).count();
-        let is_over = caller != Caller::Anyone && own >= self.client_max;
-        if !is_over && chunks.len() < SLOW_CHUNKS_MAX {
-            return true;
-        }
-        let others = chunks.iter().filter(|(_, slow)| !is_over || slow.caller == caller);
-        let oldest = others.filter_map(|(conn, slow)| Some((slow.cut_us()?, *conn))).min();
-        oldest.is_some_and(|(_, conn)| chunks.remove(&conn).is_some())
-    }
-}
+use crate::slow_chunks::{Slow, State};
 
 /// A buffer that counts as part of a share until its bytes are on disk.
 pub(crate) struct SharedBuffer {
