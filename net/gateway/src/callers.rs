@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use client::credentials::TOKEN_BYTES;
 use client::{Client, ClientError, KeySource, Options, Sender};
 
-use crate::limits::{CALLERS_MAX, CLIENTS_IDLE_MAX, KEY_LOOK, PATIENCE, SENDER_IDLE, SENDERS_MAX};
+use crate::limits::{CALLERS_MAX, CLIENTS_IDLE_MAX, PATIENCE, SENDER_IDLE, SENDERS_MAX};
 use crate::problem::Problem;
 
 /// All who asked lately.
@@ -28,7 +28,6 @@ pub struct Caller {
 struct TokenKey {
     token: String,
     source: KeySource,
-    looked: Instant, // at the file
 }
 
 /// A session in which images of one sender are sent, in the order in which they came.
@@ -65,7 +64,7 @@ impl Callers {
                     Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("the gateway's own key file: {error}"))
                 };
                 let source = key.of_client(token).map_err(unusable)?;
-                Some(Mutex::new(TokenKey { token: token.clone(), source, looked: Instant::now() }))
+                Some(Mutex::new(TokenKey { token: token.clone(), source }))
             }
             (Some(_), None) => {
                 let text = "this cluster admits only clients with a key: send `Authorization: Bearer TOKEN`, with the token of \
@@ -92,12 +91,9 @@ impl Caller {
     /// The key for new connections. It changes when the gateway's file names other authorities. May block.
     fn key(&self) -> Option<KeySource> {
         let mut key = lock(self.key.as_ref()?);
-        if key.looked.elapsed() >= KEY_LOOK {
-            key.looked = Instant::now();
-            // While the file cannot be used, the former authorities stay in use.
-            if let Some(Ok(source)) = self.options.key.as_ref().map(|own| own.of_client(&key.token)) {
-                key.source = source;
-            }
+        // While the file cannot be used, the former authorities stay in use.
+        if let Some(Ok(source)) = self.options.key.as_ref().map(|own| own.of_client(&key.token)) {
+            key.source = source;
         }
         Some(key.source.clone())
     }

@@ -38,5 +38,3 @@ pub const JSON_BYTES_MAX: usize = 4096;
 pub const SENDER_IDLE: Duration = Duration::from_secs(3600);
 /// Bytes of an `Idempotency-Key`.
 pub const KEY_BYTES_MAX: usize = 255;
-/// How long the authorities from the gateway's key file are used before it is read again.
-pub const KEY_LOOK: Duration = Duration::from_secs(1);
