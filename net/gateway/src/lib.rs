@@ -9,15 +9,20 @@
 //! Bounds: requests that send at once (`UPLOADS_MAX`), memory for each of them (`spool`), keys and connections (`callers`).
 
 mod callers;
+mod cluster;
 mod console;
+mod events;
 mod guard;
-mod images;
+mod inboxes;
 mod kinds;
 mod limits;
 mod problem;
+mod read;
 mod relay;
 mod resumable;
+mod send;
 mod spool;
+mod viewer;
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -26,17 +31,15 @@ use std::thread::{self, JoinHandle};
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::StatusCode;
 use axum::middleware;
-use axum::response::{IntoResponse, Response};
-use axum::routing::{get, patch, post, put};
 use client::{ClientError, Options};
-use proto::grants::TEXT_OF_HIDDEN_TROUBLE;
 use proto::ids::NodeId;
 use serde_json::Value;
 use tokio::sync::{Semaphore, oneshot};
+use utoipa_axum::router::OpenApiRouter;
 
-use crate::callers::{Caller, Callers};
+use crate::callers::Callers;
 use crate::limits::{THREADS, UPLOADS_MAX, WATCHES_MAX};
 use crate::problem::Problem;
 use crate::resumable::Resumables;
@@ -145,70 +148,24 @@ impl Drop for Running {
 }
 
 fn routes(door: Arc<Door>) -> Router {
-    Router::new()
-        .route("/v1/images", post(images::send))
+    let (described, _) = OpenApiRouter::new()
+        .merge(send::routes())
+        .merge(inboxes::routes())
+        .merge(read::routes())
+        .merge(events::routes())
+        .merge(resumable::routes())
+        .merge(cluster::routes())
+        .split_for_parts();
+    described
         .merge(console::routes())
-        .route("/v1/inboxes", get(images::inboxes))
-        .route("/v1/inboxes/{name}", put(images::register).get(images::list))
-        .route("/v1/inboxes/{name}/{place}", get(images::read))
-        .route("/v1/inboxes/{name}/ack", post(images::acknowledge))
-        .route("/v1/inboxes/{name}/events", get(images::events))
-        .route("/v1/keys", get(images::keys))
-        .route("/v1/uploads", post(resumable::create).options(resumable::abilities))
-        .route("/v1/uploads/{name}", patch(resumable::go_on).delete(resumable::go_on).head(resumable::go_on))
-        .route("/v1/cluster", get(cluster))
-        .route("/metrics", get(metrics))
-        .route("/livez", get(|| async { "alive\n" }))
-        .route("/readyz", get(is_ready))
         .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "there is nothing here; see GUIDE.md, section HTTP") })
         .method_not_allowed_fallback(|| async {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "this resource does not know that method")
         })
-        // `images::send` counts by itself, against the cluster's limit.
+        // `send` counts by itself, against the cluster's limit.
         .layer(DefaultBodyLimit::disable())
         .layer(middleware::from_fn_with_state(door.clone(), guard::check))
         .with_state(door)
-}
-
-async fn cluster(State(door): Shared, headers: HeaderMap) -> Result<Response, Problem> {
-    let caller = door.callers.of(guard::token(&headers)?)?;
-    let report = door.report.clone();
-    // The report is made with the gateway's own key, so the caller must first get an answer with its own.
-    let state = blocking(move || caller.ask(client::Client::status).map(|_| shown(&caller, report()))).await??;
-    Ok(axum::Json(state).into_response())
-}
-
-/// What a caller may know of a report. The refusals of other clusters name receivers, so they are for administrators. May block.
-fn shown(caller: &Caller, mut report: Value) -> Value {
-    let has_leader = !report["leader"].is_null();
-    let links = report.get_mut("links").and_then(Value::as_object_mut).into_iter().flat_map(|links| links.values_mut());
-    let troubles: Vec<&mut Value> = links.filter(|text| text.as_str() != Some("")).collect();
-    // Only administrators may list the links. Without a leader, others would wait for their refusal.
-    let is_administrator = || has_leader && caller.ask(client::Client::links).is_ok();
-    if !troubles.is_empty() && caller.has_key() && !is_administrator() {
-        troubles.into_iter().for_each(|text| *text = TEXT_OF_HIDDEN_TROUBLE.into());
-    }
-    report
-}
-
-/// For Prometheus.
-async fn metrics(State(door): Shared, headers: HeaderMap) -> Result<Response, Problem> {
-    let caller = door.callers.of(guard::token(&headers)?)?;
-    let Some(metrics) = door.metrics.clone() else {
-        return Err(Problem::new(StatusCode::NOT_FOUND, "a gateway without a node has no metrics: ask the nodes"));
-    };
-    let page = blocking(move || caller.ask(client::Client::status).and_then(|_| Ok(metrics()?))).await??;
-    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page).into_response())
-}
-
-/// Whether images can be accepted now.
-async fn is_ready(State(door): Shared) -> Result<Response, Problem> {
-    let report = door.report.clone();
-    let state = blocking(move || report()).await?;
-    match state["majority"].as_bool() {
-        Some(true) if !state["leader"].is_null() => Ok("ready\n".into_response()),
-        _ => Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the cluster has no leader; see /v1/cluster")),
-    }
 }
 
 /// Runs what may block on a thread for that.

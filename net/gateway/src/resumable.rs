@@ -20,17 +20,19 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::routing::{patch, post};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use futures_lite::StreamExt;
 use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::Fingerprint;
+use utoipa_axum::router::OpenApiRouter;
 
-use crate::images::{Sending, Way};
 use crate::limits::{RESUMABLE_IDLE, RESUMABLE_MAX};
 use crate::problem::{Path, Problem};
+use crate::send::{Sending, Way};
 use crate::spool::{self, Spooled};
-use crate::{Shared, blocking, guard, relay};
+use crate::{Door, Shared, blocking, guard, relay};
 
 const VERSION: &str = "1.0.0";
 
@@ -106,6 +108,13 @@ impl Upload {
             (header::CACHE_CONTROL, "no-store".to_owned()),
         ]
     }
+}
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new()
+        .route("/v1/uploads", post(create).options(abilities))
+        .route("/v1/uploads/{name}", patch(go_on).delete(go_on).head(go_on))
 }
 
 /// `OPTIONS /v1/uploads`: what this server can do.
@@ -217,7 +226,7 @@ async fn append(upload: &Upload, progress: &mut Progress, request: Request) -> R
 }
 
 async fn way(
-    door: &crate::Door,
+    door: &Door,
     token: Option<String>,
     metadata: &BTreeMap<String, String>,
     name: Option<String>,

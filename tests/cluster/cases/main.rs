@@ -14,7 +14,6 @@ mod fanout;
 mod fulldisk;
 mod garbage;
 mod healing;
-mod http;
 mod inboxes;
 mod inspector;
 mod links;

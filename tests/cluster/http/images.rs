@@ -1,48 +1,13 @@
 //! Programs that speak HTTP send, look at and acknowledge images, at any node.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::Arc;
+use std::net::TcpStream;
 
-use client::{Options, Routing};
-use cluster::Cluster;
-use cluster::http::Answer;
-use gateway::{Gateway, Running, serve};
+use gateway::Running;
 use serde_json::{Value, json};
 
+use crate::ground::{Judge, ask, gateway};
 use crate::setup::{PATIENCE, cluster, helio};
-
-/// What the tests want to know of an answer.
-trait Judge {
-    fn json(&self) -> Value;
-    /// Checks that it is a problem with this status, which names the remedy.
-    fn fails(self, status: u16, part: &str);
-}
-
-impl Judge for Answer {
-    fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
-    }
-
-    fn fails(self, status: u16, part: &str) {
-        let (found, problem) = (self.status, self.json());
-        assert!(self.head.contains("application/problem+json"), "{problem}");
-        assert!(found == status && problem["detail"].as_str().unwrap().contains(part), "{found} {problem}");
-    }
-}
-
-fn ask(gateway: &Running, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
-    cluster::http::ask(gateway.address(), line, headers, body).unwrap()
-}
-
-/// A gateway that begins at this node.
-fn gateway(cluster: &Cluster, number: u64) -> Running {
-    let options =
-        Options { nodes: vec![cluster.address(number).client.clone()], ..cluster.options(Routing::Any, PATIENCE) };
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (spool, names, report) = (cluster.folder().to_owned(), Vec::new(), Arc::new(|| json!({})));
-    serve(listener, Gateway { options, spool, names, report, node: None, metrics: None }).unwrap()
-}
 
 #[test]
 fn image_sent_by_http_is_seen_and_acknowledged_at_every_node() {
