@@ -7,6 +7,7 @@
 //! ```
 //! A relay, which sends an outbox to another cluster, is a receiver, too. Only what is committed moves its window.
 //! A client that only looks at an image that waits (`Peek`) gets its chunks in the same way.
+//! A receiver without any credit only claims its inbox: it ends the one before it, and gets no images.
 //! Bounds: body bytes by the receiver's credit, images not yet acknowledged by `DELIVERY_WINDOW`, chunks read ahead by
 //! `READ_AHEAD_CHUNKS`. A chunk that is not what the log says is never sent: the next holder is asked.
 
@@ -151,7 +152,7 @@ impl Delivery {
         let concerns = |session: &Session| {
             is_outbox(&session.name) || session.entries.front().map_or(session.pulled < upto, |next| next.seq <= upto)
         };
-        if session.is_some_and(concerns) {
+        if session.is_some_and(|session| !session.only_claims() && concerns(session)) {
             begin_again(cx, conn);
         }
     }
@@ -675,10 +676,17 @@ impl Session {
         self.credit.min(self.credit - self.first_credit + share)
     }
 
+    /// Whether it receives by other means, such as HTTP. Acknowledgements there must not end its session: opening the inbox again
+    /// would end a newer receiver that came meanwhile. A relay has no credit at first, and needs the heads.
+    fn only_claims(&self) -> bool {
+        self.credit == 0 && !is_outbox(&self.name)
+    }
+
     /// Asks core 0 for what comes next, when little is left.
     fn pull(&mut self, cx: &mut Context<'_>, conn: ConnId) {
         if let Some(inbox) = self.inbox
             && !self.pulling
+            && !self.only_claims()
         {
             self.pulling = true;
             cx.tell(CoreId(0), CoreNote::InboxPull { inbox, conn, after: self.pulled });

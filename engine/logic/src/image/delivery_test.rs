@@ -136,6 +136,20 @@ fn connection_that_opens_two_inboxes_at_once_ends_alone() {
     assert!(home.effects.is_empty(), "what it says after its end means nothing: {:?}", home.effects);
 }
 
+#[test]
+fn receiver_without_credit_keeps_its_inbox_and_gets_no_images() {
+    let mut home = greeted();
+    let name = home.name.clone();
+    home.client(ClientRequest::OpenInbox { name, credit: 0, resume_seq: InboxSeq(0), resume_from: 0 });
+    home.subscribed();
+    assert!(home.says(|reply| matches!(reply, ClientReply::InboxOpened { .. })));
+    assert!(!home.asks_core_0(|note| matches!(note, CoreNote::InboxPull { .. })));
+    home.note(CoreNote::InboxDropped { conn: CONN, upto: InboxSeq(3) });
+    assert!(home.effects.is_empty(), "{:?}", home.effects);
+    home.client(ClientRequest::InboxCredit { credit: 1 << 20 });
+    assert!(home.asks_core_0(|note| matches!(note, CoreNote::InboxPull { .. })));
+}
+
 fn entry(seq: u64) -> InboxEntry {
     InboxEntry {
         seq: InboxSeq(seq),
