@@ -60,6 +60,7 @@ pub struct InboxSession {
     unknown_since: Option<u64>,
     astray: u32, // answers of "not home" in a row
     end: End,
+    only_claims: bool, // it gives no credit
 }
 
 /// How far the connection to the home is.
@@ -134,7 +135,13 @@ impl InboxSession {
             unknown_since: None,
             astray: 0,
             end: End::new(),
+            only_claims: false,
         })
+    }
+
+    /// The same session, but it takes no images. It still ends the receiver before it, and a newer one ends it.
+    pub(crate) fn without_images(self) -> InboxSession {
+        InboxSession { only_claims: true, ..self }
     }
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
@@ -242,7 +249,7 @@ impl InboxSession {
             return;
         }
         let link = self.line.up().expect("the line just came up").link;
-        (self.credit, self.received) = (INBOX_CREDIT_BYTES, 0);
+        (self.credit, self.received) = (if self.only_claims { 0 } else { INBOX_CREDIT_BYTES }, 0);
         self.phase = Phase::Asked { at: now_us };
         let (resume_seq, resume_from) =
             self.partial.as_ref().map_or((InboxSeq(0), 0), |partial| (partial.head.seq, partial.end));
@@ -264,6 +271,8 @@ impl InboxSession {
                 self.on_opened(inbox, acked_upto, actions);
                 Ok(())
             }
+            // An older node sends the first head without credit.
+            ClientReply::Head(_) if self.only_claims => Ok(()),
             ClientReply::Head(head) if open => self.on_head(head, actions),
             ClientReply::Chunk { inbox, seq, offset, .. } if open => {
                 self.on_chunk(now_us, inbox, seq, offset, body, actions)
@@ -547,7 +556,7 @@ impl InboxSession {
     fn permit(&mut self, actions: &mut Actions) {
         let (Phase::Open, Some(up)) = (self.phase, self.line.up()) else { return };
         let credit = self.received.saturating_add(INBOX_CREDIT_BYTES);
-        if credit < self.credit + INBOX_CREDIT_STEP_BYTES {
+        if self.only_claims || credit < self.credit + INBOX_CREDIT_STEP_BYTES {
             return;
         }
         let beyond = self.taken.range(InboxSeq(self.stored_upto.0 + 1)..);

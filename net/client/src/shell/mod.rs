@@ -1,5 +1,6 @@
 //! Blocking shells: std sockets and threads around the pure sessions.
 
+pub mod claim;
 pub mod client;
 pub mod connection;
 mod directory;
