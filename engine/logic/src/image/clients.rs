@@ -258,7 +258,10 @@ impl Clients {
             LeaderAnswer::Probed { index } => cx.reply(conn, ClientReply::ProbeDone { request, index }),
             LeaderAnswer::Dropped(mut dropped) => {
                 if let Some(grant) = self.grant(conn) {
-                    dropped.left = shown_inbox(&grant, dropped.left);
+                    dropped.left = match shown_inbox(&grant, dropped.left) {
+                        Ok(shown) => shown,
+                        Err(text) => return fail(cx, conn, request, Refusal::NotPermitted, &text),
+                    };
                 }
                 cx.reply(conn, ClientReply::Dropped { request, dropped });
             }

@@ -48,11 +48,7 @@ pub(crate) fn grant_of(grants: &Grants, caller: Caller, now: Now) -> Result<Opti
 pub(crate) fn fault(grant: &Grant, request: &ClientRequest) -> Option<String> {
     let name = &grant.name;
     let may = |patterns: &[String], wanted: &str| patterns.iter().any(|pattern| matches(pattern, wanted));
-    let is_of_link = grant.send_as.iter().any(|pattern| is_link(pattern));
-    let receives = |wanted: &str| {
-        let fault = || format!("the key {name:?} may not receive for {wanted:?}");
-        (!grant.may_read(wanted)).then(fault)
-    };
+    let receives = |wanted: &str| (!grant.may_read(wanted)).then(|| text_of_unreadable(grant, wanted));
     match request {
         ClientRequest::Hello { .. }
         | ClientRequest::Ping
@@ -85,8 +81,8 @@ pub(crate) fn fault(grant: &Grant, request: &ClientRequest) -> Option<String> {
         | ClientRequest::OpenInbox { name: wanted, .. }
         | ClientRequest::Waiting { name: wanted, .. }
         | ClientRequest::Peek { name: wanted, .. } => receives(wanted),
-        // Another cluster asks whether a name is registered, and for its public key. See `shown_inbox`.
-        ClientRequest::Drop { drop, .. } if drop.inbox == InboxId(0) && is_of_link && may(&grant.send_to, &drop.name) => None,
+        // A sender asks whether a name is registered. See `shown_inbox`.
+        ClientRequest::Drop { drop, .. } if drop.inbox == InboxId(0) && may(&grant.send_to, &drop.name) => None,
         ClientRequest::Drop { drop, .. } => receives(&drop.name),
         ClientRequest::Probe { payload, .. } if payload.is_empty() => None,
         ClientRequest::Probe { .. }
@@ -97,12 +93,20 @@ pub(crate) fn fault(grant: &Grant, request: &ClientRequest) -> Option<String> {
     }
 }
 
-/// What a key may know of an inbox that it asked for.
-pub(crate) fn shown_inbox(grant: &Grant, status: InboxStatus) -> InboxStatus {
+/// What a key may know of an inbox that it asked for. Another cluster learns its id and public key. Other senders are refused, which
+/// tells them only that the name is registered.
+pub(crate) fn shown_inbox(grant: &Grant, status: InboxStatus) -> Result<InboxStatus, String> {
     if grant.may_read(&status.name) {
-        return status;
+        return Ok(status);
     }
-    InboxStatus { name: status.name, inbox: status.inbox, seal: status.seal, ..InboxStatus::default() }
+    if !grant.send_as.iter().any(|pattern| is_link(pattern)) {
+        return Err(text_of_unreadable(grant, &status.name));
+    }
+    Ok(InboxStatus { name: status.name, inbox: status.inbox, seal: status.seal, ..InboxStatus::default() })
+}
+
+fn text_of_unreadable(grant: &Grant, wanted: &str) -> String {
+    format!("the key {:?} may not receive for {wanted:?}", grant.name)
 }
 
 /// Removes from a status what only administrators may know: the refusals of other clusters name receivers.

@@ -61,7 +61,9 @@ fn key_allows_what_its_grant_names() {
     check(&ClientRequest::Drop { request, drop: drop("gallery") }, [false, true, false]);
     check(&ClientRequest::Drop { request, drop: drop("other") }, [false, false, false]);
     let look = InboxDrop { inbox: InboxId(0), ..drop("gallery") };
-    check(&ClientRequest::Drop { request, drop: look }, [false, true, true]);
+    check(&ClientRequest::Drop { request, drop: look }, [true; 3]);
+    let look = InboxDrop { inbox: InboxId(0), ..drop("other") };
+    check(&ClientRequest::Drop { request, drop: look }, [false, false, true]);
     check(&list(""), [true; 3]);
     check(&ClientRequest::Probe { request, payload: vec![] }, [true; 3]);
     // Nobody reads an outbox over a connection, whatever its key says.
