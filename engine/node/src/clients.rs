@@ -29,6 +29,7 @@ use proto::ring::core_of;
 
 use crate::buffers::{Dues, Filled};
 use crate::core::{Core, MeshItem};
+use crate::guests::Guests;
 use crate::keys::{caller, key_id};
 use crate::limits::{CLIENT_REST, SLOW_PULSE_BYTES};
 use crate::passing::Passage;
@@ -36,7 +37,10 @@ use crate::uploads::{SharedBuffer, Upload};
 use crate::voucher::Voucher;
 
 /// On core 0: hands a new connection to the core it belongs to.
-pub(crate) async fn place(core: Rc<Core>, accepted: Accepted) {
+pub(crate) async fn place(core: Rc<Core>, guests: Option<Guests>, accepted: Accepted) {
+    if let Some(guests) = guests.filter(|guests| guests.are_meant_by(&accepted)) {
+        return guests.admit(accepted);
+    }
     if core.keys.is_some() && !accepted.is_secure() {
         let text = "this cluster admits only clients with a key: name yours in HELIO_KEY. An administrator makes one with \
                     `helio keys client NAME`";

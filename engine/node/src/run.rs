@@ -21,6 +21,7 @@ use crate::clock::Clock;
 use crate::config::{FlushChoice, NodeConfig, resolve};
 use crate::ending::Ending;
 use crate::error::NodeError;
+use crate::guests::Guests;
 use crate::hanging::Writes;
 use crate::join;
 use crate::keys::KeyFile;
@@ -33,13 +34,14 @@ use crate::stop::StopHandle;
 pub struct Listeners {
     client: Bound,
     peer: Bound,
+    guests: Option<Guests>,
 }
 
 impl Listeners {
     /// Binds both addresses of `config` exclusively: no other process can bind the same port. Port 0 chooses a free
     /// one. If a port is taken, tries again for a moment, since a process that was just killed may still hold it.
     pub fn bind(config: &NodeConfig) -> Result<Listeners, NodeError> {
-        Ok(Listeners { client: bind("clients", &config.client)?, peer: bind("peers", &config.peer)? })
+        Ok(Listeners { client: bind("clients", &config.client)?, peer: bind("peers", &config.peer)?, guests: None })
     }
 
     /// Where clients reach the node.
@@ -78,12 +80,17 @@ fn bind(role: &'static str, address: &str) -> Result<Bound, NodeError> {
 ///
 /// Checks configuration, machine and data directory, and binds both ports, before anything starts, so that these errors
 /// are reported at once. On return every thread of the node has ended, and its ports and its data directory are free.
-pub fn run(mut config: NodeConfig, stop: StopHandle) -> Result<(), NodeError> {
+pub fn run(config: NodeConfig, stop: StopHandle) -> Result<(), NodeError> {
+    run_beside(config, stop, None)
+}
+
+/// Like `run`, and shares the port for clients with `guests`.
+pub fn run_beside(mut config: NodeConfig, stop: StopHandle, guests: Option<Guests>) -> Result<(), NodeError> {
     config.check()?;
     if !config.join.is_empty() {
         join::find_ports(&mut config);
     }
-    let listeners = Listeners::bind(&config)?;
+    let listeners = Listeners { guests, ..Listeners::bind(&config)? };
     run_with(config, listeners, stop)
 }
 
@@ -184,6 +191,7 @@ fn start_cores(
     let mut listeners = Some(CoreListeners {
         client: listeners.client,
         peer: listeners.peer,
+        guests: listeners.guests,
         clients_max: usize::try_from(connections.clients).unwrap_or(usize::MAX),
         peers_max: usize::try_from(connections.peers).unwrap_or(usize::MAX),
     });

@@ -38,6 +38,7 @@ use crate::core::{Belonging, Core, GroupFiles, MeshItem};
 use crate::effects::carry_out;
 use crate::ending::Ending;
 use crate::error::NodeError;
+use crate::guests::Guests;
 use crate::hanging::Writes;
 use crate::inputs::Inputs;
 use crate::limits::{CANCEL_TURNS, CLIENT_BUFFER_BYTES, FAREWELL, OPERATIONS_END};
@@ -82,6 +83,8 @@ pub(crate) struct CoreStart {
 pub(crate) struct CoreListeners {
     pub(crate) client: Bound,
     pub(crate) peer: Bound,
+    /// Who shares the port for clients.
+    pub(crate) guests: Option<Guests>,
     /// Maximum connections at a time.
     pub(crate) clients_max: usize,
     /// Maximum links at a time.
@@ -365,8 +368,9 @@ fn listen(core: &Rc<Core>, listeners: CoreListeners) -> Result<Listening, NodeEr
     let peer = Rc::new(listeners.peer.adopt(listeners.peers_max, core.keys.clone()).map_err(refused("peers"))?);
     tracing::info!(node = core.me.node.0, clients = %client.address(), peers = %peer.address(), "listening");
     let (accepting, own) = (client.clone(), core.clone());
+    let guests = listeners.guests;
     core.attend("client listener", async move {
-        accepting.run(move |accepted| clients::place(own.clone(), accepted)).await;
+        accepting.run(move |accepted| clients::place(own.clone(), guests.clone(), accepted)).await;
     });
     let (accepting, own) = (peer.clone(), core.clone());
     core.attend("peer listener", async move {

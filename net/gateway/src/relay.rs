@@ -18,6 +18,18 @@ use crate::{Door, blocking};
 /// Marks a request that was passed once.
 const PASSED: HeaderName = HeaderName::from_static("heliograph-passed");
 
+/// What a gateway says to a node to reach that node's gateway.
+pub const MARK: &[u8] = b"uploads";
+
+/// Marks a request that came through the port for clients.
+#[derive(Clone)]
+pub struct Passed;
+
+/// Whether a request may come through the port for clients.
+pub fn admits<B>(request: &axum::http::Request<B>) -> bool {
+    request.uri().path().strip_prefix("/v1/uploads/").is_some_and(|name| !name.is_empty())
+}
+
 /// Passes the request on. 409 if that is not possible: the client begins again, at a gateway that lives.
 pub async fn pass(door: &Door, token: Option<String>, name: &str, mut request: Request) -> Result<Response, Problem> {
     let gone =

@@ -304,6 +304,11 @@ impl Accepted {
         Connection::of(OwnedFd::from(self.stream), self.peer, self.tunnel, Some(self.slot))
     }
 
+    /// The bare socket, unless it is encrypted. It no longer counts as one of the listener's connections.
+    pub fn into_plain(self) -> Option<TcpStream> {
+        self.tunnel.is_none().then_some(self.stream)
+    }
+
     /// Whether its listener has more than half of the connections that it may have.
     pub fn is_half_full(&self) -> bool {
         self.slot.slots.taken.load(Ordering::Relaxed) > self.slot.slots.max / 2

@@ -1,0 +1,46 @@
+//! Connections to the port for clients that are meant for another part of this process: the gateway.
+//!
+//! ```text
+//! guest                                        node
+//! Hello, unencrypted, with the mark --------->
+//!                                   <--------- the mark, outside any frame
+//! whatever the two speak <-------------------> whoever takes the socket
+//! ```
+//! The mark stands in the `credentials` of the hello, and is no secret. The node checks nothing: whoever takes the socket encrypts it,
+//! judges the guest, and bounds such connections. A node that takes no guests answers with a frame, as it does to any hello.
+
+use std::io::Write;
+use std::net::TcpStream;
+use std::sync::Arc;
+
+use link::Accepted;
+
+use proto::client::ClientRequest;
+use proto::codec::decode_client_request;
+
+/// Who takes the connections that ask for it.
+#[derive(Clone)]
+pub struct Guests {
+    /// What such a connection says in its hello.
+    pub mark: &'static [u8],
+    /// Gets each socket, which is non-blocking. It runs on a core, so it must not block.
+    pub take: Arc<dyn Fn(TcpStream) + Send + Sync>,
+}
+
+impl Guests {
+    /// Whether a new connection asks to be handed over.
+    pub(crate) fn are_meant_by(&self, accepted: &Accepted) -> bool {
+        let hello = decode_client_request(&accepted.header, &accepted.meta);
+        !accepted.is_secure()
+            && matches!(hello, Ok(ClientRequest::Hello { credentials, .. }) if credentials == self.mark)
+    }
+
+    /// Confirms that, and hands it over.
+    pub(crate) fn admit(&self, accepted: Accepted) {
+        let Some(mut socket) = accepted.into_plain() else { return };
+        // The socket is empty, so this fails only if the guest is gone.
+        if socket.write_all(self.mark).is_ok() {
+            (self.take)(socket);
+        }
+    }
+}
