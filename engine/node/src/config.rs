@@ -157,6 +157,15 @@ pub struct NodeConfig {
     /// Host names under which browsers may use it, beside addresses.
     #[serde(default)]
     pub http_names: Vec<String>,
+    /// A PEM file with the certificate for HTTPS and its chain; empty for the certificate in `key`.
+    #[serde(default)]
+    pub https_cert: PathBuf,
+    /// A PEM file with its private key; empty if `https_cert` has that, too.
+    #[serde(default)]
+    pub https_key: PathBuf,
+    /// Programs on this machine must use HTTPS, too.
+    #[serde(default)]
+    pub https_only: bool,
     /// Other machines may connect although the node has no key.
     #[serde(default)]
     pub insecure: bool,
@@ -285,6 +294,9 @@ impl NodeConfig {
             key: PathBuf::new(),
             http: String::new(),
             http_names: Vec::new(),
+            https_cert: PathBuf::new(),
+            https_key: PathBuf::new(),
+            https_only: false,
             insecure: false,
             rejoin: false,
             join: String::new(),
