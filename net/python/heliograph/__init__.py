@@ -6,37 +6,31 @@ several, for `patience` seconds after the first failure.
 
 from __future__ import annotations
 
-import http.client
+import contextlib
 import io
 import json
 import os
-import re
-import shutil
 import tempfile
 import time
 import uuid
 from dataclasses import dataclass
-from typing import Any, BinaryIO, Callable, Iterable, Iterator, Mapping, Optional, Union
-from urllib.parse import quote, urlencode, urlsplit
+from typing import IO, Any, BinaryIO, Callable, Iterable, Iterator, Mapping, Optional, Union
+from urllib.parse import quote
 
-__all__ = ["Heliograph", "HeliographError", "Image", "Receipt"]
+from ._claim import Claim
+from ._door import Door
+from ._download import download
+from ._errors import ForeignError, HeliographError, SupersededError
+from ._names import safe_name
+from ._source import MEMORY_BYTES_MAX, PIECE_BYTES, opened
+from ._upload import upload
+
+__all__ = ["Heliograph", "HeliographError", "Image", "Receipt", "SupersededError"]
 
 Source = Union[str, "os.PathLike[str]", bytes, BinaryIO]
 
 #: Images are acknowledged together, but none waits for longer than this.
 _ACKNOWLEDGE_SECONDS = 0.5
-#: A node that is silent for this long is left for the next one. A node itself waits 30 seconds for its cluster.
-_SILENCE_SECONDS = 35.0
-_PIECE_BYTES = 1 << 20
-
-
-class HeliographError(Exception):
-    """The cluster refused a request, or nobody answered in time. The text says what to do."""
-
-    def __init__(self, status: int, detail: str) -> None:
-        super().__init__(detail)
-        #: The HTTP status; 0 if there was no answer.
-        self.status = status
 
 
 @dataclass(frozen=True)
@@ -47,6 +41,8 @@ class Receipt:
     record: int
     bytes: int
     checksum: str
+    #: What the gateway changed, such as a file name that was too long.
+    notes: tuple[str, ...] = ()
 
 
 class Image:
@@ -58,7 +54,7 @@ class Image:
         self.receiver: str = page["name"]
         #: The id of the inbox. A name that is registered anew gets another one, whose places begin at 1 again.
         self.inbox: str = page["inbox"]
-        self._href: str = facts["href"]
+        self._failure: Optional[HeliographError] = None  # of the last attempt to read it
         #: Its place in the inbox.
         self.place: int = facts["place"]
         #: Who sent it.
@@ -81,69 +77,76 @@ class Image:
 
     @property
     def safe_name(self) -> str:
-        """The name without what could lead out of a folder."""
-        name = re.sub(r"[^\w .()+-]", "_", self.name.replace("\\", "/").rsplit("/", 1)[-1]).strip(". ")
-        return name or "image"
+        """The name as `helio inbox` writes it: it cannot lead out of a folder, and has at most 200 bytes."""
+        return safe_name(self.name)
 
     def pieces(self) -> Iterator[bytes]:
-        """The bytes, a piece at a time. If a node fails, another one continues."""
-        done, moved = 0, time.monotonic()
-        while done < self.bytes:
-            headers = {"Range": f"bytes={done}-"} if done else {}
-            answer = self._helio._ask("GET", self._href, headers=headers, streams=True)
-            try:
-                while piece := answer.read(_PIECE_BYTES):
-                    done, moved = done + len(piece), time.monotonic()
-                    yield piece
-            except (OSError, http.client.HTTPException):
-                pass
-            finally:
-                if done < self.bytes:
-                    self._helio._forget()
-            if done < self.bytes and time.monotonic() - moved > self._helio._patience:
-                raise HeliographError(0, f"the image at place {self.place} does not arrive whole")
+        """The bytes, a piece at a time, once all have arrived and are right. A large image waits in a temporary file."""
+        with tempfile.SpooledTemporaryFile(MEMORY_BYTES_MAX) as file:
+            self._download(file)
+            file.seek(0)
+            while piece := file.read(PIECE_BYTES):
+                yield piece
 
     def read(self) -> bytes:
         """All bytes."""
-        return b"".join(self.pieces())
+        file = io.BytesIO()
+        self._download(file)
+        return file.getvalue()
 
     def save(self, path: Union[str, "os.PathLike[str]"]) -> None:
         """Writes the image to a file, which appears only when it is whole and on the disk."""
         folder = os.path.dirname(os.path.abspath(path))
         _make(folder)
-        with tempfile.NamedTemporaryFile(dir=folder, prefix=".heliograph-", delete=False) as file:
-            try:
-                for piece in self.pieces():
-                    file.write(piece)
+        partial = os.path.join(folder, f".heliograph-{uuid.uuid4().hex}")
+        try:
+            with open(partial, "xb") as file:
+                self._download(file)
                 file.flush()
                 os.fsync(file.fileno())
-                os.replace(file.name, path)
-            except BaseException:
-                os.unlink(file.name)
-                raise
+            os.replace(partial, path)
+        except BaseException:
+            with contextlib.suppress(OSError):
+                os.unlink(partial)
+            raise
         _sync(folder)
+
+    def _download(self, file: IO[bytes]) -> None:
+        path = f"{_inbox(self.receiver)}/{self.place}?inbox={self.inbox}"
+        try:
+            download(self._helio._door, path, self.bytes, self.checksum, file)
+        except HeliographError as failure:
+            self._failure = failure
+            raise
+        self._failure = None
+
+    def _check_read(self) -> None:
+        """Fails if the image could not be read although the cluster still has it."""
+        failure = self._failure
+        if failure and (failure.status not in (404, 410) or isinstance(failure, ForeignError)):
+            text = f"the image at place {self.place} is not acknowledged, since it could not be read: {failure}"
+            raise HeliographError(failure.status, text)
 
 
 class Heliograph:
-    """A cluster. Use one object in each thread."""
+    """A cluster. Many threads may use one object."""
 
     def __init__(
         self,
         addresses: Union[str, Iterable[str]] = "http://127.0.0.1:7480",
         *,
         token: Optional[str] = None,
+        key_file: Union[str, "os.PathLike[str]", None] = None,
         patience: float = 60.0,
     ) -> None:
-        self._addresses = [addresses] if isinstance(addresses, str) else list(addresses)
-        if not self._addresses:
+        addresses = [addresses] if isinstance(addresses, str) else list(addresses)
+        if not addresses:
             raise ValueError("name at least one address, such as http://127.0.0.1:7480")
-        self._token = token
-        self._patience = patience
-        self._connection: Optional[http.client.HTTPConnection] = None
+        self._door = Door(addresses, token, key_file, patience)
 
     def register(self, name: str) -> None:
         """Gives the name an inbox, unless it has one."""
-        self._json("PUT", f"/v1/inboxes/{quote(name)}")
+        self._door.json("PUT", _inbox(name))
 
     def send(
         self,
@@ -156,31 +159,30 @@ class Heliograph:
     ) -> Receipt:
         """Sends a file, bytes or an open file, and returns once the image is accepted.
 
-        Repeated with the same `key`, also by another process, the image is sent once.
+        A file that can seek is sent from its start. Repeated with the same `key`, also by another process, the image is sent once.
         """
         if name is None:
             name = os.path.basename(os.fspath(image)) if isinstance(image, (str, os.PathLike)) else "image"
         receivers = to if isinstance(to, str) else ",".join(to)
-        path = f"/v1/images?{urlencode({'from': sender, 'to': receivers, 'name': name})}"
-        headers = {"Idempotency-Key": key or str(uuid.uuid4())}
-        with _opened(image) as body:
-            answer = self._json("POST", path, body=body, headers=headers)
-        return Receipt(answer["image"], answer["record"], answer["bytes"], answer["checksum"])
+        with opened(image) as picture:
+            answer = upload(self._door, picture, {"from": sender, "to": receivers, "name": name}, key or str(uuid.uuid4()))
+        return Receipt(answer["image"], answer["record"], answer["bytes"], answer["checksum"], tuple(answer.get("notes", ())))
 
     def waiting(self, name: str, after: Optional[Image] = None) -> list[Image]:
         """The first images that wait for a receiver, or those that follow an image. They stay."""
-        page = self._json("GET", f"/v1/inboxes/{quote(name)}{_after(after)}")
+        page = self._door.json("GET", f"{_inbox(name)}{_after(after)}")
         return [Image(self, page, facts) for facts in page["images"]]
 
     def acknowledge(self, image: Image) -> None:
         """Says that this image and all before it were received. The cluster deletes them."""
-        body = io.BytesIO(json.dumps({"upto": image.place}).encode())
-        self._json("POST", f"/v1/inboxes/{quote(image.receiver)}/ack?inbox={image.inbox}", body=body)
+        image._check_read()
+        self._door.json(**_acknowledgement(image))
 
     def receive(self, name: str, handle: Callable[[Image], None], *, forever: bool = True) -> int:
         """Calls `handle` for each image, in order, and acknowledges it afterwards. Returns how many there were.
 
         An image for which `handle` fails stays in the inbox. Without `forever` this returns when no image waits.
+        A name has one receiver at a time: when a newer one begins, this one ends with `SupersededError`.
         """
         count, told_at = 0, time.monotonic()
         done: Optional[Image] = None
@@ -192,84 +194,59 @@ class Heliograph:
                 self.acknowledge(done)
             told, told_at = done, time.monotonic()
 
+        def on_event(has_ended: bool) -> None:
+            # While a handler runs for long, a successor must not get the images before it again.
+            nonlocal told
+            image = done
+            if image and image is not told and (has_ended or time.monotonic() - told_at > _ACKNOWLEDGE_SECONDS):
+                with contextlib.suppress(HeliographError), self._door.once(**_acknowledgement(image)) as answer:
+                    answer.document()
+                    told = image
+
         try:
-            while True:
-                images = self.waiting(name, done)
-                for image in images:
-                    handle(image)
-                    count, done = count + 1, image
-                    if time.monotonic() - told_at > _ACKNOWLEDGE_SECONDS:
+            with Claim(self._door, _inbox(name), on_event) as claim:
+                while True:
+                    claim.check()
+                    images = self.waiting(name, done)
+                    for image in images:
+                        if not claim.check() and image is not images[0]:
+                            break
+                        if not self._offer(image, handle):
+                            break
+                        count, done = count + 1, image
+                        if time.monotonic() - told_at > _ACKNOWLEDGE_SECONDS:
+                            acknowledge()
+                    if not images:
                         acknowledge()
-                if not images:
-                    acknowledge()
-                    if not forever:
-                        return count
-                    self._wait(name, done)
+                        if not forever:
+                            return count
+                        claim.wait()
         finally:
             acknowledge()
 
-    def _wait(self, name: str, after: Optional[Image]) -> None:
-        """Returns when an image comes, or after a while."""
+    def _offer(self, image: Image, handle: Callable[[Image], None]) -> bool:
+        """False if the image left its inbox before it was read: the former receiver had it, or it was dropped."""
         try:
-            answer = self._ask("GET", f"/v1/inboxes/{quote(name)}/events{_after(after)}", streams=True)
-            while line := answer.readline():
-                if line.startswith(b"data:"):
-                    return
-        except (OSError, http.client.HTTPException):
-            pass
-        finally:
-            self._forget()
+            handle(image)
+        except HeliographError as failure:
+            if failure is not image._failure or failure.status != 404:
+                raise
+            if self._door.json("GET", f"{_inbox(image.receiver)}{_after(image)}")["received_upto"] < image.place:
+                raise
+            return False
+        image._check_read()
+        return True
 
-    def _json(self, method: str, path: str, **request: Any) -> Any:
-        return json.loads(self._ask(method, path, **request).read())
 
-    def _forget(self) -> None:
-        if self._connection is not None:
-            self._connection.close()
-            self._connection = None
+def _inbox(name: str) -> str:
+    return f"/v1/inboxes/{quote(name, safe='')}"
 
-    def _ask(
-        self,
-        method: str,
-        path: str,
-        *,
-        body: Optional[BinaryIO] = None,
-        headers: Optional[Mapping[str, str]] = None,
-        streams: bool = False,
-    ) -> Any:
-        """The answer to a request, which is repeated until there is one. Without `streams` it is whole."""
-        headers = dict(headers or {})
-        if self._token:
-            headers["Authorization"] = f"Bearer {self._token}"
-        until, pause = None, 0.05
-        while True:
-            try:
-                if body is not None:
-                    headers["Content-Length"] = str(body.seek(0, os.SEEK_END))
-                    body.seek(0)
-                connection = self._connected()
-                connection.request(method, path, body=body, headers=headers)
-                answer = connection.getresponse()
-                if answer.status < 300:
-                    return answer if streams else io.BytesIO(answer.read())
-                failure = HeliographError(answer.status, _problem(answer.read()))
-            except (OSError, http.client.HTTPException) as error:
-                failure = HeliographError(0, f"{self._addresses[0]} does not answer ({error}): is the node running?")
-            self._forget()
-            until = until or time.monotonic() + self._patience
-            is_final = 400 <= failure.status < 500 and failure.status not in (408, 429)
-            if is_final or time.monotonic() >= until:
-                raise failure
-            self._addresses.append(self._addresses.pop(0))
-            time.sleep(pause)
-            pause = min(pause * 2, 2.0)
 
-    def _connected(self) -> http.client.HTTPConnection:
-        if self._connection is None:
-            address = urlsplit(self._addresses[0])
-            kind = http.client.HTTPSConnection if address.scheme == "https" else http.client.HTTPConnection
-            self._connection = kind(address.netloc, timeout=_SILENCE_SECONDS, blocksize=_PIECE_BYTES // 16)
-        return self._connection
+def _acknowledgement(image: Image) -> dict[str, Any]:
+    """The request that acknowledges an image."""
+    body = json.dumps({"upto": image.place}).encode()
+    path = f"{_inbox(image.receiver)}/ack?inbox={image.inbox}"
+    return {"method": "POST", "path": path, "body": (len(body), lambda: [body])}
 
 
 def _after(image: Optional[Image]) -> str:
@@ -293,21 +270,3 @@ def _sync(folder: str) -> None:
             os.fsync(descriptor)
         finally:
             os.close(descriptor)
-
-
-def _opened(image: Source) -> BinaryIO:
-    """The image as a file that can be read again."""
-    if isinstance(image, (str, os.PathLike)):
-        return open(image, "rb")
-    if isinstance(image, (bytes, bytearray, memoryview)):
-        return io.BytesIO(image)
-    copy = tempfile.TemporaryFile()
-    shutil.copyfileobj(image, copy)
-    return copy
-
-
-def _problem(body: bytes) -> str:
-    try:
-        return str(json.loads(body)["detail"])
-    except (ValueError, KeyError, TypeError):
-        return body.decode(errors="replace")[:300] or "the server gave no reason"

@@ -1,0 +1,28 @@
+"""What can go wrong."""
+
+from __future__ import annotations
+
+
+class HeliographError(Exception):
+    """The cluster refused a request, or nobody answered in time. The text says what to do."""
+
+    def __init__(self, status: int, detail: str) -> None:
+        super().__init__(detail)
+        #: The HTTP status; 0 if there was no answer, or a wrong one.
+        self.status = status
+
+
+class SupersededError(HeliographError):
+    """A newer receiver took over the inbox."""
+
+
+class ForeignError(HeliographError):
+    """The answer is not from a gateway: a proxy wrote it, or another server."""
+
+
+class UntrustedError(HeliographError):
+    """The server's certificate was not accepted."""
+
+
+class SourceError(HeliographError):
+    """The picture changed while it was being sent, or cannot be read any more."""

@@ -1,0 +1,61 @@
+"""Key files: the token that a client shows, and the servers that it trusts."""
+
+from __future__ import annotations
+
+import functools
+import os
+import re
+import ssl
+from dataclasses import dataclass, field
+
+#: A key file has less.
+_FILE_BYTES_MAX = 256 << 10
+
+
+@dataclass(frozen=True)
+class Key:
+    """What a key file says."""
+
+    token: str | None = field(repr=False)
+    #: Their certificates, as PEM.
+    authorities: str
+
+
+def read_key(path: str | os.PathLike[str]) -> Key:
+    """Reads a client's key file."""
+    with open(path, "rb") as file:
+        text = file.read(_FILE_BYTES_MAX).decode(errors="replace")
+    token = re.search(r"^Token:[ \t]*([0-9a-fA-F]{64})\s*$", text, re.MULTILINE)
+    authorities = "\n".join(re.findall(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----", text))
+    try:
+        if token and authorities:
+            _cluster_context(authorities)
+            return Key(token[1], authorities)
+    except (ssl.SSLError, TypeError):
+        pass
+    raise ValueError(f"{os.fspath(path)} is not the key file of a client: make one with `helio keys client`")
+
+
+def cluster_context(key: Key) -> ssl.SSLContext:
+    """Trusts the nodes and gateways of the key's cluster."""
+    return _cluster_context(key.authorities)
+
+
+@functools.lru_cache(maxsize=16)
+def _cluster_context(authorities: str) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(cadata=authorities)
+    # These authorities vouch for no other servers, so the address does not matter.
+    context.check_hostname = False
+    return context
+
+
+def public_context() -> ssl.SSLContext:
+    """Trusts what this machine trusts, and only for the host that was dialled."""
+    return _public_context(os.environ.get("SSL_CERT_FILE"), os.environ.get("SSL_CERT_DIR"))
+
+
+@functools.lru_cache(maxsize=1)
+def _public_context(*_settings: str | None) -> ssl.SSLContext:
+    # Loading the certificates takes longer than a request.
+    return ssl.create_default_context()

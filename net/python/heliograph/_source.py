@@ -1,0 +1,96 @@
+"""The bytes of a request. They are measured first, and can be read again for every attempt."""
+
+from __future__ import annotations
+
+import io
+import os
+import stat
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import IO, Any
+
+from ._checksum import crc64
+from ._errors import SourceError
+
+PIECE_BYTES = 1 << 20
+#: Larger copies of an image wait in a temporary file.
+MEMORY_BYTES_MAX = 8 << 20
+
+
+class Picture:
+    """What is to be sent, with its length and checksum."""
+
+    def __init__(self, file: IO[bytes], path: str | None = None) -> None:
+        """`path` is given if others can write to the file."""
+        self._file, self._path = file, path
+        self._version = self._present_version()
+        self.length = self.checksum = 0
+        file.seek(0)
+        while piece := file.read(PIECE_BYTES):
+            self.length, self.checksum = self.length + len(piece), crc64(piece, self.checksum)
+
+    def pieces(self, start: int, end: int) -> Iterator[bytes]:
+        """A part of the bytes. Fails before it gives out any that a changed file has."""
+        self._file.seek(start)
+        while start < end:
+            try:
+                piece = self._file.read(min(end - start, PIECE_BYTES))
+            except OSError as error:
+                raise SourceError(0, f"{self._path or 'the picture'} cannot be read any more: {error}") from error
+            if not piece or self._present_version() != self._version:
+                raise SourceError(0, f"{self._path} changed while it was being sent: send it when it is complete")
+            start += len(piece)
+            yield piece
+
+    def _present_version(self) -> tuple[int, int] | None:
+        if self._path is None:
+            return None
+        facts = os.fstat(self._file.fileno())
+        return facts.st_size, facts.st_mtime_ns
+
+
+@contextmanager
+def opened(image: Any) -> Iterator[Picture]:
+    """The whole picture at a path, in memory, or in an open file, which stays open."""
+    if isinstance(image, (bytes, bytearray, memoryview)):
+        yield Picture(io.BytesIO(bytes(image)))
+    elif isinstance(image, (str, os.PathLike)):
+        with open(image, "rb", buffering=0) as file:
+            if stat.S_ISREG(os.fstat(file.fileno()).st_mode):
+                yield Picture(file, os.fsdecode(image))
+            else:
+                with _copied(file) as picture:
+                    yield picture
+    elif hasattr(image, "read"):
+        with _copied(image) as picture:
+            yield picture
+    else:
+        raise TypeError(f"expected a path, bytes or a binary file, not {type(image).__name__}")
+
+
+@contextmanager
+def _copied(file: Any) -> Iterator[Picture]:
+    _rewind(file)
+    with tempfile.SpooledTemporaryFile(MEMORY_BYTES_MAX) as copy:
+        while (piece := file.read(PIECE_BYTES)) != b"":
+            if piece is None:
+                raise ValueError("the file does not wait for its bytes, so its end is unknown: open it in blocking mode")
+            if isinstance(piece, str):
+                raise TypeError('the file is open as text: open it with "rb"')
+            copy.write(piece)
+        yield Picture(copy)
+
+
+def _rewind(file: Any) -> None:
+    """Goes to the start, unless the file is a pipe or the like. Some files can seek, and have no method that says so."""
+    try:
+        can_seek = file.seekable()
+    except AttributeError:
+        can_seek = None
+    try:
+        if can_seek is None or can_seek:
+            file.seek(0)
+    except (AttributeError, OSError):
+        if can_seek:
+            raise

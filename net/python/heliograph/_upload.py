@@ -1,0 +1,119 @@
+"""Sends one picture: in one request, or in pieces if a proxy refuses so large a body."""
+
+from __future__ import annotations
+
+import contextlib
+from base64 import b64encode
+from collections.abc import Mapping
+from functools import partial
+from typing import Any
+from urllib.parse import urlencode
+
+from ._door import Answer, Door, Retries, document, is_final
+from ._errors import ForeignError, HeliographError
+from ._source import Picture
+
+#: Half of what nginx allows by default.
+_PIECE_BYTES = 512 << 10
+#: The statuses with which a gateway says that an upload is gone, busy, or elsewhere than the client thinks.
+_OUT_OF_STEP = (404, 409, 410, 423)
+#: After so many of them without getting further, the refusal is the answer.
+_OUT_OF_STEP_MAX = 6
+_TUS = {"Tus-Resumable": "1.0.0"}
+
+
+def upload(door: Door, picture: Picture, query: Mapping[str, str], key: str) -> dict[str, Any]:
+    """The receipt, once it is known to be for exactly these bytes."""
+    checksum = f"{picture.checksum:016x}"
+    headers = {
+        "Content-Type": "application/octet-stream",
+        "Idempotency-Key": key,
+        "x-amz-checksum-crc64nvme": b64encode(picture.checksum.to_bytes(8, "big")).decode(),
+    }
+    body = (picture.length, partial(picture.pieces, 0, picture.length))
+    try:
+        receipt = door.json("POST", f"/v1/images?{urlencode(query)}", headers=headers, body=body)
+    except ForeignError as refusal:
+        if refusal.status != 413 or picture.length <= _PIECE_BYTES:
+            raise
+        facts = {"from": query["from"], "to": query["to"], "filename": query["name"], "key": key, "checksum": checksum}
+        receipt = _Resumable(door, picture, facts, refusal).send()
+    found = (receipt.get("bytes"), receipt.get("checksum"))
+    if found != (picture.length, checksum):
+        raise HeliographError(
+            0,
+            f"{picture.length} bytes with the checksum {checksum} were sent, but the receipt is for {found[0]} bytes with "
+            f"{found[1]}: keep the picture, check any proxy in between, and send it again with another key",
+        )
+    return receipt
+
+
+class _Resumable:
+    """An upload by tus. It carries the image's key, so the image arrives once even if the upload has to begin again."""
+
+    def __init__(self, door: Door, picture: Picture, facts: Mapping[str, str], refusal: HeliographError) -> None:
+        self._door, self._picture, self._refusal = door, picture, refusal
+        self._metadata = ",".join(f"{name} {b64encode(text.encode()).decode()}" for name, text in facts.items() if text)
+        self._path: str | None = None
+        self._offset: int | None = None  # none: the gateway must be asked
+
+    def send(self) -> dict[str, Any]:
+        try:
+            return self._send()
+        except HeliographError as failure:
+            if self._path and is_final(failure):
+                with contextlib.suppress(HeliographError), self._door.once("DELETE", self._path, headers=_TUS):
+                    pass
+            raise
+
+    def _send(self) -> dict[str, Any]:
+        retries, furthest = Retries(self._door), 0
+        refusals: list[HeliographError] = []
+        while True:
+            before = self._offset
+            try:
+                with self._ask() as answer:
+                    if receipt := self._note(answer):
+                        return receipt
+            except HeliographError as failure:
+                self._offset = None
+                if not self._path or failure.status not in _OUT_OF_STEP:
+                    retries.after(failure)
+                    continue
+                refusals.append(failure)
+                if len(refusals) >= _OUT_OF_STEP_MAX:
+                    raise refusals[0] from None
+                if before is None and failure.status != 423:
+                    self._path = None
+                retries.after(HeliographError(0, str(failure)))
+            if before is not None and self._offset is not None:
+                retries.on_progress()
+                if self._offset > furthest:
+                    furthest, refusals = self._offset, []
+
+    def _ask(self) -> Answer:
+        start, length = self._offset, self._picture.length
+        if self._path is None:
+            headers = {**_TUS, "Upload-Length": str(length), "Upload-Metadata": self._metadata}
+            return self._door.once("POST", "/v1/uploads", headers=headers)
+        if start is None:
+            return self._door.once("HEAD", self._path, headers=_TUS)
+        end = min(start + _PIECE_BYTES, length)
+        headers = {**_TUS, "Upload-Offset": str(start), "Content-Type": "application/offset+octet-stream"}
+        body = (end - start, partial(self._picture.pieces, start, end))
+        return self._door.once("PATCH", self._path, headers=headers, body=body)
+
+    def _note(self, answer: Answer) -> dict[str, Any] | None:
+        """Notes how far the upload is. Returns the receipt, if there is one."""
+        receipt, offset = answer.headers.get("Heliograph-Receipt"), answer.headers.get("Upload-Offset", "")
+        if self._path is None:
+            self._path, offset = "/v1/uploads/" + answer.headers.get("Location", "").rsplit("/", 1)[-1], "0"
+            if receipt is None:
+                raise self._refusal  # This gateway gives no receipts for uploads.
+        if receipt not in (None, "pending"):
+            return document(receipt)
+        least = 0 if self._offset is None else self._offset + 1
+        if not offset.isdecimal() or not least <= int(offset) <= self._picture.length:
+            raise answer.fails("does not continue the upload")
+        self._offset = int(offset)
+        return None
