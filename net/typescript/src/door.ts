@@ -1,0 +1,254 @@
+// The gateways of a cluster: which one is asked, and when a request is repeated.
+
+import { ForeignError, HeliographError, SilenceError, UntrustedError, ours } from "./errors.js";
+import { type Key, KeyFile } from "./keys.js";
+import { type Outgoing, UNASKED_BYTES_MAX, isNode, request } from "./node.js";
+
+/** A node that is silent for this long is left for the next one. A node itself waits 30 seconds for its cluster. */
+export const SILENCE_MS = 35_000;
+/** `fetch` does not tell how an upload goes, so an image gets the time that it needs at this rate. */
+const UPLOAD_BYTES_PER_MS = 16;
+/** No JSON document of a gateway has more. */
+const DOCUMENT_BYTES_MAX = 4 << 20;
+const CHECK = "check the address, and any proxy in between";
+
+/** What a request has beside its method and path. */
+export interface Asking {
+  headers?: Record<string, string>;
+  body?: Blob | Uint8Array;
+  signal?: AbortSignal;
+  cache?: "reload";
+}
+
+/** An answer whose body is still to be read, or to be closed. */
+export class Answer {
+  readonly status: number;
+  readonly headers: Headers;
+  readonly #reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
+  readonly #address: string;
+  readonly #leave: () => void;
+
+  constructor(response: Response, address: string, leave: () => void) {
+    this.status = response.status;
+    this.headers = response.headers;
+    this.#reader = response.body?.getReader();
+    this.#address = address;
+    this.#leave = leave;
+  }
+
+  /** The next piece; none if the answer ended, broke or fell silent. */
+  async piece(silenceMs: number = SILENCE_MS): Promise<Uint8Array | undefined> {
+    const stop = afterSilence(silenceMs, () => {
+      this.#leave();
+      this.close();
+    });
+    const next = await this.#reader?.read().catch(() => undefined);
+    stop();
+    return next?.value;
+  }
+
+  close(): void {
+    this.#reader?.cancel().catch(() => undefined);
+  }
+
+  /** The body, which is a JSON object. */
+  async document<T>(): Promise<T> {
+    const text = await this.text();
+    const found = parsed<T>(text);
+    if (!found) throw this.fails(`answered ${this.status} with ${gist(text)}`);
+    return found;
+  }
+
+  async text(): Promise<string> {
+    const decoder = new TextDecoder();
+    let text = "";
+    for (let piece; text.length < DOCUMENT_BYTES_MAX && (piece = await this.piece()); ) {
+      text += decoder.decode(piece, { stream: true });
+    }
+    this.close();
+    return text;
+  }
+
+  /** The error for an answer that is of no use. Later requests go to the next address. */
+  fails(what: string): HeliographError {
+    this.#leave();
+    return new HeliographError(0, `${this.#address} ${what}: ${CHECK}`);
+  }
+
+  /** The error that this answer reports. */
+  async refusal(): Promise<HeliographError> {
+    const text = await this.text();
+    const detail = parsed<{ detail?: unknown }>(text)?.detail;
+    if (detail !== undefined) return new HeliographError(this.status, String(detail));
+    const remedy = this.status === 413 ? "raise the proxy's limit for bodies (client_max_body_size in nginx)" : CHECK;
+    return new ForeignError(this.status, `${this.#address} answered ${this.status} with ${gist(text)}: ${remedy}`);
+  }
+}
+
+/** Asks one gateway until it fails, then the next. */
+export class Door {
+  readonly addresses: string[];
+  readonly patience: number;
+  readonly #token: string | undefined;
+  readonly #keyFile: KeyFile | undefined;
+  /** Addresses whose last certificate was not from the cluster's authorities. */
+  readonly #public = new Set<string>();
+
+  constructor(addresses: string[], patience: number, token?: string, keyFile?: string) {
+    this.addresses = addresses.map((address) => address.replace(/\/+$/, ""));
+    this.patience = patience;
+    this.#token = token;
+    this.#keyFile = keyFile === undefined ? undefined : new KeyFile(keyFile);
+  }
+
+  /** The answer to a request, which is repeated until there is one. */
+  async json<T>(method: string, path: string, asking?: Asking): Promise<T> {
+    for (const retries = new Retries(this); ; ) {
+      try {
+        return await (await this.once(method, path, asking)).document<T>();
+      } catch (error) {
+        await retries.after(error);
+      }
+    }
+  }
+
+  /** One attempt, which fails unless the status is 2xx. */
+  async once(method: string, path: string, { body, cache, ...asking }: Asking = {}): Promise<Answer> {
+    const key = await this.#keyFile?.key();
+    const token = this.#token || key?.token;
+    const headers = { ...asking.headers, ...(token && { Authorization: `Bearer ${token}` }) };
+    new Headers(headers); // Fails at once for a value that no header can have.
+    const address = this.addresses[0]!;
+    const bytes = body instanceof Blob ? body.size : (body?.length ?? 0);
+    const stop = new AbortController();
+    const end = (): void => stop.abort("timed out");
+    const heard = afterSilence(SILENCE_MS + bytes / UPLOAD_BYTES_PER_MS, end);
+    asking.signal?.addEventListener("abort", end);
+    let response: Response;
+    try {
+      asking.signal?.throwIfAborted();
+      response = await this.#send(address, path, { method, headers, body, signal: stop.signal, ...(cache && { cache }) }, key);
+    } catch (error) {
+      asking.signal?.throwIfAborted();
+      // A file that has changed cannot be read any more, and another attempt would not help.
+      if (body instanceof Blob) await body.slice(0, 1).arrayBuffer();
+      this.leave(address);
+      throw unreachable(address, error, stop.signal.aborted);
+    } finally {
+      heard();
+      asking.signal?.removeEventListener("abort", end);
+    }
+    const answer = new Answer(response, address, () => this.leave(address));
+    if (response.ok) return answer;
+    const failure = await answer.refusal();
+    if (!isFinal(failure)) this.leave(address);
+    throw failure;
+  }
+
+  /** Goes on to the next address, unless another request has already left this one. */
+  leave(address: string = this.addresses[0]!): void {
+    if (address === this.addresses[0]) this.addresses.push(this.addresses.shift()!);
+  }
+
+  async #send(address: string, path: string, outgoing: Outgoing, key?: Key): Promise<Response> {
+    const agent = address.startsWith("https:") ? key?.agent : undefined;
+    if (!agent) return fetched(address + path, outgoing);
+    const attempt = (isPublic: boolean): Promise<Response> =>
+      isPublic ? fetched(address + path, outgoing) : request(address + path, outgoing, agent);
+    const isPublic = this.#public.has(address);
+    try {
+      return await attempt(isPublic);
+    } catch (error) {
+      if (!isUntrusted(error)) throw error;
+    }
+    const response = await attempt(!isPublic);
+    if (isPublic) this.#public.delete(address);
+    else this.#public.add(address);
+    return response;
+  }
+}
+
+/** The pauses between the attempts of one request, and their end. */
+export class Retries {
+  readonly #patience: number;
+  readonly #addresses: number;
+  #until: number | undefined;
+  #pause = 50;
+  #untrusted = 0;
+
+  constructor(door: Door, patience: number = door.patience) {
+    this.#patience = patience;
+    this.#addresses = door.addresses.length;
+  }
+
+  /** Earlier failures no longer count. */
+  onProgress(): void {
+    [this.#until, this.#pause, this.#untrusted] = [undefined, 50, 0];
+  }
+
+  /** Waits until the next attempt is due, or throws the failure. */
+  async after(error: unknown): Promise<void> {
+    const failure = ours(error);
+    this.#until ??= performance.now() + this.#patience;
+    this.#untrusted = failure instanceof UntrustedError ? this.#untrusted + 1 : 0;
+    if (isFinal(failure) || this.#untrusted >= this.#addresses || performance.now() >= this.#until) throw failure;
+    await new Promise((again) => setTimeout(again, this.#pause));
+    this.#pause = Math.min(this.#pause * 2, 2000);
+  }
+}
+
+/** Whether another attempt would fail in the same way. */
+export function isFinal({ status }: HeliographError): boolean {
+  return status >= 300 && status < 500 && status !== 408 && status !== 429;
+}
+
+/** A JSON object, if the text is one. */
+export function parsed<T>(text: string): T | undefined {
+  try {
+    const found: unknown = JSON.parse(text);
+    return found && typeof found === "object" ? (found as T) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+async function fetched(url: string, outgoing: Outgoing): Promise<Response> {
+  const { body, signal } = outgoing;
+  try {
+    return await fetch(url, outgoing as RequestInit);
+  } catch (error) {
+    // If a server refuses a body and closes the connection, `fetch` loses the answer.
+    const bytes = body instanceof Blob ? body.size : (body?.length ?? 0);
+    if (!isNode || bytes <= UNASKED_BYTES_MAX || signal.aborted) throw error;
+    return request(url, outgoing).catch(() => Promise.reject(error));
+  }
+}
+
+/** Calls `end` after a silence, unless the result is called first. What arrived while the program was busy is read before. */
+function afterSilence(ms: number, end: () => void): () => void {
+  let timer = setTimeout(() => (timer = setTimeout(end, 500)), Math.min(ms, 2 ** 31 - 1));
+  return () => clearTimeout(timer);
+}
+
+/** `fetch` wraps the reason. */
+function reason(error: unknown): unknown {
+  return error instanceof Error && error.cause ? error.cause : error;
+}
+
+function isUntrusted(error: unknown): boolean {
+  return /CERT|UNABLE_TO_VERIFY|INVALID_PURPOSE/.test(String(Object(reason(error)).code));
+}
+
+function unreachable(address: string, error: unknown, isSilent: boolean): HeliographError {
+  if (isUntrusted(error)) {
+    const remedy = "pass a key file of this cluster as `keyFile`, or use the host that the certificate names";
+    return new UntrustedError(0, `the certificate of ${address} is not trusted (${reason(error)}): ${remedy}`);
+  }
+  return new (isSilent ? SilenceError : HeliographError)(0, `${address} does not answer (${reason(error)}): is the node running?`);
+}
+
+/** The title of a page, or the start of a text. */
+function gist(text: string): string {
+  const title = /<(?:title|h1)>([^<]+)/i.exec(text.slice(0, 4096))?.[1] ?? text;
+  return text ? JSON.stringify(title.slice(0, 200).replace(/\s+/g, " ").trim()) : "no reason";
+}

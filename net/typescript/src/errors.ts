@@ -1,0 +1,29 @@
+// What can go wrong.
+
+/** The cluster refused a request, or nobody answered in time. The message says what to do. */
+export class HeliographError extends Error {
+  override name = "HeliographError";
+
+  /** `status` is that of HTTP; 0 if there was no answer, or a wrong one. */
+  constructor(readonly status: number, detail: string) {
+    super(detail);
+  }
+}
+
+/** A newer receiver took over the inbox. */
+export class SupersededError extends HeliographError {}
+
+/** The answer is not from a gateway: a proxy wrote it, or another server. */
+export class ForeignError extends HeliographError {}
+
+/** The server's certificate was not accepted. */
+export class UntrustedError extends HeliographError {}
+
+/** The server took a request, and did not answer. */
+export class SilenceError extends HeliographError {}
+
+/** Passes on every error that is not ours. */
+export function ours(error: unknown): HeliographError {
+  if (error instanceof HeliographError) return error;
+  throw error;
+}

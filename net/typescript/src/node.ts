@@ -1,0 +1,97 @@
+// What `fetch` cannot do, and Node.js can: read a key file, trust a cluster's authorities, and ask before sending a body.
+//
+// Nothing is imported until it is needed, and bundlers cannot see the imports. So browsers load this file, too.
+
+import type * as Files from "node:fs/promises";
+import type * as Http from "node:http";
+import type * as Https from "node:https";
+import type * as Streams from "node:stream";
+
+import { pieces } from "./source.js";
+
+/** A larger body is sent only when the server has agreed, or has been silent for `CONTINUE_MS`. */
+export const UNASKED_BYTES_MAX = 64 << 10;
+const CONTINUE_MS = 1000;
+
+export const isNode: boolean = typeof process === "object" && Boolean(process.versions?.node);
+
+/** One request, as `fetch` takes it. */
+export interface Outgoing {
+  method: string;
+  headers: Record<string, string>;
+  body: Blob | Uint8Array | undefined;
+  signal: AbortSignal;
+}
+
+function load<T>(name: string): Promise<T> {
+  return import(/* webpackIgnore: true */ /* @vite-ignore */ name);
+}
+
+export async function readText(path: string): Promise<string> {
+  if (!isNode) throw new TypeError("a browser cannot open a path: pass the text of the key file as `keyFile`");
+  return (await load<typeof Files>("node:fs/promises")).readFile(path, "utf8");
+}
+
+/** Connections that trust these authorities and no others. */
+export async function clusterAgent(authorities: string): Promise<Http.Agent> {
+  const { Agent } = await load<typeof Https>("node:https");
+  // These authorities vouch for no other servers, so the address does not matter.
+  return new Agent({ keepAlive: true, ca: authorities, rejectUnauthorized: true, checkServerIdentity: () => undefined });
+}
+
+/** Like `fetch`, over the connections of `agent`. */
+export async function request(url: string, outgoing: Outgoing, agent?: Http.Agent): Promise<Response> {
+  const client = await load<typeof Http>(url.startsWith("https:") ? "node:https" : "node:http");
+  const { Readable } = await load<typeof Streams>("node:stream");
+  const { method, body, signal } = outgoing;
+  const length = body instanceof Blob ? body.size : (body?.length ?? 0);
+  const asksFirst = length > UNASKED_BYTES_MAX;
+  const headers = { ...outgoing.headers, ...(body && { "Content-Length": length }), ...(asksFirst && { Expect: "100-continue" }) };
+  return new Promise((resolve, reject) => {
+    const asking = client.request(url, { method, headers, signal, agent });
+    let state: "asked" | "sending" | "over" = "asked";
+    const send = (): void => {
+      if (state !== "asked") return;
+      state = "sending";
+      if (!(body instanceof Blob)) asking.end(body);
+      else Readable.from(pieces(body.stream())).on("error", (error) => asking.destroy(error)).pipe(asking);
+    };
+    asking.on("error", (error: NodeJS.ErrnoException) => {
+      // Servers close connections that were idle for a while.
+      if (state !== "over" && asking.reusedSocket && error.code === "ECONNRESET") resolve(request(url, outgoing, agent));
+      else reject(error);
+      state = "over";
+    });
+    asking.on("response", (answer) => {
+      state = "over";
+      answer.on("close", () => asking.writableFinished || asking.destroy());
+      try {
+        resolve(response(answer));
+      } catch (error) {
+        asking.destroy(error as Error);
+      }
+    });
+    if (!asksFirst) return send();
+    asking.on("continue", send);
+    setTimeout(send, CONTINUE_MS).unref();
+  });
+}
+
+function response(answer: Http.IncomingMessage): Response {
+  const status = answer.statusCode ?? 0;
+  const headers = Object.entries(answer.headers).map(([name, value]): [string, string] => [name, String(value)]);
+  if ([204, 205, 304].includes(status)) {
+    answer.resume();
+    return new Response(null, { status, headers });
+  }
+  const arriving: AsyncIterator<Uint8Array> = answer[Symbol.asyncIterator]();
+  const body = new ReadableStream<Uint8Array>({
+    async pull(controller): Promise<void> {
+      const next = await arriving.next();
+      if (next.done) controller.close();
+      else controller.enqueue(next.value);
+    },
+    cancel: (): void => void answer.destroy(),
+  });
+  return new Response(body, { status, headers });
+}

@@ -1,0 +1,89 @@
+// The bytes of a picture. They are measured first, and can be read again for every attempt.
+
+import { Checksum } from "./checksum.js";
+
+const PIECE_BYTES = 1 << 20;
+
+/** An open file of Node.js. */
+export interface OpenFile {
+  fd: number;
+  read(buffer: Uint8Array, offset: number, length: number, position: number | null): Promise<{ bytesRead: number }>;
+  stat(): Promise<{ isFile(): boolean }>;
+}
+
+/** What can be sent. A `Blob` is read as it is needed; everything else is first copied into memory. */
+export type Source =
+  | Blob
+  | ArrayBufferView
+  | ArrayBufferLike
+  | OpenFile
+  | ReadableStream<Uint8Array>
+  | AsyncIterable<Uint8Array>;
+
+/** What is to be sent. */
+export interface Picture {
+  body: Blob | Uint8Array;
+  length: number;
+  checksum: string;
+}
+
+/** The whole picture of a source. */
+export async function measure(source: Source): Promise<Picture> {
+  const body = await whole(source);
+  const checksum = new Checksum();
+  let length = 0;
+  for await (const piece of body instanceof Blob ? pieces(body.stream()) : [body]) {
+    checksum.add(piece);
+    length += piece.length;
+  }
+  return { body, length, checksum: String(checksum) };
+}
+
+/** What a stream has. Not every browser can iterate over one. */
+export async function* pieces(stream: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const reader = stream.getReader();
+  for (let next = await reader.read(); !next.done; next = await reader.read()) yield next.value;
+}
+
+/** Programs without types may pass anything, and `fetch` would send its description. */
+async function whole(source: unknown): Promise<Blob | Uint8Array> {
+  if (source instanceof Blob) return source;
+  if (typeof source === "string") return new TextEncoder().encode(source);
+  if (ArrayBuffer.isView(source)) return copied(source);
+  if (/^\[object (Shared)?ArrayBuffer]$/.test(Object.prototype.toString.call(source))) {
+    return copied(new Uint8Array(source as ArrayBuffer));
+  }
+  const parts: Uint8Array[] = [];
+  for await (const piece of stream(Object(source))) {
+    if (!ArrayBuffer.isView(piece)) throw new TypeError("the stream gives text or objects: open it without an encoding");
+    parts.push(copied(piece));
+  }
+  return new Blob(parts as BlobPart[]);
+}
+
+function stream(source: object): AsyncIterable<unknown> {
+  if ("readableDidRead" in source && source.readableDidRead) {
+    throw new TypeError("a part of this stream was already read, and it cannot go back: open the picture again");
+  }
+  if ("getReader" in source) return pieces(source as ReadableStream<Uint8Array>);
+  if (Symbol.asyncIterator in source) return source as AsyncIterable<unknown>;
+  if ("fd" in source && "stat" in source) return fromStart(source as OpenFile);
+  // A `Blob` of another window, or of a library.
+  if ("stream" in source && typeof source.stream === "function") return stream(source.stream());
+  throw new TypeError("expected a Blob, bytes, an open file or a stream");
+}
+
+async function* fromStart(file: OpenFile): AsyncGenerator<Uint8Array> {
+  const [buffer, canSeek] = [new Uint8Array(PIECE_BYTES), (await file.stat()).isFile()];
+  for (let at = 0; ; ) {
+    const { bytesRead } = await file.read(buffer, 0, buffer.length, canSeek ? at : null);
+    if (!bytesRead) return;
+    at += bytesRead;
+    yield buffer.subarray(0, bytesRead);
+  }
+}
+
+/** The caller may use its buffer again while the picture is being sent. */
+function copied(view: ArrayBufferView): Uint8Array {
+  return new Uint8Array(view.buffer, view.byteOffset, view.byteLength).slice();
+}

@@ -1,0 +1,134 @@
+// Sends one picture: in one request, or in pieces if a proxy refuses so large a body.
+
+import { type Answer, type Door, Retries, isFinal, parsed } from "./door.js";
+import { ForeignError, HeliographError, ours } from "./errors.js";
+import type { Picture } from "./source.js";
+
+/** Half of what nginx allows by default. */
+const PIECE_BYTES = 512 << 10;
+/** The statuses with which a gateway says that an upload is gone, busy, or elsewhere than the client thinks. */
+const OUT_OF_STEP = [404, 409, 410, 423];
+/** After so many of them without getting further, the refusal is the answer. */
+const OUT_OF_STEP_MAX = 6;
+const TUS = { "Tus-Resumable": "1.0.0" };
+
+/** An image that is safe: it arrives exactly once. */
+export interface Receipt {
+  image: string;
+  record: number;
+  bytes: number;
+  checksum: string;
+  /** What the gateway changed, such as a file name that was too long. */
+  notes?: string[];
+}
+
+/** The receipt, once it is known to be for exactly these bytes. */
+export async function upload(
+  door: Door,
+  picture: Picture,
+  query: { from: string; to: string; name: string },
+  key: string,
+): Promise<Receipt> {
+  const { body, length, checksum } = picture;
+  const headers = {
+    "Content-Type": "application/octet-stream",
+    "Idempotency-Key": key,
+    "x-amz-checksum-crc64nvme": base64(checksum.match(/../g)!.map((digits) => parseInt(digits, 16))),
+  };
+  let receipt: Receipt;
+  try {
+    receipt = await door.json("POST", `/v1/images?${new URLSearchParams(query)}`, { headers, body });
+  } catch (error) {
+    if (!(error instanceof ForeignError) || error.status !== 413 || length <= PIECE_BYTES) throw error;
+    const facts = { from: query.from, to: query.to, filename: query.name, key, checksum };
+    receipt = await new Resumable(door, picture, facts, error).send();
+  }
+  if (receipt.bytes === length && receipt.checksum === checksum) return receipt;
+  throw new HeliographError(
+    0,
+    `${length} bytes with the checksum ${checksum} were sent, but the receipt is for ${receipt.bytes} bytes with ` +
+      `${receipt.checksum}: keep the picture, check any proxy in between, and send it again with another key`,
+  );
+}
+
+/** An upload by tus. It carries the image's key, so the image arrives once even if the upload has to begin again. */
+class Resumable {
+  readonly #door: Door;
+  readonly #picture: Picture;
+  readonly #metadata: string;
+  readonly #refusal: HeliographError;
+  #path: string | undefined;
+  /** None: the gateway must be asked. */
+  #offset: number | undefined;
+
+  constructor(door: Door, picture: Picture, facts: Record<string, string>, refusal: HeliographError) {
+    [this.#door, this.#picture, this.#refusal] = [door, picture, refusal];
+    const given = Object.entries(facts).filter(([, text]) => text);
+    this.#metadata = given.map(([name, text]) => `${name} ${base64(new TextEncoder().encode(text))}`).join();
+  }
+
+  async send(): Promise<Receipt> {
+    try {
+      return await this.#send();
+    } catch (error) {
+      if (this.#path && isFinal(ours(error))) {
+        await this.#door.once("DELETE", this.#path, { headers: TUS }).then((answer) => answer.text(), () => undefined);
+      }
+      throw error;
+    }
+  }
+
+  async #send(): Promise<Receipt> {
+    const retries = new Retries(this.#door);
+    let refusals: HeliographError[] = [];
+    for (let furthest = 0; ; ) {
+      const before = this.#offset;
+      try {
+        const answer = await this.#ask();
+        await answer.text();
+        const receipt = this.#note(answer);
+        if (receipt) return receipt;
+      } catch (error) {
+        const failure = ours(error);
+        this.#offset = undefined;
+        const isOutOfStep = this.#path && OUT_OF_STEP.includes(failure.status);
+        if (isOutOfStep && refusals.push(failure) >= OUT_OF_STEP_MAX) throw refusals[0];
+        if (isOutOfStep && before === undefined && failure.status !== 423) this.#path = undefined;
+        await retries.after(isOutOfStep ? new HeliographError(0, failure.message) : failure);
+      }
+      if (before === undefined || this.#offset === undefined) continue;
+      retries.onProgress();
+      if (this.#offset > furthest) [furthest, refusals] = [this.#offset, []];
+    }
+  }
+
+  #ask(): Promise<Answer> {
+    const [start, { body, length }] = [this.#offset, this.#picture];
+    if (!this.#path) {
+      const headers = { ...TUS, "Upload-Length": String(length), "Upload-Metadata": this.#metadata };
+      return this.#door.once("POST", "/v1/uploads", { headers });
+    }
+    if (start === undefined) return this.#door.once("HEAD", this.#path, { headers: TUS });
+    const headers = { ...TUS, "Upload-Offset": String(start), "Content-Type": "application/offset+octet-stream" };
+    return this.#door.once("PATCH", this.#path, { headers, body: body.slice(start, Math.min(start + PIECE_BYTES, length)) });
+  }
+
+  /** Notes how far the upload is. Returns the receipt, if there is one. */
+  #note(answer: Answer): Receipt | undefined {
+    const said = answer.headers.get("Heliograph-Receipt");
+    let offset = parseInt(answer.headers.get("Upload-Offset") ?? "", 10);
+    if (!this.#path) {
+      [this.#path, offset] = [`/v1/uploads/${answer.headers.get("Location")?.split("/").pop()}`, 0];
+      if (said === null) throw this.#refusal; // This gateway gives no receipts for uploads.
+    }
+    const receipt = parsed<Receipt>(said ?? "");
+    if (receipt) return receipt;
+    if (!(offset > (this.#offset ?? -1) && offset <= this.#picture.length)) throw answer.fails("does not continue the upload");
+    this.#offset = offset;
+    return undefined;
+  }
+}
+
+function base64(bytes: Iterable<number>): string {
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+}
