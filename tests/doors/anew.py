@@ -1,13 +1,14 @@
 """The name is registered anew while the Python module receives for it: the new inbox must lose nothing.
-anew.py ADDRESS COMMAND...   (that unregisters `anew`)"""
+anew.py ADDRESS COMMAND...   (that unregisters `anew`; KEY_FILE in the environment names a key file)"""
 
+import os
 import subprocess
 import sys
 
 from heliograph import Heliograph, HeliographError
 
 address, *unregister = sys.argv[1:]
-helio = Heliograph(address)
+helio = Heliograph(address, key_file=os.environ.get("KEY_FILE"))
 
 
 def fill():

@@ -1,6 +1,7 @@
 """Receives images with the Python module, and checks that each came once and in order.
-receive.py NAME COUNT ADDRESS..."""
+receive.py NAME COUNT ADDRESS...   (KEY_FILE in the environment names a key file)"""
 
+import os
 import sys
 
 from heliograph import Heliograph
@@ -16,6 +17,6 @@ def handle(image):
     expected += 1
 
 
-received = Heliograph(addresses).receive(name, handle, forever=False)
+received = Heliograph(addresses, key_file=os.environ.get("KEY_FILE")).receive(name, handle, forever=False)
 assert received == int(count), f"{received} of {count} images"
 print(f"Python: {received} images, each once and in order")

@@ -1,0 +1,414 @@
+"""Checks that a module never loses or alters a picture, and that a name has one receiver at a time.
+
+    check.py --helio PROGRAM --nodes HOST:PORT [--key-file FILE] [--only WORD,...] ADDRESS... -- USER...
+
+USER is the command that runs user.py or user.mjs. The key must be allowed to send to all names, to send as `camera`, and to
+receive for all names. This program needs the Python module, too. Tests whose names begin with `proxy` put a lying proxy in front
+of the first address; the others use the addresses as they are. `openssl` makes the certificates of proxies.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import queue
+import signal
+import stat
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import traceback
+import uuid
+from pathlib import Path
+
+from heliograph import Heliograph
+from proxy import Proxy
+
+PATIENCE = 60
+PAGE = b"<html>\r\n<head><title>%b</title></head>\r\n<body><hr><center>nginx</center></body></html>"
+
+parser = argparse.ArgumentParser()
+for flag in "--helio", "--nodes", "--key-file", "--only":
+    parser.add_argument(flag, required=flag in ("--helio", "--nodes"))
+parser.add_argument("addresses", nargs="+")
+arguments = parser.parse_args(sys.argv[1 : sys.argv.index("--")])
+user_command = sys.argv[sys.argv.index("--") + 1 :]
+helio = Heliograph(arguments.addresses, key_file=arguments.key_file)
+
+
+class Ground:
+    """A receiver and a folder for one test. Its processes and proxies end with it."""
+
+    def __init__(self, stack):
+        self.stack, self.folder = stack, Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        self.name = self.register()
+
+    def register(self):
+        name = f"modules-{uuid.uuid4().hex[:12]}"
+        helio.register(name)
+        return name
+
+    def start(self, command, **options):
+        process = self.stack.enter_context(subprocess.Popen(command, text=True, **options))
+        self.stack.callback(process.kill)
+        return process
+
+    def native(self, *words):
+        key = ["--key", arguments.key_file] if arguments.key_file else []
+        command = [arguments.helio, *words, "--nodes", arguments.nodes, *key]
+        return self.start(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
+
+    def run_native(self, *words):
+        process = self.native(*words)
+        _, errors = process.communicate(timeout=PATIENCE)
+        assert process.returncode == 0, errors
+
+    def picture(self, length):
+        path = self.folder / f"{uuid.uuid4().hex}.jpg"
+        path.write_bytes(os.urandom(length))
+        return path
+
+    def send(self, count=1, length=100):
+        data = os.urandom(length)
+        for _ in range(count):
+            helio.send(data, sender="camera", to=self.name)
+        return data
+
+    def waiting(self):
+        return [image.place for image in helio.waiting(self.name)]
+
+    def proxy(self, *how):
+        return self.stack.enter_context(Proxy(arguments.addresses[0], arguments.key_file, *how))
+
+
+class User:
+    """A process that does one job with the module."""
+
+    def __init__(self, ground, do, through=None, environment=None, **job):
+        self.folder = Path(tempfile.mkdtemp(dir=ground.folder))
+        usual = {"name": ground.name, "patience": PATIENCE, "key_file": arguments.key_file, "way": "whole", "forever": False}
+        addresses = [through.address] if through else arguments.addresses
+        job = {**usual, "do": do, "addresses": addresses, "folder": self.folder, **job}
+        command, environment = [*user_command, json.dumps(job, default=str)], {**os.environ, **(environment or {})}
+        self.process = ground.start(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment)
+        self.lines, self.images = queue.Queue(), []
+        threading.Thread(target=self.listen, daemon=True).start()
+
+    def listen(self):
+        for line in self.process.stdout:
+            facts = json.loads(line)
+            if "place" in facts:
+                self.images.append(facts)
+            else:
+                self.lines.put(facts)
+        self.lines.put({"error": "the process ended"})
+
+    def places(self):
+        return [image["place"] for image in self.images]
+
+    def end(self):
+        facts = self.lines.get(timeout=PATIENCE)
+        assert self.process.wait(PATIENCE) == 0
+        return facts
+
+    def result(self):
+        facts = self.end()
+        assert "result" in facts, facts
+        return facts["result"]
+
+    def fails(self, status, part):
+        facts = self.end()
+        assert facts.get("status") == status and part in facts["error"] and "<" not in facts["error"], facts
+
+    def is_superseded(self):
+        facts = self.end()
+        assert facts.get("is_superseded") and facts["status"] == 409, facts
+
+    def go_on(self):
+        print(file=self.process.stdin, flush=True)
+
+    def files(self):
+        return [path.read_bytes() for path in sorted(self.folder.iterdir())]
+
+
+def until(is_true):
+    began = time.monotonic()
+    while not is_true():
+        assert time.monotonic() - began < PATIENCE, "it did not happen"
+        time.sleep(0.02)
+
+
+def test_send_takes_every_kind_of_source_whole(ground):
+    path = ground.picture(200_001)
+    receipts = User(ground, "sources", path=path).result()
+    assert [image.read() for image in helio.waiting(ground.name)] == [path.read_bytes()] * len(receipts)
+
+
+def test_send_of_a_large_picture_arrives_once(ground):
+    path = ground.picture(3_000_001)
+    receipts = [User(ground, "send", path=path, key=ground.name).result() for _ in range(2)]
+    assert receipts[0]["image"] == receipts[1]["image"]
+    user = User(ground, "receive", way="pieces")
+    assert user.result() == 1 and user.files() == [path.read_bytes()]
+
+
+def test_send_reports_refusals(ground):
+    path = ground.picture(2_000_000)
+    User(ground, "send", path=path, name="nobody-has-this-name").fails(404, "regist")
+    os.truncate(path, 70 << 20)
+    User(ground, "send", path=path, patience=0).fails(413, "bytes")
+
+
+def test_send_from_many_threads(ground):
+    User(ground, "many", count=32).result()
+
+
+def test_names_and_permissions_are_those_of_helio_inbox(ground):
+    codes = [*range(1, 0x3100), *range(0xFE00, 0x10000), *range(0x1F600, 0x1F640), 0x20000, 0xE0001, 0x10FFFF]
+    letters = [chr(code) for code in codes if chr(code) not in "/\\"]
+    names = {f"a{''.join(letters[at : at + 60])}z" for at in range(0, len(letters), 60)}
+    names |= {f"{blank}.{blank}b{blank}" for blank in letters if blank.isspace() or blank in "\u180e\u200b\ufeff"}
+    names |= {"...", " ", ".hidden", "a\\b.png", "a\\", "-rf", "x" * 199 + " " + "y" * 30, "x" * 190 + "." * 20 + "y" * 30}
+    for letter in "xü写😀":
+        for ending in "", ".jpg", "." + "e" * 15, "." + "e" * 16, ".tar.写真":
+            for length in 200, 204, 255:
+                names.add("n" + letter * ((length - 1 - len(ending.encode())) // len(letter.encode())) + ending)
+    paths = [ground.folder / name for name in sorted(names)]
+    for path in paths:
+        path.write_bytes(b"picture")
+    other = ground.register()
+    ground.run_native("send", *paths, "--to", f"{ground.name},{other}")
+    mask = os.umask(0o027)
+    try:
+        user = User(ground, "receive", way="save")
+        ground.run_native("inbox", other, "--out", ground.folder / "native")
+    finally:
+        os.umask(mask)
+    assert user.result() == len(names)
+
+    def listed(folder):
+        files = [(path.name.lstrip("0"), stat.S_IMODE(path.stat().st_mode)) for path in folder.iterdir()]
+        return {file for file in files if not file[0].startswith(".")}
+
+    ours, native = listed(user.folder), listed(ground.folder / "native")
+    assert len(native) == len(names) and ours == native, ours ^ native
+
+
+def test_claim_leaves_one_of_four_receivers(ground):
+    ground.send(count=20)
+    shifted = [arguments.addresses[n:] + arguments.addresses[:n] for n in range(4)]
+    users = [User(ground, "receive", forever=True, pause=0.02, addresses=addresses) for addresses in shifted]
+    until(lambda: sum(user.process.poll() is None for user in users) == 1 and not ground.waiting())
+    places = [place for user in users for place in user.places()]
+    # The image in a handler may come again, if the handler is slower than its successor.
+    assert set(places) == set(range(1, 21)) and len(places) <= 23, places
+    (last,) = [user for user in users if user.process.poll() is None]
+    ground.send(count=3)
+    until(lambda: last.places()[-3:] == [21, 22, 23])
+    for user in set(users) - {last}:
+        user.is_superseded()
+
+
+def test_claim_ends_helio_inbox_and_is_ended_by_it(ground):
+    native = ground.native("inbox", ground.name, "--follow", "--out", ground.folder / "first")
+    ground.send()
+    until(lambda: not ground.waiting())
+    user = User(ground, "receive", forever=True)
+    assert "newer" in native.communicate(timeout=PATIENCE)[1] and native.returncode != 0
+    ground.send()
+    until(lambda: not ground.waiting())
+    ground.run_native("inbox", ground.name, "--out", ground.folder / "second")
+    user.is_superseded()
+    assert user.places() == [2]
+
+
+def test_claim_of_a_frozen_or_dead_receiver_keeps_nobody_out(ground):
+    ground.send()
+    frozen = User(ground, "receive", forever=True)
+    until(lambda: not ground.waiting())
+    frozen.process.send_signal(signal.SIGSTOP)
+    ground.send()
+    dead = User(ground, "receive", forever=True)
+    until(lambda: not ground.waiting())
+    frozen.process.send_signal(signal.SIGCONT)
+    frozen.is_superseded()
+    ground.send()
+    until(lambda: not ground.waiting())
+    dead.process.kill()
+    ground.send()
+    assert User(ground, "receive").result() == 1
+    assert (frozen.places(), dead.places()) == ([1], [2, 3])
+
+
+def test_claim_of_a_slow_handler_is_taken_over(ground):
+    ground.send(count=4)
+    slow = User(ground, "receive", holds=2, way="none")
+    until(lambda: slow.places() == [1, 2] and ground.waiting() == [2, 3, 4])
+    newer = User(ground, "receive", holds=2)
+    until(newer.places)
+    slow.go_on()
+    slow.is_superseded()
+    # The image is gone now, so the newer receiver cannot read it.
+    newer.go_on()
+    assert newer.result() == 2 and slow.places() == [1, 2] and not ground.waiting()
+
+
+def test_proxy_breaks_the_claim_while_a_handler_runs(ground):
+    ground.send(count=2)
+    claims = []
+    proxy = ground.proxy(lambda exchange: exchange.route.endswith("/claim") and claims.append(exchange))
+    slow = User(ground, "receive", proxy, holds=1, way="none")
+    until(slow.places)
+    proxy.cut_streams()
+    until(lambda: len(claims) == 2 and claims[1].is_answered)
+    newer = User(ground, "receive", forever=True)
+    until(lambda: not ground.waiting())
+    slow.go_on()
+    slow.is_superseded()
+    assert slow.places() == [1] and newer.process.poll() is None
+
+
+def test_proxy_knows_no_claims_or_holds_them_back(ground):
+    def older(exchange):
+        if exchange.route.endswith("/claim"):
+            exchange.answer(405, {}, b'{"detail": "this resource does not know that method"}')
+
+    for lie in older, lambda exchange: exchange.answer(*exchange.fetch()):
+        user = User(ground, "receive", ground.proxy(lie), forever=True)
+        for _ in range(2):
+            ground.send()
+            until(lambda: not ground.waiting())
+        assert len(user.places()) == 2
+        user.process.kill()
+
+
+def test_proxy_breaks_a_download_and_mishandles_ranges(ground):
+    def ignored(exchange):
+        exchange.answer(*exchange.fetch(without=["range"]))
+
+    def earlier(exchange):
+        _, _, body = exchange.fetch(without=["range"])
+        exchange.answer(206, {"Content-Range": f"bytes 7-{len(body) - 1}/{len(body)}"}, body[7:])
+
+    def mislabelled(exchange):
+        status, headers, _ = exchange.fetch()
+        exchange.answer(status, headers, exchange.fetch(without=["range"])[2])
+
+    for then in ignored, earlier, mislabelled, lambda _exchange: None:
+        data, cuts = ground.send(length=100_000), [True]
+
+        def lie(exchange, then=then, cuts=cuts):
+            if exchange.is_download and cuts and cuts.pop():
+                status, headers, body = exchange.fetch()
+                exchange.answer(status, headers, body[:50_000], len(body))
+            elif exchange.is_download:
+                then(exchange)
+
+        user = User(ground, "receive", ground.proxy(lie), way="pieces")
+        assert user.result() == 1 and user.files() == [data], then
+
+
+def test_proxy_alters_a_download(ground):
+    ground.send(length=100_000)
+    changes = {
+        "save": lambda body: body[:-1] + bytes([body[-1] ^ 1]),
+        "pieces": lambda body: body[::-1],
+        "whole": lambda body: body + b"more",
+        "careless": lambda body: body[:-1],
+    }
+    for way, change in changes.items():
+
+        def lie(exchange, change=change):
+            if exchange.is_download:
+                exchange.answer(200, {}, change(exchange.fetch(without=["range"])[2]))
+
+        user = User(ground, "receive", ground.proxy(lie), way=way, patience=0.5)
+        user.fails(0, "proxy")
+        assert user.files() == [] and ground.waiting() == [1], way
+
+
+def test_proxy_alters_an_upload(ground):
+    path = ground.picture(100_000)
+
+    def altered(exchange, without=()):
+        exchange.body = exchange.read()[::-1]
+        exchange.answer(*exchange.fetch(without))
+
+    User(ground, "send", ground.proxy(altered), path=path).fails(400, "")
+    assert not ground.waiting()
+    unchecked = ground.proxy(lambda exchange: altered(exchange, ["x-amz-checksum-crc64nvme"]))
+    User(ground, "send", unchecked, path=path).fails(0, "receipt")
+    portal = ground.proxy(lambda exchange: exchange.read() and exchange.answer(200, {}, PAGE % b"Please log in"))
+    User(ground, "send", portal, path=path, patience=0).fails(0, "Please log in")
+
+
+def test_proxy_answers_before_it_has_the_body(ground):
+    path, over = ground.picture(20 << 20), threading.Event()
+    ground.stack.callback(over.set)
+
+    def closes(exchange):
+        exchange.answer(403, {}, b'{"detail": "not this one"}')
+
+    def stalls(exchange):
+        closes(exchange)
+        over.wait(PATIENCE)
+
+    for lie in closes, stalls:
+        User(ground, "send", ground.proxy(lie), path=path, patience=0).fails(403, "not this one")
+    bad = ground.proxy(lambda exchange: exchange.answer(502, {}, PAGE % b"502 Bad Gateway"))
+    User(ground, "send", bad, path=path, patience=0).fails(502, "Bad Gateway")
+
+
+def test_proxy_limits_bodies_and_loses_pieces(ground):
+    path, pieces = ground.picture(2_500_000), []
+
+    def lie(exchange):
+        if exchange.length > 1 << 20:
+            exchange.answer(413, {}, PAGE % b"413 Request Entity Too Large")
+        elif exchange.command == "PATCH":
+            pieces.append(exchange)
+            is_last = int(exchange.headers["Upload-Offset"]) + exchange.length == 2_500_000
+            if len(pieces) == 2 or is_last:
+                exchange.fetch()
+                exchange.answer(502, {}, PAGE % b"502 Bad Gateway")
+        elif exchange.command == "HEAD" and len(pieces) == 2:
+            exchange.answer(404, {}, b"")
+
+    assert User(ground, "send", ground.proxy(lie), path=path).result()["bytes"] == 2_500_000
+    assert [image.read() for image in helio.waiting(ground.name)] == [path.read_bytes()]
+
+
+def test_proxy_is_trusted_only_with_a_certificate_for_its_host(ground):
+    path = ground.picture(100)
+    for host, is_known, is_trusted in ("127.0.0.1", True, True), ("127.0.0.2", True, False), ("127.0.0.1", False, False):
+        file = str(ground.folder / f"{uuid.uuid4().hex}.pem")
+        make = f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=proxy -addext subjectAltName=IP:{host}"
+        Path(file).write_bytes(subprocess.run([*make.split(), "-keyout", "-"], capture_output=True, check=True).stdout)
+        environment = {"SSL_CERT_FILE": file, "NODE_EXTRA_CA_CERTS": file} if is_known else {}
+        user = User(ground, "send", ground.proxy(lambda _exchange: None, file), environment, path=path)
+        if is_trusted:
+            user.result()
+        else:
+            user.fails(0, "not trusted")
+    assert ground.waiting() == [1]
+
+
+def main():
+    words = (arguments.only or "").split(",")
+    tests = {name[5:]: test for name, test in globals().items() if name.startswith("test_") and name[5:].startswith(tuple(words))}
+    failed = 0
+    for name, test in tests.items():
+        began = time.monotonic()
+        try:
+            with contextlib.ExitStack() as stack:
+                test(Ground(stack))
+            print(f"  ok: {name.replace('_', ' ')} ({time.monotonic() - began:.1f} s)", flush=True)
+        except (AssertionError, queue.Empty, subprocess.TimeoutExpired):
+            failed += 1
+            print(f"  FAILED: {name.replace('_', ' ')}\n{traceback.format_exc()}", flush=True)
+    return 1 if failed or not tests else 0
+
+
+sys.exit(main())
