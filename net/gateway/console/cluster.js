@@ -7,7 +7,7 @@ const EVERY_MS = 2000;
 export async function cluster(_, draw, signal) {
   let before;
   while (!signal.aborted) {
-    const state = await json("/v1/cluster", { signal });
+    const state = await json("v1/cluster", { signal });
     draw(...page(state, rate(before, state)));
     before = { committed: state.committed, at: performance.now() };
     await pause(EVERY_MS, signal);

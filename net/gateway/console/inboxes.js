@@ -7,7 +7,7 @@ const SHOWN_MAX = 200;
 const SHOWN_IN_BROWSERS = /\.(jpe?g|png|gif|webp|avif|bmp)$/i;
 
 export async function inboxes(_, draw, signal) {
-  const list = await json("/v1/inboxes", { signal });
+  const list = await json("v1/inboxes", { signal });
   const row = (inbox) => el("tr", {},
     el("th", { scope: "row" }, el("a", { href: `#/inboxes/${encodeURIComponent(inbox.name)}` }, inbox.name)),
     el("td", { class: "number" }, count(inbox.waiting)),
@@ -15,7 +15,7 @@ export async function inboxes(_, draw, signal) {
   const open = (event) => {
     event.preventDefault();
     const name = new FormData(event.target).get("name");
-    ask(`/v1/inboxes/${encodeURIComponent(name)}`, { method: "PUT" })
+    ask(`v1/inboxes/${encodeURIComponent(name)}`, { method: "PUT" })
       .then(() => (location.hash = `#/inboxes/${encodeURIComponent(name)}`), (error) => say(error.message));
   };
   draw(
@@ -33,7 +33,7 @@ export async function inboxes(_, draw, signal) {
 }
 
 export async function inbox([name], draw, signal) {
-  const path = `/v1/inboxes/${encodeURIComponent(name)}`;
+  const path = `v1/inboxes/${encodeURIComponent(name)}`;
   const state = await json(`${path}?limit=1`, { signal });
   const pictures = el("ul", { class: "pictures" });
   const empty = el("p", { class: "quiet" }, "No image waits here. New ones appear by themselves.");
@@ -90,7 +90,7 @@ function card(name, image) {
 
 /** The image as a file with its name. A sealed one is opened. */
 async function read(receiver, image) {
-  const blob = await (await ask(image.href)).blob();
+  const blob = await (await ask(`.${image.href}`)).blob();
   if (isSealed(image) && hasKey(receiver)) return unseal(receiver, image, blob);
   return { name: image.name, blob };
 }
@@ -111,13 +111,13 @@ function shown(receiver, image, title, whole) {
       picture.src = URL.createObjectURL(blob);
     }, (error) => (picture.replaceWith(file), isOpened && say(`image ${image.place}: ${error.message}`)));
   } else {
-    picture.src = image.href;
+    picture.src = `.${image.href}`;
   }
   return picture;
 }
 
 export async function picture([name, place], draw, signal) {
-  const path = `/v1/inboxes/${encodeURIComponent(name)}`;
+  const path = `v1/inboxes/${encodeURIComponent(name)}`;
   const list = await json(`${path}?after=${place - 1}&limit=1`, { signal });
   const image = list.images.find((image) => image.place === Number(place));
   const back = el("p", {}, el("a", { href: `#/inboxes/${encodeURIComponent(name)}` }, `All images for ${name}`));

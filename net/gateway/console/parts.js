@@ -17,7 +17,9 @@ export function token() {
 }
 
 function headers(more) {
-  return token() ? { ...more, Authorization: `Bearer ${token()}` } : more;
+  // Behind a proxy, this header tells the gateway that no page of another site asks.
+  const all = { ...more, "X-Requested-With": "console" };
+  return token() ? { ...all, Authorization: `Bearer ${token()}` } : all;
 }
 
 /** Asks the gateway. Fails with its words if it refuses. */

@@ -7,7 +7,7 @@ const SEALED = /\.age$/i;
 
 /** The code that encrypts, loaded when it is first needed. */
 let ready;
-const load = () => (ready ??= init({ module_or_path: "/console/seal_bg.wasm" }));
+const load = () => (ready ??= init({ module_or_path: "console/seal_bg.wasm" }));
 
 export const isSealed = (image) => SEALED.test(image.name);
 
@@ -41,7 +41,7 @@ export async function unseal(receiver, image, blob) {
 
 /** The file as it is sent: sealed if its receivers have keys. A key that has changed must be confirmed. */
 export async function sealFor(to, file) {
-  const { keys } = await json(`/v1/keys?${new URLSearchParams({ to })}`);
+  const { keys } = await json(`v1/keys?${new URLSearchParams({ to })}`);
   for (const { name, key } of keys) {
     const known = localStorage.getItem(`known-key:${name}`);
     const isRight = known === null || known === key

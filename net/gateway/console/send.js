@@ -1,6 +1,7 @@
 // Sending by drag and drop. Each image has a key of its own, so that trying again cannot send it twice.
 
 import { bytes, el, say, token } from "./parts.js";
+import { uploadInPieces } from "./pieces.js";
 import { sealFor } from "./seals.js";
 
 const TRIES = 5;
@@ -44,11 +45,14 @@ async function deliver(file, from, to, line) {
     return bar.replaceWith(el("span", { class: "bad" }, error.message));
   }
   for (let tried = 1; ; tried++) {
-    const { status, text } = await upload(sent, from, to, key, (part) => (bar.value = part));
+    const sending = [sent, from, to, key, (part) => (bar.value = part)];
+    let { status, text, notes } = await upload(...sending);
+    // A proxy may limit the size of requests, and refuse or break off a larger one.
+    if (status === 413 || status === 0) ({ status, text, notes } = await uploadInPieces(...sending));
     const isOver = status === 201 || (status >= 400 && status < 500) || tried === TRIES;
     if (isOver) {
       const good = status === 201;
-      return bar.replaceWith(el("span", { class: good ? "good" : "bad" }, good ? "accepted" : text));
+      return bar.replaceWith(el("span", { class: good ? "good" : "bad" }, good ? ["accepted", notes].filter(Boolean).join("; ") : text));
     }
     await new Promise((again) => setTimeout(again, 500 * tried));
   }
@@ -58,8 +62,9 @@ async function deliver(file, from, to, line) {
 function upload(file, from, to, key, onProgress) {
   return new Promise((done) => {
     const request = new XMLHttpRequest();
-    request.open("POST", `/v1/images?${new URLSearchParams({ from, to, name: file.name })}`);
+    request.open("POST", `v1/images?${new URLSearchParams({ from, to, name: file.name })}`);
     request.setRequestHeader("Idempotency-Key", key);
+    request.setRequestHeader("X-Requested-With", "console");
     if (token()) request.setRequestHeader("Authorization", `Bearer ${token()}`);
     request.upload.onprogress = (event) => onProgress(event.loaded / event.total);
     request.onerror = () => done({ status: 0, text: "The node does not answer. Is it running?" });
@@ -70,7 +75,7 @@ function upload(file, from, to, key, onProgress) {
       } catch {
         // Not from the gateway.
       }
-      done({ status: request.status, text });
+      done({ status: request.status, text, notes: request.getResponseHeader("Heliograph-Note") });
     };
     request.send(file);
   });

@@ -1,10 +1,19 @@
-//! The console: files in the binary that a browser runs. They use the same requests as every other program. And a
-//! description of these requests, and a dashboard for Grafana over what `/metrics` says.
+//! The console: files in the binary that a browser runs. They use the same requests as every other program. And a dashboard for
+//! Grafana over what `/metrics` says.
+//!
+//! The files name each other and the routes by relative addresses, so that they work under the path prefix of a proxy.
+
+use std::sync::Arc;
 
 use axum::Router;
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::Door;
+use crate::problem::{Path, Problem};
 
 /// Only this site's own files run, and no other site may show them in a frame.
 const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self'; img-src 'self' blob: data:; connect-src 'self'; \
@@ -14,27 +23,58 @@ const HTML: &str = "text/html; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
 
-const FILES: [(&str, &str, &[u8]); 12] = [
-    ("/", HTML, include_bytes!("../console/index.html")),
-    ("/console/style.css", STYLE, include_bytes!("../console/style.css")),
-    ("/console/main.js", SCRIPT, include_bytes!("../console/main.js")),
-    ("/console/parts.js", SCRIPT, include_bytes!("../console/parts.js")),
-    ("/console/cluster.js", SCRIPT, include_bytes!("../console/cluster.js")),
-    ("/console/inboxes.js", SCRIPT, include_bytes!("../console/inboxes.js")),
-    ("/console/send.js", SCRIPT, include_bytes!("../console/send.js")),
-    ("/console/seals.js", SCRIPT, include_bytes!("../console/seals.js")),
+const FILES: [(&str, &str, &[u8]); 10] = [
+    ("style.css", STYLE, include_bytes!("../console/style.css")),
+    ("main.js", SCRIPT, include_bytes!("../console/main.js")),
+    ("parts.js", SCRIPT, include_bytes!("../console/parts.js")),
+    ("cluster.js", SCRIPT, include_bytes!("../console/cluster.js")),
+    ("inboxes.js", SCRIPT, include_bytes!("../console/inboxes.js")),
+    ("send.js", SCRIPT, include_bytes!("../console/send.js")),
+    ("pieces.js", SCRIPT, include_bytes!("../console/pieces.js")),
+    ("seals.js", SCRIPT, include_bytes!("../console/seals.js")),
     // Made by net/seal/browser/build.
-    ("/console/seal.js", SCRIPT, include_bytes!("../console/seal.js")),
-    ("/console/seal_bg.wasm", "application/wasm", include_bytes!("../console/seal_bg.wasm")),
-    ("/openapi.json", "application/json", include_bytes!("../console/openapi.json")),
-    ("/grafana.json", "application/json", include_bytes!("../console/dashboard.json")),
+    ("seal.js", SCRIPT, include_bytes!("../console/seal.js")),
+    ("seal_bg.wasm", "application/wasm", include_bytes!("../console/seal_bg.wasm")),
 ];
 
-/// A route for each file.
-pub fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    FILES.into_iter().fold(Router::new(), |router, (path, kind, text)| {
-        router.route(path, get(move || async move { file(kind, text) }))
-    })
+/// The routes of this file.
+pub fn described() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(page)).routes(routes!(part)).routes(routes!(dashboard))
+}
+
+/// The same, and the description of all routes.
+pub fn routes() -> Router<Arc<Door>> {
+    let description = get(async || file("application/json", include_bytes!("../console/openapi.json")));
+    described().split_for_parts().0.route("/openapi.json", description)
+}
+
+/// The console
+#[utoipa::path(
+    get, path = "/", tag = "console", operation_id = "console", security(()),
+    responses((status = 200, description = "A page for browsers.", body = String, content_type = "text/html")),
+)]
+async fn page() -> Response {
+    file(HTML, include_bytes!("../console/index.html"))
+}
+
+/// A file that the console loads
+#[utoipa::path(
+    get, path = "/console/{file}", tag = "console", operation_id = "console_file", security(()),
+    params(("file" = String, Path, example = "main.js")),
+    responses((status = 200, description = "The file.", content(("text/javascript"), ("text/css"), ("application/wasm")))),
+)]
+async fn part(Path(name): Path<String>) -> Result<Response, Problem> {
+    let found = FILES.into_iter().find(|(known, ..)| *known == name).map(|(_, kind, text)| file(kind, text));
+    found.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "the console has no such file; load its page again"))
+}
+
+/// A dashboard for Grafana over the metrics
+#[utoipa::path(
+    get, path = "/grafana.json", tag = "state", security(()),
+    responses((status = 200, description = "Import it in Grafana.", body = Object)),
+)]
+async fn dashboard() -> Response {
+    file("application/json", include_bytes!("../console/dashboard.json"))
 }
 
 fn file(kind: &'static str, text: &'static [u8]) -> Response {
