@@ -1,13 +1,17 @@
 //! What a node has done and how it is, as Prometheus reads it. Labels name cores, reasons and links, never clients.
 
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write};
+use std::fmt;
 use std::time::Duration;
 
 use client::{ClientError, Look, Options, look_at};
 use node::keys::valid_until_ms;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::registry::Registry;
 use proto::client::{CoreStatus, NodeStatus, RoleKind};
-use proto::counts::{Histogram, TIMES};
+use proto::counts::{Counts, Histogram};
 use proto::links::link_of;
 
 /// How long the node may take to answer.
@@ -17,108 +21,114 @@ const PATIENCE: Duration = Duration::from_secs(2);
 pub fn of_node(options: &Options) -> Result<String, ClientError> {
     let address = options.nodes.first().ok_or(ClientError::NoNodes)?;
     let Look { status, certificate } = look_at(address, options.key.as_ref(), options.cluster, PATIENCE)?;
-    let mut page = Page(String::new());
-    page.counts(&status);
-    page.state(&status);
-    if let Some(until_ms) = certificate.and_then(|certificate| valid_until_ms(&certificate)) {
-        page.one("key_expires_seconds", "gauge", "When the node's key expires, since 1970.", until_ms / 1000);
-    }
-    Ok(page.0)
+    let key_until_ms = certificate.and_then(|certificate| valid_until_ms(&certificate));
+    Ok(Reading { status, key_until_ms }.page())
 }
 
-struct Page(String);
+/// What the node said at one moment.
+#[derive(Debug)]
+struct Reading {
+    status: NodeStatus,
+    key_until_ms: Option<u64>,
+}
 
-impl Page {
-    fn head(&mut self, name: &str, kind: &str, help: &str) {
-        // Writing to a string cannot fail.
-        let _ = writeln!(self.0, "# HELP heliograph_{name} {help}\n# TYPE heliograph_{name} {kind}");
+impl Reading {
+    fn page(self) -> String {
+        let (mut registry, mut page) = (Registry::with_prefix("heliograph"), String::new());
+        registry.register_collector(Box::new(self));
+        prometheus_text::encode(&mut page, &registry).expect("writing to a string cannot fail");
+        page
     }
+}
 
-    fn line(&mut self, name: &str, labels: &str, value: impl Display) {
-        let _ = writeln!(self.0, "heliograph_{name}{labels} {value}");
+impl Collector for Reading {
+    fn encode(&self, mut page: DescriptorEncoder<'_>) -> fmt::Result {
+        counts(&mut page, &self.status.counts)?;
+        state(&mut page, &self.status)?;
+        parts(&mut page, &self.status)?;
+        let help = "When the node's key expires, since 1970.";
+        self.key_until_ms.map_or(Ok(()), |until_ms| gauge(&mut page, "key_expires_seconds", help, until_ms / 1000))
     }
+}
 
-    fn one(&mut self, name: &str, kind: &str, help: &str, value: impl Display) {
-        self.head(name, kind, help);
-        self.line(name, "", value);
+fn counts(page: &mut DescriptorEncoder<'_>, counts: &Counts) -> fmt::Result {
+    counter(page, "images_accepted", "Images that were sent to this node and accepted.", counts.accepted_images)?;
+    counter(page, "image_bytes_accepted", "Bytes of accepted images.", counts.accepted_bytes)?;
+    counter(page, "images_delivered", "Images that this node sent to their receivers.", counts.delivered_images)?;
+    counter(page, "image_bytes_delivered", "Bytes of images sent to their receivers.", counts.delivered_bytes)?;
+    let help = "Images that were refused, by reason.";
+    let mut refused = page.encode_descriptor("images_refused", help, None, MetricType::Counter)?;
+    for (refusal, times) in &counts.refused {
+        let labels = [("reason", snake(&format!("{refusal:?}")))];
+        refused.encode_family(&labels)?.encode_counter::<NoLabelSet, u64, u64>(times, None)?;
     }
+    times(page, "acceptance_seconds", "From the first message about an image to its acceptance.", &counts.acceptance)?;
+    times(page, "commit_seconds", "From a small request to its committed record.", &counts.commit)
+}
 
-    fn counts(&mut self, status: &NodeStatus) {
-        let counts = &status.counts;
-        let all = [
-            ("images_accepted_total", "Images that were sent to this node and accepted.", counts.accepted_images),
-            ("image_bytes_accepted_total", "Bytes of accepted images.", counts.accepted_bytes),
-            ("images_delivered_total", "Images that this node sent to their receivers.", counts.delivered_images),
-            ("image_bytes_delivered_total", "Bytes of images sent to their receivers.", counts.delivered_bytes),
-        ];
-        for (name, help, value) in all {
-            self.one(name, "counter", help, value);
-        }
-        self.head("images_refused_total", "counter", "Images that were refused, by reason.");
-        for (refusal, times) in &counts.refused {
-            self.line("images_refused_total", &format!("{{reason=\"{}\"}}", snake(&format!("{refusal:?}"))), times);
-        }
-        self.times(
-            "acceptance_seconds",
-            "From the first message about an image to its acceptance.",
-            &counts.acceptance,
-        );
-        self.times("commit_seconds", "From a small request to its committed record.", &counts.commit);
-    }
+fn state(page: &mut DescriptorEncoder<'_>, status: &NodeStatus) -> fmt::Result {
+    let down = status.ring.members().iter().filter(|member| !member.up).count();
+    let room = status.cores.iter().map(|core| core.room_bytes).max().unwrap_or(0);
+    let all = [
+        ("has_leader", "Whether the node hears a leader.", u64::from(status.leader.0 > 0)),
+        ("leads", "Whether the node is the leader.", u64::from(status.role == RoleKind::Leader)),
+        ("nodes_down", "Nodes of the cluster that are down.", down as u64),
+        ("images_waiting", "Accepted images in the cluster that are not received yet.", status.undelivered),
+        ("images_with_few_copies", "Those that fewer nodes store than they should.", status.few_copies),
+        ("room_bytes", "Bytes of images that the node can still take.", room),
+        ("log_bytes", "Bytes of entries in the log.", status.log_bytes),
+    ];
+    all.into_iter().try_for_each(|(name, help, value)| gauge(page, name, help, value))?;
+    counter(page, "records_applied", "Log entries that the node has applied.", status.applied.0)
+}
 
-    fn times(&mut self, name: &str, help: &str, of: &Histogram) {
-        self.head(name, "histogram", help);
-        let mut upto = 0;
-        for bucket in 0..TIMES {
-            upto += of.buckets[bucket];
-            let bound = Histogram::bound_us(bucket).map_or("+Inf".to_owned(), |us| (us as f64 / 1e6).to_string());
-            self.line(&format!("{name}_bucket"), &format!("{{le=\"{bound}\"}}"), upto);
-        }
-        self.line(&format!("{name}_sum"), "", of.sum_us as f64 / 1e6);
-        self.line(&format!("{name}_count"), "", upto);
-    }
-
-    fn state(&mut self, status: &NodeStatus) {
-        let has_leader = u8::from(status.leader.0 > 0);
-        let leads = u8::from(status.role == RoleKind::Leader);
-        let down = status.ring.members().iter().filter(|member| !member.up).count();
-        let room = status.cores.iter().map(|core| core.room_bytes).max().unwrap_or(0);
-        let all = [
-            ("has_leader", "Whether the node hears a leader.", has_leader.into()),
-            ("leads", "Whether the node is the leader.", leads.into()),
-            ("nodes_down", "Nodes of the cluster that are down.", down as u64),
-            ("images_waiting", "Accepted images in the cluster that are not received yet.", status.undelivered),
-            ("images_with_few_copies", "Those that fewer nodes store than they should.", status.few_copies),
-            ("room_bytes", "Bytes of images that the node can still take.", room),
-            ("log_bytes", "Bytes of entries in the log.", status.log_bytes),
-        ];
-        for (name, help, value) in all {
-            self.one(name, "gauge", help, value);
-        }
-        self.one("records_applied_total", "counter", "Log entries that the node has applied.", status.applied.0);
-        type Of = fn(&CoreStatus) -> u64;
-        let of_cores: [(&str, &str, Of); 4] = [
-            ("connections", "Client connections.", |core| core.connections),
-            ("stored_images", "Images in the store.", |core| core.images),
-            ("stored_bytes", "Their bytes.", |core| core.image_bytes),
-            ("repairs", "Images whose bytes are being fetched from other nodes.", |core| core.repairs),
-        ];
-        for (name, help, of) in of_cores {
-            self.head(name, "gauge", help);
-            for core in &status.cores {
-                self.line(name, &format!("{{core=\"{}\"}}", core.core.0), of(core));
-            }
-        }
-        let mut links = BTreeMap::new();
-        for relay in &status.relays {
-            let works = links.entry(link_of(&relay.outbox).unwrap_or_default()).or_insert(true);
-            *works &= relay.up;
-        }
-        self.head("link_works", "gauge", "Whether another cluster accepts the images that this node sends to it.");
-        for (link, works) in links {
-            self.line("link_works", &format!("{{link=\"{link}\"}}"), u8::from(works));
+/// The gauges of each core and each link.
+fn parts(page: &mut DescriptorEncoder<'_>, status: &NodeStatus) -> fmt::Result {
+    type Of = fn(&CoreStatus) -> u64;
+    let of_cores: [(&str, &str, Of); 4] = [
+        ("connections", "Client connections.", |core| core.connections),
+        ("stored_images", "Images in the store.", |core| core.images),
+        ("stored_bytes", "Their bytes.", |core| core.image_bytes),
+        ("repairs", "Images whose bytes are being fetched from other nodes.", |core| core.repairs),
+    ];
+    for (name, help, of) in of_cores {
+        let mut gauges = page.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for core in &status.cores {
+            gauges.encode_family(&[("core", core.core.0)])?.encode_gauge(&signed(of(core)))?;
         }
     }
+    let mut links = BTreeMap::new();
+    for relay in &status.relays {
+        let works = links.entry(link_of(&relay.outbox).unwrap_or_default()).or_insert(true);
+        *works &= relay.up;
+    }
+    let help = "Whether another cluster accepts the images that this node sends to it.";
+    let mut gauges = page.encode_descriptor("link_works", help, None, MetricType::Gauge)?;
+    links
+        .into_iter()
+        .try_for_each(|(link, works)| gauges.encode_family(&[("link", link)])?.encode_gauge(&i64::from(works)))
+}
+
+/// Its name gets the ending `_total`.
+fn counter(page: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u64) -> fmt::Result {
+    page.encode_descriptor(name, help, None, MetricType::Counter)?.encode_counter::<NoLabelSet, u64, u64>(&value, None)
+}
+
+fn gauge(page: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u64) -> fmt::Result {
+    page.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&signed(value))
+}
+
+fn times(page: &mut DescriptorEncoder<'_>, name: &str, help: &str, of: &Histogram) -> fmt::Result {
+    let bound = |bucket| Histogram::bound_us(bucket).map_or(f64::INFINITY, |us| us as f64 / 1e6);
+    let buckets: Vec<(f64, u64)> =
+        of.buckets.iter().enumerate().map(|(bucket, count)| (bound(bucket), *count)).collect();
+    let mut histogram = page.encode_descriptor(name, help, None, MetricType::Histogram)?;
+    histogram.encode_histogram::<NoLabelSet>(of.sum_us as f64 / 1e6, of.buckets.iter().sum(), &buckets, None)
+}
+
+/// Gauges have a sign.
+fn signed(value: u64) -> i64 {
+    i64::try_from(value).unwrap_or(i64::MAX)
 }
 
 /// "NoSpace" as "no_space".
@@ -135,7 +145,7 @@ fn snake(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Page, snake};
+    use super::{Reading, snake};
     use proto::client::NodeStatus;
     use proto::error::Refusal;
 
@@ -144,8 +154,7 @@ mod tests {
         let mut status = NodeStatus::default();
         status.counts.refuse(Refusal::NoSpace, 3);
         [200, 400, 9_000_000].into_iter().for_each(|us| status.counts.acceptance.add(us));
-        let mut page = Page(String::new());
-        page.counts(&status);
+        let page = Reading { status, key_until_ms: Some(7000) }.page();
         for line in [
             "heliograph_images_refused_total{reason=\"no_space\"} 3\n",
             "heliograph_acceptance_seconds_bucket{le=\"0.00025\"} 1\n",
@@ -153,8 +162,10 @@ mod tests {
             "heliograph_acceptance_seconds_bucket{le=\"+Inf\"} 3\n",
             "heliograph_acceptance_seconds_sum 9.0006\n",
             "heliograph_acceptance_seconds_count 3\n",
+            "# TYPE heliograph_records_applied_total counter\n",
+            "heliograph_key_expires_seconds 7\n",
         ] {
-            assert!(page.0.contains(line), "{line} in {}", page.0);
+            assert!(page.contains(line), "{line} in {page}");
         }
         assert_eq!(snake("Busy"), "busy");
     }
