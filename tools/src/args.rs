@@ -6,6 +6,7 @@ use clap::builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser}
 use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
 use proto::ids::ImageId;
 
+use crate::authority::parse_host;
 use crate::command::log::{IndexRange, Kind};
 use crate::exit::EXIT_CODES;
 use crate::moment;
@@ -555,6 +556,8 @@ pub enum KeysCommand {
     Init(KeysInitArguments),
     /// Make keys for further nodes
     Node(KeysNodeArguments),
+    /// Make a certificate with which `helio gateway` serves HTTPS
+    Gateway(KeysGatewayArguments),
     /// Make a key for a client, and tell the cluster what it allows
     Client(KeysClientArguments),
     /// List the clients' keys
@@ -571,12 +574,16 @@ pub enum KeysCommand {
 Nodes with keys encrypt all connections, and admit only those who have a key of the same cluster. Start all nodes of a cluster with \
 keys, or none.
 
-Example, for three nodes:
-  helio keys init --nodes 3")]
+Examples, for three nodes:
+  helio keys init --nodes 3
+  helio keys init --nodes 3 --hosts 10.0.0.1,10.0.0.2,10.0.0.3,pictures.example")]
 pub struct KeysInitArguments {
     /// How many nodes the cluster has. `helio keys node` makes keys for more.
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub nodes: u64,
+    /// Names and addresses at which clients of HTTPS reach the nodes. Each node's certificate gets all of them.
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = parse_host)]
+    pub hosts: Vec<String>,
     /// The folder for the keys.
     #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
     pub dir: PathBuf,
@@ -588,16 +595,41 @@ pub struct KeysInitArguments {
 /// `helio keys node`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Example:
-  helio keys node 4 5")]
+A key that the folder has already is replaced. Copy the new file over the node's old one; it needs no restart.
+
+Examples:
+  helio keys node 4 5
+  helio keys node 1 --hosts 10.0.0.1,n1.example")]
 pub struct KeysNodeArguments {
     /// The ids of the nodes.
     #[arg(required = true, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
     pub nodes: Vec<u64>,
+    /// Names and addresses at which clients of HTTPS reach them [default: those of the node's former key]
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = parse_host)]
+    pub hosts: Option<Vec<String>>,
     /// The folder that `helio keys init` made.
     #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
     pub dir: PathBuf,
     /// How long the keys are valid.
+    #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+    pub days: u32,
+}
+
+/// `helio keys gateway`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Clients that have a key of the cluster trust this certificate. It opens nothing in the cluster, and cannot pose as a node.
+
+Example:
+  helio keys gateway pictures.example 10.0.0.9")]
+pub struct KeysGatewayArguments {
+    /// Names and addresses at which clients reach the gateway. The first one names the file.
+    #[arg(required = true, value_name = "HOST", value_delimiter = ',', value_parser = parse_host)]
+    pub hosts: Vec<String>,
+    /// The folder that `helio keys init` made.
+    #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
+    pub dir: PathBuf,
+    /// How long the certificate is valid.
     #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub days: u32,
 }

@@ -4,29 +4,38 @@
 //! authority.pem   certificates and private keys: first the one that signs, then others that are trusted, too
 //! admin.pem       an administrator's key
 //! node-1.pem      a key for each node
+//! gateway-H.pem   a certificate for HTTPS at the host H
 //! *.pem           keys of clients, which only name the authorities
 //! ```
 
 use std::fs;
 use std::io::{self, Write};
+use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use client::warn_if_public;
+use client::{Credentials, warn_if_public};
 use proto::ids::NodeId;
 use proto::tunnel::{ADMINISTRATOR, ANY_NODE, name_of_node};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, DnsName};
 use time::{Duration, OffsetDateTime};
+use x509_parser::extensions::GeneralName;
 
 /// Authorities are replaced before that.
 const AUTHORITY_DAYS: i64 = 3650;
 const AUTHORITIES_FILE: &str = "authority.pem";
 const ADMINISTRATOR_FILE: &str = "admin.pem";
 const BEGIN: &str = "-----BEGIN ";
+/// The name in the certificate of every gateway.
+const ANY_GATEWAY: &str = "gateway.heliograph";
+/// The end of all names that say who somebody is within the cluster.
+const OWN_DOMAIN: &str = ".heliograph";
+/// Every server is reached under these from its own machine.
+const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// See the top of this file.
 pub struct Folder {
@@ -55,6 +64,12 @@ pub enum KeysError {
     #[error("{path} has keys already: they would be lost. Use another --dir, or `helio keys renew`", path = path.display())]
     Exists {
         /// Which folder.
+        path: PathBuf,
+    },
+    /// A gateway's certificate would replace another key.
+    #[error("{path} is another key, which would be lost: move it away, or name another host first", path = path.display())]
+    Taken {
+        /// Which file.
         path: PathBuf,
     },
     /// The folder has no authority.
@@ -131,12 +146,24 @@ impl Folder {
         self.authorities.len()
     }
 
-    /// Makes a key for a node, valid for so many days.
-    pub fn make_node(&self, node: NodeId, days: u32) -> Result<PathBuf, KeysError> {
-        let names = vec![name_of_node(node), ANY_NODE.to_owned()];
+    /// Makes a key for a node, valid for so many days. Without `hosts`, it keeps those of its former key.
+    pub fn make_node(&self, node: NodeId, hosts: Option<&[String]>, days: u32) -> Result<PathBuf, KeysError> {
+        let file = format!("node-{}.pem", node.0);
+        let hosts = hosts.map_or_else(|| self.names_in(&file), <[String]>::to_vec);
+        let names = with_hosts(vec![name_of_node(node), ANY_NODE.to_owned()], &hosts);
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let about = format!("Key of node {} of a Heliograph cluster", node.0);
-        self.make(&format!("node-{}.pem", node.0), &about, names, usages, days)
+        self.make(&file, &about, names, usages, days)
+    }
+
+    /// Makes a certificate for HTTPS at `hosts`. Nobody takes it for a node's, and no node admits it.
+    pub fn make_gateway(&self, hosts: &[String], days: u32) -> Result<PathBuf, KeysError> {
+        let first = hosts.first().map_or("localhost", |host| host.trim_start_matches("*."));
+        let file = format!("gateway-{first}.pem");
+        if self.path.join(&file).exists() && !self.is_gateway(&file) {
+            return Err(KeysError::Taken { path: self.path.join(file) });
+        }
+        self.write_gateway(&file, hosts, days)
     }
 
     /// Makes a key for an administrator.
@@ -160,12 +187,29 @@ impl Folder {
         let renew = |name: String| {
             let node = name.strip_prefix("node-").and_then(|rest| rest.strip_suffix(".pem")?.parse().ok());
             match node {
-                Some(node) => self.make_node(NodeId(node), days),
+                Some(node) => self.make_node(NodeId(node), None, days),
                 None if name == ADMINISTRATOR_FILE => self.make_administrator(days),
+                None if self.is_gateway(&name) => self.write_gateway(&name, &self.names_in(&name), days),
                 None => self.renew_client(&name),
             }
         };
         names.into_iter().map(renew).collect()
+    }
+
+    fn write_gateway(&self, file: &str, hosts: &[String], days: u32) -> Result<PathBuf, KeysError> {
+        let names = with_hosts(vec![ANY_GATEWAY.to_owned()], hosts);
+        let about = "Key of a gateway of a Heliograph cluster";
+        self.make(file, about, names, vec![ExtendedKeyUsagePurpose::ServerAuth], days)
+    }
+
+    fn is_gateway(&self, file: &str) -> bool {
+        self.names_in(file).iter().any(|name| name == ANY_GATEWAY)
+    }
+
+    /// The names and addresses in the own certificate of a file; none if there is no such file or certificate.
+    fn names_in(&self, file: &str) -> Vec<String> {
+        let credentials = Credentials::load(&self.path.join(file)).ok();
+        credentials.and_then(|credentials| names_of(credentials.certificate()?)).unwrap_or_default()
     }
 
     fn renew_client(&self, name: &str) -> Result<PathBuf, KeysError> {
@@ -238,6 +282,44 @@ impl Authority {
         let certificate = params.self_signed(&own).expect("the parameters are constants");
         Authority { certificate: certificate.pem(), private: own.serialize_pem() }
     }
+}
+
+/// A name or address for a certificate, as the user wrote it.
+pub fn parse_host(text: &str) -> Result<String, String> {
+    if let Ok(address) = text.trim_matches(['[', ']']).parse::<IpAddr>() {
+        return Ok(address.to_string());
+    }
+    let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
+    if name.ends_with(OWN_DOMAIN) {
+        return Err(format!("names that end in {OWN_DOMAIN} are reserved for the cluster: choose another one"));
+    }
+    match DnsName::try_from(name.strip_prefix("*.").unwrap_or(&name)) {
+        Ok(_) => Ok(name.clone()),
+        Err(_) => Err("expected a host name in ASCII or an IP address, without a scheme or port".to_owned()),
+    }
+}
+
+/// Adds the hosts at which a server is reached, each once.
+fn with_hosts(mut names: Vec<String>, hosts: &[String]) -> Vec<String> {
+    for host in hosts.iter().map(String::as_str).chain(LOOPBACK) {
+        if !host.ends_with(OWN_DOMAIN) && !names.iter().any(|name| name == host) {
+            names.push(host.to_owned());
+        }
+    }
+    names
+}
+
+fn names_of(certificate: &[u8]) -> Option<Vec<String>> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let text = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let short = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            short.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok().map(|address| address.to_string())
+        }
+        _ => None,
+    };
+    Some(parsed.subject_alternative_name().ok()??.value.general_names.iter().filter_map(text).collect())
 }
 
 fn named(name: &str) -> DistinguishedName {

@@ -15,8 +15,8 @@ use serde_json::json;
 
 use self::twin::twin_of;
 use crate::args::{
-    AuthorityStep, KeysClientArguments, KeysCommand, KeysInitArguments, KeysListArguments, KeysNodeArguments,
-    KeysRenewArguments, KeysRevokeArguments,
+    AuthorityStep, KeysClientArguments, KeysCommand, KeysGatewayArguments, KeysInitArguments, KeysListArguments,
+    KeysNodeArguments, KeysRenewArguments, KeysRevokeArguments,
 };
 use crate::authority::{Folder, KeysError, client_file, write_secret};
 use crate::connect;
@@ -29,6 +29,7 @@ pub fn run(command: &KeysCommand) -> Result<(), Failure> {
     match command {
         KeysCommand::Init(arguments) => init(arguments),
         KeysCommand::Node(arguments) => node(arguments),
+        KeysCommand::Gateway(arguments) => gateway(arguments),
         KeysCommand::Client(arguments) => client(arguments),
         KeysCommand::List(arguments) => list(arguments),
         KeysCommand::Revoke(arguments) => revoke(arguments),
@@ -41,10 +42,10 @@ fn failed(error: KeysError) -> Failure {
 }
 
 fn init(arguments: &KeysInitArguments) -> Result<(), Failure> {
-    let KeysInitArguments { nodes, dir, days } = arguments;
+    let KeysInitArguments { nodes, hosts, dir, days } = arguments;
     let folder = Folder::create(dir).map_err(failed)?;
     for node in 1..=*nodes {
-        tell(&folder.make_node(NodeId(node), *days).map_err(failed)?);
+        tell(&folder.make_node(NodeId(node), Some(hosts), *days).map_err(failed)?);
     }
     let administrator = folder.make_administrator(*days).map_err(failed)?;
     tell(&administrator);
@@ -61,8 +62,15 @@ fn init(arguments: &KeysInitArguments) -> Result<(), Failure> {
 fn node(arguments: &KeysNodeArguments) -> Result<(), Failure> {
     let folder = Folder::open(&arguments.dir).map_err(failed)?;
     for &node in &arguments.nodes {
-        tell(&folder.make_node(NodeId(node), arguments.days).map_err(failed)?);
+        tell(&folder.make_node(NodeId(node), arguments.hosts.as_deref(), arguments.days).map_err(failed)?);
     }
+    Ok(())
+}
+
+fn gateway(arguments: &KeysGatewayArguments) -> Result<(), Failure> {
+    let folder = Folder::open(&arguments.dir).map_err(failed)?;
+    tell(&folder.make_gateway(&arguments.hosts, arguments.days).map_err(failed)?);
+    say!("\nCopy it to the gateway's machine, and name it there with --https-cert.");
     Ok(())
 }
 
