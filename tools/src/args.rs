@@ -148,8 +148,11 @@ also accept K, M and G. An unknown key is an error.
   connections_max       4096                       client connections at a time
   client_percent        25                         of the connections and uploads for one client
   key                   \"\"                         this node's key file, from `helio keys`
-  http                  \"\"                         where to serve HTTP, or \"off\"
+  http                  \"\"                         where to serve HTTP and HTTPS, or \"off\"
   http_names            []                         host names under which browsers may use it
+  https_cert            \"\"                         certificate for HTTPS, if not the one in `key`
+  https_key             \"\"                         its private key, if not in the same file
+  https_only            false                      refuse plain HTTP from this machine, too
   insecure              false                      let other machines connect without keys
 
 `copies` (nodes that must store an image before it is accepted) and `image_bytes_max` are read only when the cluster forms. \
@@ -231,13 +234,16 @@ pub struct NodeArguments {
     /// This node's key file, from `helio keys`. With it, only those who have a key of the same cluster can connect.
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// Where to serve programs that speak HTTP, or `off` [default: the first free port of 127.0.0.1 from 7480 to 7499]
+    /// Where to serve HTTP and HTTPS, or `off`. Other machines must use HTTPS [default: the first free port of 127.0.0.1 from 7480 to 7499]
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<String>,
     /// Host names under which browsers may use it, beside addresses
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub http_names: Vec<String>,
-    /// Let other machines connect although this node has no key. Whoever reaches it can then read and delete all images.
+    /// HTTPS.
+    #[command(flatten)]
+    pub https: HttpsArguments,
+    /// Let other machines use plain HTTP, and connect although this node has no key. Without one, whoever reaches it can read and delete all images.
     #[arg(long)]
     pub insecure: bool,
     /// Rejoin the cluster with a new data directory, because the old one is lost for good. Remains of the old one are
@@ -253,13 +259,30 @@ pub struct NodeArguments {
     pub exit_with_parent: bool,
 }
 
+/// What `helio node` and `helio gateway` need for HTTPS.
+#[derive(Args, Debug)]
+pub struct HttpsArguments {
+    /// PEM file with the certificate for HTTPS and its chain. It is read again every second [default: the certificate in a node's key file]
+    #[arg(long, value_name = "FILE")]
+    pub https_cert: Option<PathBuf>,
+    /// PEM file with its private key [default: the file of --https-cert]
+    #[arg(long, value_name = "FILE")]
+    pub https_key: Option<PathBuf>,
+    /// Refuse plain HTTP from this machine, too. Probes are still answered.
+    #[arg(long)]
+    pub https_only: bool,
+}
+
 /// `helio gateway`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Every node does the same by itself. GUIDE.md, section HTTP, lists the requests.
 
-Example:
-  helio gateway --nodes 10.0.0.1:7400,10.0.0.2:7400 --http 127.0.0.1:8080")]
+Other machines must use HTTPS. For that the gateway needs a client's key, and a certificate: your own, or one from `helio keys gateway`.
+
+Examples:
+  helio gateway --nodes 10.0.0.1:7400,10.0.0.2:7400 --http 127.0.0.1:8080
+  helio gateway --key door.pem --http 10.0.0.9:7480 --https-cert gateway-10.0.0.9.pem")]
 pub struct GatewayArguments {
     /// Where to listen [default: the first free port of 127.0.0.1 from 7480 to 7499]
     #[arg(long, value_name = "HOST:PORT")]
@@ -267,7 +290,10 @@ pub struct GatewayArguments {
     /// Host names under which browsers may use it, beside addresses
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub http_names: Vec<String>,
-    /// Let other machines connect, although HTTP is not encrypted.
+    /// HTTPS.
+    #[command(flatten)]
+    pub https: HttpsArguments,
+    /// Let other machines use plain HTTP, and connect although the cluster has no keys.
     #[arg(long)]
     pub insecure: bool,
     /// The cluster to use.

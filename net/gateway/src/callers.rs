@@ -1,13 +1,17 @@
 //! Who asks: each key has its own connections to the cluster, which judges what that key may do.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use axum::http::StatusCode;
 use client::credentials::TOKEN_BYTES;
 use client::{Client, ClientError, KeySource, Options, Sender};
+use proto::limits::IMAGE_BYTES_MAX;
+use tokio::time::timeout;
 
-use crate::limits::{CALLERS_MAX, CLIENTS_IDLE_MAX, PATIENCE, SENDER_IDLE, SENDERS_MAX};
+use crate::blocking;
+use crate::limits::{CALLERS_MAX, CLIENTS_IDLE_MAX, LIMIT_KEPT, PATIENCE, SENDER_IDLE, SENDERS_MAX};
 use crate::problem::Problem;
 
 /// All who asked lately.
@@ -20,8 +24,10 @@ pub struct Callers {
 pub struct Caller {
     options: Options, // with the gateway's own key
     key: Option<Mutex<TokenKey>>,
-    senders: Mutex<Vec<Known>>,                       // the one used last at the end
-    clients: Mutex<Vec<(Client, Option<KeySource>)>>, // each with the key that it connects with
+    senders: Mutex<Vec<Known>>,                        // the one used last at the end
+    clients: Mutex<Vec<(Client, Option<KeySource>)>>,  // each with the key that it connects with
+    limit: tokio::sync::Mutex<Option<(Instant, u64)>>, // the largest image, and when the cluster told it
+    is_admitted: AtomicBool,                           // whether the cluster has ever answered it
 }
 
 /// A token, together with the authorities in the gateway's key file.
@@ -73,9 +79,14 @@ impl Callers {
             }
         };
         let options = self.options.clone();
-        let caller = Arc::new(Caller { options, key, senders: Mutex::default(), clients: Mutex::default() });
+        let (senders, clients, limit, is_admitted) = Default::default();
+        let caller = Arc::new(Caller { options, key, senders, clients, limit, is_admitted });
         if known.len() >= CALLERS_MAX {
-            known.remove(0);
+            // Made-up tokens replace each other, and not the keys that are in use.
+            let stranger = known.iter().position(|(_, caller)| !caller.is_admitted.load(Ordering::Relaxed));
+            let forgotten = known.remove(stranger.unwrap_or(0));
+            // Ending its sessions waits for their threads.
+            drop(tokio::task::spawn_blocking(move || drop(forgotten)));
         }
         known.push((token, caller.clone()));
         Ok(caller)
@@ -89,13 +100,18 @@ impl Caller {
     }
 
     /// The key for new connections. It changes when the gateway's file names other authorities. May block.
-    fn key(&self) -> Option<KeySource> {
+    pub fn key(&self) -> Option<KeySource> {
         let mut key = lock(self.key.as_ref()?);
         // While the file cannot be used, the former authorities stay in use.
         if let Some(Ok(source)) = self.options.key.as_ref().map(|own| own.of_client(&key.token)) {
             key.source = source;
         }
         Some(key.source.clone())
+    }
+
+    /// Options for a connection of its own. May block.
+    pub fn connecting(&self) -> Options {
+        self.options(&self.key())
     }
 
     fn options(&self, key: &Option<KeySource>) -> Options {
@@ -108,12 +124,28 @@ impl Caller {
         let idle = lock(&self.clients).pop().filter(|(_, used)| *used == key);
         let mut client = idle.map_or_else(|| Client::new(self.options(&key)), |(client, _)| Ok(client))?;
         let answer = ask(&mut client);
+        self.is_admitted.fetch_or(answer.is_ok(), Ordering::Relaxed);
         let mut clients = lock(&self.clients);
         // A client whose session has failed never asks again.
         if clients.len() < CLIENTS_IDLE_MAX && !matches!(answer, Err(ClientError::Session(_))) {
             clients.push((client, key));
         }
         Ok(answer?)
+    }
+
+    /// The largest image that the cluster accepts. Fails if it does not admit the key. Requests that come together share one question.
+    pub async fn image_bytes_max(self: &Arc<Caller>) -> Result<u64, Problem> {
+        let silent = |_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the cluster does not answer; try again");
+        let mut limit = timeout(PATIENCE, self.limit.lock()).await.map_err(silent)?;
+        if let Some((_, bytes_max)) = limit.filter(|(told, _)| told.elapsed() < LIMIT_KEPT) {
+            return Ok(bytes_max);
+        }
+        let caller = self.clone();
+        let settings = blocking(move || caller.ask(Client::status)).await??.settings;
+        // A node that has applied nothing yet does not know it.
+        let bytes_max = settings.image_bytes_max.filter(|bytes| *bytes > 0).unwrap_or(IMAGE_BYTES_MAX);
+        *limit = Some((Instant::now(), bytes_max));
+        Ok(bytes_max)
     }
 
     /// The session in which images of `name` are sent. May block.
@@ -130,6 +162,7 @@ impl Caller {
             }
         }
         let sender = Arc::new(Sender::connect(self.options(&key), name)?);
+        self.is_admitted.store(true, Ordering::Relaxed);
         let mut senders = lock(&self.senders);
         // Another request may have opened one meanwhile.
         if let Some(known) = senders.iter().find(|known| known.name == name) {
@@ -144,7 +177,7 @@ impl Caller {
 
     /// A session for one image that may be sent again under the same key. May block.
     pub fn sender_once(&self, name: &str, idempotency_key: String) -> Result<Arc<Sender>, Problem> {
-        let options = Options { idempotency_key: Some(idempotency_key), ..self.options(&self.key()) };
+        let options = Options { idempotency_key: Some(idempotency_key), ..self.connecting() };
         Ok(Arc::new(Sender::connect(options, name)?))
     }
 

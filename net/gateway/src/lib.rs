@@ -1,21 +1,24 @@
 //! The door for programs that speak HTTP: they send, look at and acknowledge images without our client.
 //!
 //! ```text
-//! HTTP --guard: whose page asks? which key?--> images: send, list, read, acknowledge --callers: an ordinary client--> any node
+//! connections: TLS, bounds --guard: whose page asks? which key?--> send, read, inboxes ... --callers: an ordinary client--> any node
 //! ```
 //! The gateway knows nothing that other clients do not. Each key has its own connections to the nodes, which judge what it may do. The
 //! server runs on threads of its own; calls that may block run on others.
 //!
-//! Bounds: requests that send at once (`UPLOADS_MAX`), memory for each of them (`spool`), keys and connections (`callers`).
+//! Bounds: clients and the time that they may stay silent (`connections`), memory for bodies (`spool`), keys (`callers`).
 
 mod callers;
 mod cluster;
+mod connections;
 mod console;
 mod events;
 mod guard;
+mod https;
 mod inboxes;
 mod kinds;
 mod limits;
+mod probes;
 mod problem;
 mod read;
 mod relay;
@@ -24,24 +27,31 @@ mod send;
 mod spool;
 mod viewer;
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware;
 use client::{ClientError, Options};
 use proto::ids::NodeId;
 use serde_json::Value;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tower_http::set_header::SetResponseHeaderLayer;
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::callers::Callers;
-use crate::limits::{THREADS, UPLOADS_MAX, WATCHES_MAX};
+use crate::connections::Server;
+use crate::guard::Guard;
+pub use crate::https::{CertificateError, Certificates};
+use crate::limits::{CONNECTIONS_MAX, PASSED_MAX, SILENCE, THREADS, UPLOADS_MAX, WATCHES_MAX};
+use crate::probes::Readiness;
 use crate::problem::Problem;
+pub use crate::relay::MARK as RELAY_MARK;
 use crate::resumable::Resumables;
 
 /// Says how the cluster is, as JSON; it may block.
@@ -66,9 +76,37 @@ pub struct Gateway {
     pub metrics: Option<Metrics>,
 }
 
+/// How a gateway treats connections. Begin with `Settings::of`, and change what differs.
+#[non_exhaustive]
+pub struct Settings {
+    /// With a certificate, the port speaks HTTPS, too.
+    pub certificates: Certificates,
+    /// Who may use it without TLS. Probes always may.
+    pub plain: Plain,
+    /// Connections that are served at the same time, at least 1. Each may need two descriptors.
+    pub connections_max: usize,
+    /// A client that keeps the gateway waiting for so long, while no byte moves, loses its connection.
+    pub silence: Duration,
+}
+
+/// Who may speak HTTP without TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Plain {
+    /// Whoever reaches the port.
+    Anybody,
+    /// Clients with a loopback address.
+    Loopback,
+    /// Nobody.
+    Nobody,
+}
+
+/// Gives a gateway a connection of another gateway, which came through the node's port for clients. It never blocks.
+pub type Entrance = Arc<dyn Fn(TcpStream) + Send + Sync>;
+
 /// A gateway that runs. Dropping it ends it at once.
 pub struct Running {
     address: SocketAddr,
+    entrance: mpsc::Sender<TcpStream>,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -82,7 +120,10 @@ pub struct StartError(#[from] std::io::Error);
 struct Door {
     callers: Callers,
     spool: PathBuf,
-    names: Vec<String>,
+    options: Options,
+    node: Option<NodeId>,
+    guard: Guard,
+    readiness: Arc<Readiness>,
     uploads: Semaphore,
     watches: Semaphore,
     resumables: Resumables,
@@ -92,15 +133,46 @@ struct Door {
 
 type Shared = State<Arc<Door>>;
 
+impl Settings {
+    /// The defaults: plain HTTP for anybody, and HTTPS if the key in `options` is a node's.
+    pub fn of(options: &Options) -> Settings {
+        let certificates = Certificates::of_key(options.key.as_ref());
+        Settings { certificates, plain: Plain::Anybody, connections_max: CONNECTIONS_MAX, silence: SILENCE }
+    }
+}
+
 /// Serves HTTP on `listener` until the result is dropped.
 pub fn serve(listener: TcpListener, gateway: Gateway) -> Result<Running, StartError> {
+    let settings = Settings::of(&gateway.options);
+    serve_with(listener, gateway, settings)
+}
+
+/// Like `serve`, with other settings than the defaults.
+pub fn serve_with(listener: TcpListener, gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
+    let Settings { certificates, plain, connections_max, silence } = settings;
     let Gateway { options, spool, names, report, node, metrics } = gateway;
     let address = listener.local_addr()?;
     let resumables = Resumables::new(node.map_or(0, |node| node.0), address.port());
     listener.set_nonblocking(true)?;
     let (uploads, watches) = (Semaphore::new(UPLOADS_MAX), Semaphore::new(WATCHES_MAX));
-    let door =
-        Arc::new(Door { callers: Callers::new(options), spool, names, uploads, watches, resumables, report, metrics });
+    let (certificates, has_keys) = (Arc::new(certificates), options.key.is_some());
+    let door = Door {
+        callers: Callers::new(options.clone()),
+        guard: Guard::new(&names, certificates.clone(), has_keys),
+        readiness: Readiness::new(options.clone(), report.clone(), node.is_some()),
+        spool,
+        options,
+        node,
+        uploads,
+        watches,
+        resumables,
+        report,
+        metrics,
+    };
+    let (routes, tls) = (routes(Arc::new(door)), certificates.acceptor());
+    let is_reloading = tls.is_some();
+    let server = Server { routes, tls, plain, has_keys, silence, connections_max };
+    let (entrance, passed) = mpsc::channel(PASSED_MAX);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(THREADS)
         .thread_name("http")
@@ -113,27 +185,30 @@ pub fn serve(listener: TcpListener, gateway: Gateway) -> Result<Running, StartEr
         tokio::net::TcpListener::from_std(listener)?
     };
     let thread = thread::Builder::new().name("http".to_owned()).spawn(move || {
-        let serving = async {
-            if let Err(error) = axum::serve(listener, routes(door)).await {
-                tracing::error!(%error, "HTTP ended");
-            }
-        };
         runtime.block_on(async {
             tokio::select! {
-                () = serving => {}
+                () = server.run(listener, passed) => {}
+                () = certificates.follow(), if is_reloading => {}
                 _ = stopped => {}
             }
         });
         // What still waits for the cluster is not waited for.
         runtime.shutdown_background();
     })?;
-    Ok(Running { address, stop: Some(stop), thread: Some(thread) })
+    Ok(Running { address, entrance, stop: Some(stop), thread: Some(thread) })
 }
 
 impl Running {
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Where the node beside it puts the connections that begin with `RELAY_MARK`. Their sockets must not block.
+    pub fn entrance(&self) -> Entrance {
+        let entrance = self.entrance.clone();
+        // If too many wait, or the gateway has ended, the connection is closed.
+        Arc::new(move |stream| drop(entrance.try_send(stream)))
     }
 }
 
@@ -155,6 +230,7 @@ fn routes(door: Arc<Door>) -> Router {
         .merge(events::routes())
         .merge(resumable::routes())
         .merge(cluster::routes())
+        .merge(probes::routes())
         .split_for_parts();
     described
         .merge(console::routes())
@@ -165,6 +241,7 @@ fn routes(door: Arc<Door>) -> Router {
         // `send` counts by itself, against the cluster's limit.
         .layer(DefaultBodyLimit::disable())
         .layer(middleware::from_fn_with_state(door.clone(), guard::check))
+        .layer(SetResponseHeaderLayer::overriding(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")))
         .with_state(door)
 }
 

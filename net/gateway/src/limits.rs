@@ -4,6 +4,44 @@ use std::time::Duration;
 
 /// Threads that serve connections.
 pub const THREADS: usize = 2;
+/// Connections that are served at the same time. With full buffers and TLS, each takes about 70 KiB.
+pub const CONNECTIONS_MAX: usize = 2048;
+/// Further ones that may probe, or hear that the gateway is busy.
+pub const SURPLUS_MAX: usize = 32;
+/// Connections of other gateways that the node has passed on, and that are not served yet.
+pub const PASSED_MAX: usize = 64;
+/// Bytes that a connection buffers in each direction. The head of a request must fit; nginx allows as much.
+pub const BUFFER_BYTES: usize = 32 << 10;
+/// Bytes of an answer that wait in the kernel, beside those on their way.
+pub const UNSENT_BYTES: u32 = 32 << 10;
+/// How long a client may keep the gateway waiting while no byte moves. Proxies reuse an idle connection for up to 60 s.
+pub const SILENCE: Duration = Duration::from_secs(65);
+/// In a full gateway, a connection gives way to a new one after so long without a request.
+pub const YIELD_IDLE: Duration = Duration::from_secs(2);
+/// The same for one that stalls in a body or an answer.
+pub const YIELD_STALLED: Duration = Duration::from_secs(5);
+/// How long a client may go on sending after its last answer.
+pub const LINGER: Duration = Duration::from_secs(30);
+/// The same after a head that is malformed or too long.
+pub const LINGER_MALFORMED: Duration = Duration::from_millis(300);
+/// Bytes that it may send in that time.
+pub const LINGER_BYTES_MAX: u64 = 256 << 20;
+/// The pause after a connection could not be accepted, mostly for lack of descriptors.
+pub const ACCEPT_AGAIN: Duration = Duration::from_secs(1);
+/// How often the files of certificates are read.
+pub const CERTIFICATE_LOOK: Duration = Duration::from_secs(1);
+/// How long a browser may remember the answer to a preflight.
+pub const PREFLIGHT_AGE: Duration = Duration::from_secs(600);
+/// How long a node may take to say what it knows itself.
+pub const GLANCE_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a probe waits for that. Kubernetes gives it one second.
+pub const PROBE_PATIENCE: Duration = Duration::from_millis(700);
+/// Probes within this time share one answer of the node.
+pub const READY_FRESH: Duration = Duration::from_millis(200);
+/// An answer that is older does not count while the node is slow.
+pub const READY_STALE: Duration = Duration::from_secs(5);
+/// Nodes that a gateway without one asks for a probe: so many that it was given, and so many voters.
+pub const PROBE_NODES_MAX: usize = 7;
 /// Images that are being sent at the same time; more are told to come back.
 pub const UPLOADS_MAX: usize = 256;
 /// Bytes of an image that are kept in memory. A larger one waits in a file.
@@ -26,6 +64,8 @@ pub const SENDERS_MAX: usize = 64;
 pub const CLIENTS_IDLE_MAX: usize = 8;
 /// How long a request waits for the cluster.
 pub const PATIENCE: Duration = Duration::from_secs(30);
+/// How long the cluster's limit for images is remembered.
+pub const LIMIT_KEPT: Duration = Duration::from_secs(1);
 /// Images in one answer, unless the request says otherwise. Also the most.
 pub const LIST_MAX: usize = 256;
 /// How often an inbox that somebody watches is looked at.

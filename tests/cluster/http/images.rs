@@ -92,8 +92,8 @@ fn http_mistakes_get_a_status_and_a_remedy() {
     ask(&door, "POST /v1/inboxes/gallery/ack", &[], b"{}").fails(400, "upto");
     ask(&door, "GET /nothing", &[], b"").fails(404, "GUIDE.md");
     ask(&door, "DELETE /v1/images", &[], b"").fails(405, "method");
-    ask(&door, "GET /livez", &[("Host", "evil.example")], b"").fails(403, "--http-names");
-    ask(&door, "GET /livez", &[("Origin", "https://evil.example")], b"").fails(403, "--http-names");
+    ask(&door, "GET /v1/inboxes", &[("Host", "evil.example")], b"").fails(403, "--http-names");
+    ask(&door, "GET /v1/inboxes", &[("Origin", "https://evil.example")], b"").fails(403, "--http-names");
     assert_eq!(ask(&door, "GET /livez", &[], b"").status, 200);
 }
 

@@ -4,6 +4,7 @@
 
 mod ground;
 mod images;
+mod server;
 #[allow(dead_code)] // The other process tests use the rest.
 #[path = "../cases/setup.rs"]
 mod setup;

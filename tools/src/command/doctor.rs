@@ -42,7 +42,8 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
     }
     if file.is_some() {
         findings.extend(node::forecast::obstacles(&config));
-        findings.extend(check_key_reader(&config));
+        let keys = [&config.key, &config.https_cert, &config.https_key];
+        findings.extend(keys.into_iter().filter_map(|path| check_key_reader(&config, path)));
         findings.extend(check_http(&config));
     }
     // Two checks notice an empty directory.
@@ -132,8 +133,7 @@ fn nearest(data: &Path) -> Option<Metadata> {
 }
 
 /// Root can read every key file, but the node's user must be able to.
-fn check_key_reader(config: &NodeConfig) -> Option<Finding> {
-    let path = config.key_file()?;
+fn check_key_reader(config: &NodeConfig, path: &Path) -> Option<Finding> {
     let (key, user) = (fs::metadata(path).ok()?, nearest(&config.data)?);
     let needed = match (key.uid() == user.uid(), key.gid() == user.gid()) {
         (true, _) => 0o400,
@@ -149,12 +149,11 @@ fn check_key_reader(config: &NodeConfig) -> Option<Finding> {
 }
 
 fn check_http(config: &NodeConfig) -> Option<Finding> {
-    if config.http == "off" {
-        return None;
+    match gateway::rehearse(config) {
+        Ok(warning) => warning.map(|text| Finding { severity: Severity::Warning, text }),
+        Err(failure) if failure.cause == Cause::Port && DataDir::in_use(&config.data).is_some() => None,
+        Err(failure) => Some(Finding { severity: Severity::Refusal, text: failure.text }),
     }
-    let failure = gateway::listen(&config.http, config.insecure).err()?;
-    let is_own = failure.cause == Cause::Port && DataDir::in_use(&config.data).is_some();
-    (!is_own).then_some(Finding { severity: Severity::Refusal, text: failure.text })
 }
 
 /// What keeps a node from starting in this directory, or needs a word from the operator.

@@ -1,14 +1,15 @@
 //! `helio gateway`, and the same beside each node: serves programs that speak HTTP.
 
 use std::net::{IpAddr, TcpListener, ToSocketAddrs};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use ::gateway::{Gateway, Running, serve};
+use ::gateway::{Certificates, Gateway, Plain, Running, Settings, serve_with};
 use client::{KeySource, Options};
+use disk::descriptors;
 use node::NodeConfig;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
@@ -21,6 +22,22 @@ use crate::exit::{Cause, Failure};
 const PORTS: std::ops::RangeInclusive<u16> = 7480..=7499;
 /// How often a gateway looks whether it is to end.
 const LOOK: Duration = Duration::from_millis(100);
+/// Descriptors of the process for each connection that a gateway on its own serves: a socket, a file, and a share of the connections to
+/// nodes.
+const DESCRIPTORS_ALONE: u64 = 3;
+/// The same beside a node, which needs most of them itself and ends if it gets none for its log.
+const DESCRIPTORS_BESIDE: u64 = 16;
+
+/// What the user says about a gateway's port.
+#[derive(Default)]
+struct Port<'a> {
+    address: &'a str, // empty for one of `PORTS`
+    certificate: Option<&'a Path>,
+    private: Option<&'a Path>,
+    is_https_only: bool,
+    is_insecure: bool,
+    has_node: bool,
+}
 
 /// Runs until stopped.
 pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
@@ -30,10 +47,15 @@ pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
         signal_hook::flag::register(signal, is_over.clone())
             .map_err(|error| Failure::new(Cause::Failed, format!("cannot handle signal {signal}: {error}")))?;
     }
-    let address = arguments.http.as_deref().unwrap_or_default();
-    let listener = listen(address, arguments.insecure)?.ok_or_else(no_port)?;
-    let gateway = gateway(options, std::env::temp_dir(), arguments.http_names.clone());
-    let _running = start(listener, gateway)?;
+    let port = Port {
+        address: arguments.http.as_deref().unwrap_or_default(),
+        certificate: arguments.https.https_cert.as_deref(),
+        private: arguments.https.https_key.as_deref(),
+        is_https_only: arguments.https.https_only,
+        is_insecure: arguments.insecure,
+        has_node: false,
+    };
+    let _running = alone(&port, gateway(options, std::env::temp_dir(), arguments.http_names.clone()))?;
     while !is_over.load(Ordering::Relaxed) {
         thread::sleep(LOOK);
     }
@@ -42,12 +64,7 @@ pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
 
 /// A gateway at `address`, or at one of the usual ports.
 pub fn open(address: &str, options: Options, spool: PathBuf) -> Result<Running, Failure> {
-    start(listen(address, false)?.ok_or_else(no_port)?, gateway(options, spool, Vec::new()))
-}
-
-fn no_port() -> Failure {
-    let text = format!("the ports {} to {} are all taken: name another one with --http", PORTS.start(), PORTS.end());
-    Failure::new(Cause::Port, text)
+    alone(&Port { address, ..Port::default() }, gateway(options, spool, Vec::new()))
 }
 
 /// The gateway of a node, unless it is to have none.
@@ -59,17 +76,42 @@ pub fn beside(config: &NodeConfig) -> Result<Option<Running>, Failure> {
         tracing::warn!("HTTP is off: the port for clients is known only once the node runs");
         return Ok(None);
     }
-    let Some(listener) = listen(&config.http, config.insecure)? else {
+    let options = options_of(config);
+    let (listener, settings) = Port::of(config).open(&options)?;
+    let Some(listener) = listener else {
         tracing::warn!("HTTP is off: {}", no_port().text);
         return Ok(None);
     };
-    let mut options = Options::new([config.client.clone()]);
-    options.key = config.key_file().map(|path| KeySource::File(path.to_owned()));
     let own = options.clone();
     let mut gateway = gateway(options, config.data.clone(), config.http_names.clone());
     gateway.node = Some(config.node_id());
     gateway.metrics = Some(Arc::new(move || metrics::of_node(&own)));
-    start(listener, gateway).map(Some)
+    start(listener, gateway, settings).map(Some)
+}
+
+/// Fails as `beside` would, and starts nothing. Returns what it would warn of.
+pub(super) fn rehearse(config: &NodeConfig) -> Result<Option<String>, Failure> {
+    if config.http == "off" {
+        return Ok(None);
+    }
+    let (_, settings) = Port::of(config).open(&options_of(config))?;
+    Ok(settings.certificates.warning().map(|warning| warning.to_string()))
+}
+
+fn alone(port: &Port<'_>, gateway: Gateway) -> Result<Running, Failure> {
+    let (listener, settings) = port.open(&gateway.options)?;
+    start(listener.ok_or_else(no_port)?, gateway, settings)
+}
+
+fn no_port() -> Failure {
+    let text = format!("the ports {} to {} are all taken: name another one with --http", PORTS.start(), PORTS.end());
+    Failure::new(Cause::Port, text)
+}
+
+fn options_of(config: &NodeConfig) -> Options {
+    let mut options = Options::new([config.client.clone()]);
+    options.key = config.key_file().map(|path| KeySource::File(path.to_owned()));
+    options
 }
 
 fn gateway(options: Options, spool: PathBuf, names: Vec<String>) -> Gateway {
@@ -77,26 +119,88 @@ fn gateway(options: Options, spool: PathBuf, names: Vec<String>) -> Gateway {
     Gateway { options, spool, names, report: Arc::new(move || status::report(&asked)), node: None, metrics: None }
 }
 
-fn start(listener: TcpListener, gateway: Gateway) -> Result<Running, Failure> {
-    let running = serve(listener, gateway);
-    let running = running.map_err(|error| Failure::new(Cause::Port, error))?;
-    tracing::info!("serving HTTP at http://{}", running.address());
+fn start(listener: TcpListener, gateway: Gateway, mut settings: Settings) -> Result<Running, Failure> {
+    let each = if gateway.node.is_some() { DESCRIPTORS_BESIDE } else { DESCRIPTORS_ALONE };
+    let limit = descriptors::raise().or_else(|_| descriptors::limit()).unwrap_or(u64::MAX);
+    let fitting = usize::try_from(limit / each).unwrap_or(usize::MAX).max(1);
+    if fitting < settings.connections_max {
+        settings.connections_max = fitting;
+        tracing::info!("the limit of open files is {limit}, so {fitting} clients may use HTTP at a time");
+    }
+    let (has_tls, plain) = (!settings.certificates.is_empty(), settings.plain);
+    let running = serve_with(listener, gateway, settings).map_err(|error| Failure::new(Cause::Port, error))?;
+    let address = running.address();
+    if plain == Plain::Anybody || plain == Plain::Loopback && address.ip().is_loopback() {
+        tracing::info!("serving HTTP at http://{address}");
+    }
+    if has_tls {
+        tracing::info!("serving HTTPS at https://{address}");
+    }
     Ok(running)
 }
 
-/// A listener at `address`, or at the first free one of the usual ports; `None` if all are taken.
-pub(super) fn listen(address: &str, is_insecure: bool) -> Result<Option<TcpListener>, Failure> {
-    if address.is_empty() {
-        return Ok(PORTS.clone().find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()));
+impl<'a> Port<'a> {
+    fn of(config: &'a NodeConfig) -> Port<'a> {
+        let named = |path: &'a Path| Some(path).filter(|path| !path.as_os_str().is_empty());
+        Port {
+            address: &config.http,
+            certificate: named(&config.https_cert),
+            private: named(&config.https_key),
+            is_https_only: config.https_only,
+            is_insecure: config.insecure,
+            has_node: true,
+        }
     }
-    let failed = |error| Failure::new(Cause::Port, format!("cannot listen at {address} for HTTP: {error}"));
-    let found: Vec<IpAddr> = address.to_socket_addrs().map_err(failed)?.map(|socket| socket.ip()).collect();
-    if !is_insecure && !found.iter().all(IpAddr::is_loopback) {
-        let text = format!(
-            "HTTP is not encrypted, so it is served only on this machine, not at {address}. Put a server with TLS in front of it, \
-             or add --insecure"
-        );
-        return Err(Failure::new(Cause::Usage, text));
+
+    /// Reads the certificates and listens. There is no listener if all the usual ports are taken.
+    fn open(&self, options: &Options) -> Result<(Option<TcpListener>, Settings), Failure> {
+        let mut settings = Settings::of(options);
+        settings.certificates = self.certificates(settings.certificates)?;
+        settings.plain = match (self.is_https_only, self.is_insecure) {
+            (true, _) => Plain::Nobody,
+            (false, true) => Plain::Anybody,
+            (false, false) => Plain::Loopback,
+        };
+        let has_keys = options.key.is_some();
+        // If a node's key file has no usable certificate, the node says why in a moment.
+        let is_left_to_node = self.has_node && has_keys;
+        let has_tls = !settings.certificates.is_empty() || is_left_to_node;
+        if self.is_https_only && !has_tls {
+            return Err(usage("--https-only needs a certificate: name one with --https-cert"));
+        }
+        if self.address.is_empty() {
+            return Ok((PORTS.clone().find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()), settings));
+        }
+        let address = self.address;
+        let failed = |error| Failure::new(Cause::Port, format!("cannot listen at {address} for HTTP: {error}"));
+        let found: Vec<IpAddr> = address.to_socket_addrs().map_err(failed)?.map(|socket| socket.ip()).collect();
+        let is_guarded = !self.is_insecure && !found.iter().all(IpAddr::is_loopback);
+        if is_guarded && !has_keys {
+            return Err(usage(format!(
+                "without keys, whoever reaches {address} can read and delete all images, so HTTP is served only on this machine. \
+                 Use a key from `helio keys`, or add --insecure"
+            )));
+        }
+        if is_guarded && !has_tls {
+            return Err(usage(format!(
+                "HTTP is not encrypted, and HTTPS at {address} needs a certificate: name your own or one from `helio keys gateway` \
+                 with --https-cert, or add --insecure"
+            )));
+        }
+        Ok((Some(TcpListener::bind(address).map_err(failed)?), settings))
     }
-    TcpListener::bind(address).map(Some).map_err(failed)
+
+    fn certificates(&self, of_key: Certificates) -> Result<Certificates, Failure> {
+        match (self.certificate, self.private) {
+            (None, None) => Ok(of_key),
+            (None, Some(_)) => {
+                Err(usage("--https-key needs the certificate that it belongs to: name it with --https-cert"))
+            }
+            (Some(chain), private) => of_key.with_files(chain, private.unwrap_or(chain)).map_err(usage),
+        }
+    }
+}
+
+fn usage(text: impl std::fmt::Display) -> Failure {
+    Failure::new(Cause::Usage, text)
 }

@@ -26,9 +26,10 @@ pub fn run(arguments: NodeArguments) -> Result<(), Failure> {
         end_with_parent();
     }
     let data = config.data.clone();
-    let _http = gateway::beside(&config)?;
+    let http = gateway::beside(&config)?;
+    let guests = http.as_ref().map(|http| node::Guests { mark: ::gateway::RELAY_MARK, take: http.entrance() });
     service::tell_when_ready(&config);
-    node::run(config, stop).map_err(|error| match (&error, DataDir::in_use(&data)) {
+    node::run_beside(config, stop, guests).map_err(|error| match (&error, DataDir::in_use(&data)) {
         // Most likely the same node was started twice, so the directory is the better explanation.
         (NodeError::Listen { .. }, Some(in_use)) => Failure::new(Cause::Data, format!("{in_use} (and {error})")),
         _ => failure(&error),
@@ -80,6 +81,9 @@ fn configuration(arguments: NodeArguments) -> Result<NodeConfig, NodeError> {
     replace(&mut config.key, arguments.key);
     replace(&mut config.http, arguments.http);
     config.http_names.extend(arguments.http_names);
+    replace(&mut config.https_cert, arguments.https.https_cert);
+    replace(&mut config.https_key, arguments.https.https_key);
+    config.https_only |= arguments.https.https_only;
     config.insecure |= arguments.insecure;
     (config.rejoin, config.new) = (arguments.rejoin, arguments.new);
     replace(&mut config.join, arguments.join);

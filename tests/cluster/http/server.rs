@@ -1,0 +1,8 @@
+//! The server under all routes: HTTPS, silent and slow clients, crowds, probes and pages of other sites.
+
+mod crowds;
+mod https;
+mod pages;
+mod probes;
+mod site;
+mod waits;

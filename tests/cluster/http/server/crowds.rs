@@ -1,0 +1,34 @@
+//! A gateway that has as many connections as it may have.
+
+use std::io::Write;
+use std::net::TcpStream;
+
+use super::site::{Site, bytes_until_closed, connect, exchange, until};
+use super::waits::gateway;
+use crate::ground::Judge;
+
+#[test]
+fn full_gateway_says_so_and_replaces_those_that_stall() {
+    let site = Site::start(1, |_| Vec::new());
+    let running = gateway(&site, |settings| settings.connections_max = 2);
+    let door = running.address();
+    let [mut moving, mut stalled] = [(); 2].map(|()| {
+        let mut stream = connect(door);
+        assert_eq!(exchange(&mut stream, site.post("localhost", 10_000, "Expect: 100-continue\r\n")).status, 100);
+        stream
+    });
+    let send = || exchange(&mut connect(door), site.post("localhost", 7, "") + "picture");
+    send().fails(503, "too many connections");
+    // More than the gateway keeps open beyond its limit.
+    let mut silent: Vec<TcpStream> = (0..100).map(|_| connect(door)).collect();
+    assert_eq!(exchange(&mut connect(door), "GET /livez HTTP/1.0\r\n\r\n").status, 200);
+    assert_eq!(bytes_until_closed(&mut silent[0]), 0);
+
+    let mut sent = 0;
+    until("a stalled client gives way", || {
+        sent += moving.write(b"x").unwrap();
+        send().status == 201
+    });
+    assert_eq!(bytes_until_closed(&mut stalled), 0);
+    assert_eq!(exchange(&mut moving, vec![b'x'; 10_000 - sent]).status, 201);
+}

@@ -1,0 +1,66 @@
+//! Probes and metrics come from the node's own knowledge.
+
+use std::net::SocketAddr;
+use std::time::Instant;
+
+use super::site::{Site, connect, exchange, until};
+use crate::ground::Judge;
+use crate::setup::PATIENCE;
+
+/// As haproxy, Kubernetes and others send them.
+const READINESS: [&str; 6] = [
+    "OPTIONS / HTTP/1.0\r\n\r\n",
+    "OPTIONS * HTTP/1.1\r\nHost: backend.example\r\n\r\n",
+    "OPTIONS /readyz HTTP/1.0\r\n\r\n",
+    "GET /readyz HTTP/1.0\r\n\r\n",
+    "GET /readyz HTTP/1.1\r\n\r\n",
+    "GET /readyz HTTP/1.1\r\nHost: pod.example\r\nOrigin: https://other.example\r\nAuthorization: Basic YTpi\r\n\r\n",
+];
+
+fn status(door: SocketAddr, request: &str) -> u16 {
+    exchange(&mut connect(door), request).status
+}
+
+#[test]
+fn probe_tells_of_its_own_node() {
+    let mut site = Site::start(3, |_| vec!["--https-only".to_owned()]);
+    let (_gateway, alone) = site.gateway(&[]);
+    let leader = site.cluster.wait_leader(PATIENCE).unwrap().0;
+    let (silent, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let door = |number: u64| site.doors[number as usize - 1];
+    let (of_leader, of_other) = (door(leader), door(other));
+    site.cluster.process(silent).pause().unwrap();
+    // A probe waits for less time than it takes to give up a silent node. So none of them succeeds if it asks that one.
+    for door in [of_leader, of_other, alone] {
+        for request in READINESS {
+            until(request, || status(door, request) == 200);
+        }
+    }
+
+    site.cluster.kill(leader).unwrap();
+    for door in [of_other, alone] {
+        until("a node without a majority is not ready", || status(door, READINESS[0]) == 503);
+        READINESS.into_iter().for_each(|request| assert_eq!(status(door, request), 503, "{request}"));
+        READINESS[2..].iter().for_each(|request| assert_eq!(status(door, &request.replace("ready", "live")), 200));
+    }
+}
+
+#[test]
+fn metrics_do_not_wait_for_a_leader() {
+    let mut site = Site::start(3, |_| Vec::new());
+    let door = site.doors[0];
+    let request = format!("GET /metrics HTTP/1.1\r\nHost: localhost\r\n{}\r\n", site.bearer());
+    let shows = |line: &str| String::from_utf8_lossy(&exchange(&mut connect(door), &request).body).contains(line);
+    until("there are metrics", || shows("\nheliograph_has_leader 1\n"));
+    assert!(shows("\nheliograph_stored_images{core=\"0\"} 0\n") && shows("\nheliograph_images_accepted_total 0\n"));
+    site.cluster.kill_together(&[2, 3]).unwrap();
+    until("they tell that there is no leader", || shows("\nheliograph_has_leader 0\n"));
+
+    // Without a leader the node cannot tell whether a token is valid. Other requests would try for 30 s.
+    let start = Instant::now();
+    for path in ["/metrics", "/v1/cluster"] {
+        let unknown = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {:064}\r\n\r\n", 0);
+        exchange(&mut connect(door), unknown).fails(503, "leader");
+    }
+    assert!(start.elapsed() < PATIENCE / 2);
+}
