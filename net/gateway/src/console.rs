@@ -5,10 +5,8 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -38,14 +36,8 @@ const FILES: [(&str, &str, &[u8]); 10] = [
 ];
 
 /// The routes of this file.
-pub fn described() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
     OpenApiRouter::new().routes(routes!(page)).routes(routes!(part)).routes(routes!(dashboard))
-}
-
-/// The same, and the description of all routes.
-pub fn routes() -> Router<Arc<Door>> {
-    let description = get(async || file("application/json", include_bytes!("../console/openapi.json")));
-    described().split_for_parts().0.route("/openapi.json", description)
 }
 
 /// The console

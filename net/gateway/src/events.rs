@@ -1,28 +1,48 @@
 //! Server-sent events: one for each image that waits in an inbox or comes.
 
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
-use axum::routing::get;
-use futures_lite::{Stream, stream};
+use axum::response::{IntoResponse, Response};
+use futures_lite::{StreamExt, stream};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
+use serde::Deserialize;
+use serde_json::json;
 use tokio::time::sleep;
+use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
-use crate::inboxes::Listing;
 use crate::limits::WATCH_EVERY;
-use crate::problem::{Path, Problem, Query};
+use crate::openapi::Name;
+use crate::problem::{Notes, Path, Problem, Query, quoted};
 use crate::viewer::{Meant, Viewer};
 use crate::{Door, Shared, guard};
 
+/// A quiet stream has a comment this often. By default, proxies end one that is silent for 30 to 60 s.
+const HEARTBEAT: Duration = Duration::from_secs(15);
+/// How long a browser waits before it connects again.
+const RECONNECT_AFTER: Duration = Duration::from_secs(1);
+
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
-    OpenApiRouter::new().route("/v1/inboxes/{name}/events", get(events))
+    OpenApiRouter::new().routes(routes!(events))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Start {
+    /// Only images after this place. The header `Last-Event-ID` replaces it.
+    #[serde(default)]
+    after: u64,
 }
 
 /// What somebody who watches an inbox has seen.
@@ -33,25 +53,62 @@ struct Watch {
     door: Arc<Door>,
 }
 
+impl Watch {
+    /// Waits for the next image. `None` if the inbox is gone, or the right to see it: the client hears which when it asks again.
+    async fn next(&mut self) -> Option<Event> {
+        loop {
+            if let Some(image) = self.images.pop_front() {
+                self.after = image.seq;
+                let event = Event::default().event("image").id(image.seq.to_string());
+                return Some(event.data(json!(self.viewer.describe(&image)).to_string()));
+            }
+            sleep(WATCH_EVERY).await;
+            match self.viewer.page(self.after, false).await {
+                Ok(page) => self.images = page.images.into(),
+                Err(problem) if problem.status.is_client_error() => return None,
+                Err(_) => {} // While the cluster cannot be asked, nothing new can be told.
+            }
+        }
+    }
+}
+
 impl Drop for Watch {
     fn drop(&mut self) {
         self.door.watches.add_permits(1);
     }
 }
 
-/// `GET /v1/inboxes/NAME/events`: an event for each image that waits or comes. `Last-Event-ID` is the place of the last one seen.
-pub async fn events(
+/// Hear of each image that waits or comes
+#[utoipa::path(
+    get, path = "/v1/inboxes/{name}/events", tag = "images",
+    params(
+        ("name" = Name, Path, description = "The receiver."), Start, Meant,
+        ("Last-Event-ID" = Option<u64>, Header, nullable = false, description = "The place of the last image seen."),
+    ),
+    responses((
+        status = 200, description = "Server-sent events of the type `image`; `data` is an Image, `id` its place.",
+        body = String, content_type = "text/event-stream",
+    )),
+)]
+async fn events(
     State(door): Shared,
     Path(name): Path<String>,
-    Query(query): Query<Listing>,
+    Query(start): Query<Start>,
     Query(meant): Query<Meant>,
+    notes: Notes,
     headers: HeaderMap,
-) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
+) -> Result<Response, Problem> {
     let caller = door.callers.of(guard::token(&headers)?)?;
-    let last = headers.get("last-event-id").and_then(|last| last.to_str().ok()?.parse::<u64>().ok());
-    let after = InboxSeq(last.or(query.after).unwrap_or(0));
+    let last = last_seen(&headers)?;
+    let mut after = InboxSeq(last.unwrap_or(start.after));
     let mut viewer = Viewer { caller, name, meant };
-    let page = viewer.page(after, true).await?;
+    let mut page = viewer.page(after, true).await?;
+    // A browser repeats its last id by itself, also after the name was registered anew. It would miss the new images up to there.
+    if last.is_some_and(|last| last > page.inbox.acked.0 + page.inbox.images) {
+        notes.add(format!("Last-Event-ID {after} was ignored: this inbox never had that place"));
+        after = InboxSeq(0);
+        page = viewer.page(after, true).await?;
+    }
     match door.watches.try_acquire() {
         Ok(permit) => permit.forget(), // `Watch` gives it back.
         Err(_) => {
@@ -60,22 +117,19 @@ pub async fn events(
         }
     }
     let watch = Watch { viewer, after, images: page.images.into(), door };
-    let events = stream::unfold(watch, |mut watch| async move {
-        loop {
-            if let Some(image) = watch.images.pop_front() {
-                watch.after = image.seq;
-                let event = Event::default().event("image").id(image.seq.to_string());
-                let event = event.data(watch.viewer.describe(&image).to_string());
-                return Some((Ok(event), watch));
-            }
-            sleep(WATCH_EVERY).await;
-            match watch.viewer.page(watch.after, false).await {
-                Ok(page) => watch.images = page.images.into(),
-                // The inbox is gone, or the right to see it. The client hears which when it asks again.
-                Err(problem) if problem.status.is_client_error() => return None,
-                Err(_) => {} // While the cluster cannot be asked, nothing new can be told.
-            }
-        }
-    });
-    Ok(Sse::new(events).keep_alive(KeepAlive::default()))
+    let images = stream::unfold(watch, |mut watch| async move { Some((watch.next().await?, watch)) });
+    // Some proxies pass the head of an answer on only with its first bytes.
+    let events = stream::once(Event::default().retry(RECONNECT_AFTER)).chain(images).map(Ok::<Event, Infallible>);
+    // Otherwise nginx gathers the stream in its buffers, and others do to compress it.
+    let unbuffered = [("x-accel-buffering", "no"), ("cache-control", "no-cache, no-transform")];
+    Ok((unbuffered, Sse::new(events).keep_alive(KeepAlive::new().interval(HEARTBEAT))).into_response())
+}
+
+/// The place in `Last-Event-ID`. An empty one means that nothing was seen.
+fn last_seen(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
+    let Some(last) = headers.get("last-event-id").filter(|last| !last.is_empty()) else { return Ok(None) };
+    let last = String::from_utf8_lossy(last.as_bytes());
+    let malformed =
+        |_| Problem::bad(format!("Last-Event-ID {} is not the id of an event: give a place", quoted(&last)));
+    last.parse().map(Some).map_err(malformed)
 }

@@ -1,53 +1,76 @@
 //! Inboxes: registering and listing them, and acknowledging their images.
 
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
 use std::sync::Arc;
 
 use axum::Json;
-use axum::body::to_bytes;
-use axum::extract::{Request, State};
-use axum::http::HeaderMap;
-use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post, put};
+use axum::body::{Body, HttpBody};
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
 use client::Client;
+use headers::{HeaderMapExt, IfMatch, IfNoneMatch};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
-use proto::limits::RECEIVERS_MAX;
-use proto::name::check_receiver;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
+use crate::callers::Caller;
 use crate::limits::{JSON_BYTES_MAX, LIST_MAX};
-use crate::problem::{Path, Problem, Query};
-use crate::viewer::{Meant, Viewer};
+use crate::openapi::{Name, Receivers};
+use crate::problem::{Notes, Path, Problem, Query};
+use crate::send::{Content, receivers_of};
+use crate::viewer::{Image, Meant, Viewer};
 use crate::{Door, Shared, blocking, guard};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
     OpenApiRouter::new()
-        .route("/v1/inboxes", get(inboxes))
-        .route("/v1/inboxes/{name}", put(register).get(list))
-        .route("/v1/inboxes/{name}/ack", post(acknowledge))
-        .route("/v1/keys", get(keys))
+        .routes(routes!(inboxes))
+        .routes(routes!(register, list))
+        .routes(routes!(acknowledge))
+        .routes(routes!(keys))
 }
 
-/// The query of `register`.
-#[derive(Deserialize)]
-pub struct Registering {
-    /// The public key for which images are to be sealed.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Registering {
+    /// Accept only images that are sealed for this public key, as `age-keygen` makes it.
+    #[param(nullable = false, pattern = "^age1[a-z0-9]{58}$")]
     key: Option<String>,
 }
 
-/// `PUT /v1/inboxes/NAME`.
-pub async fn register(
+#[derive(Serialize, ToSchema)]
+struct Registered {
+    name: String,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+/// Register a receiver
+#[utoipa::path(
+    put, path = "/v1/inboxes/{name}", tag = "images",
+    params(("name" = Name, Path, description = "The receiver."), Registering),
+    responses((status = 200, description = "It is registered; a known name keeps its inbox.", body = Registered)),
+)]
+async fn register(
     State(door): Shared,
     Path(name): Path<String>,
     Query(Registering { key }): Query<Registering>,
+    notes: Notes,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+    body: Body,
+) -> Result<Json<Registered>, Problem> {
     let caller = door.callers.of(guard::token(&headers)?)?;
     if let Some(Err(error)) = key.as_deref().map(seal::check_public) {
         return Err(Problem::bad(error));
+    }
+    check_conditions(&caller, &name, &headers).await?;
+    if body.size_hint().exact() != Some(0) {
+        notes.add("the body was ignored: this registers a receiver. Send images with POST /v1/images");
     }
     let registered = name.clone();
     let register = move |client: &mut Client| match &key {
@@ -55,134 +78,247 @@ pub async fn register(
         None => client.register(&registered),
     };
     blocking(move || caller.ask(register)).await??;
-    Ok(Json(json!({ "name": name })).into_response())
+    Ok(Json(Registered { name, notes: notes.texts() }))
 }
 
-/// The query of `keys`.
+/// The preconditions of a request that changes an inbox. It has no ETag, so only `*` can match: if the name is registered.
+async fn check_conditions(caller: &Arc<Caller>, name: &str, headers: &HeaderMap) -> Result<(), Problem> {
+    let failed = |text: &str| Err(Problem::new(StatusCode::PRECONDITION_FAILED, text));
+    let wants_known = match headers.typed_get::<IfMatch>() {
+        Some(tags) if !tags.is_any() => return failed("an inbox has no ETag for If-Match: use ?inbox=ID"),
+        tags => tags.is_some(),
+    };
+    let wants_unknown = headers.typed_get() == Some(IfNoneMatch::any());
+    if !wants_known && !wants_unknown {
+        return Ok(());
+    }
+    let (caller, name) = (caller.clone(), name.to_owned());
+    match blocking(move || caller.ask(|client| client.inbox(&name))).await? {
+        Ok(_) if wants_unknown => failed("the name is registered, and If-None-Match asks that it is not"),
+        Err(problem) if problem.status != StatusCode::NOT_FOUND => Err(problem),
+        Err(_) if wants_known => failed("the name is not registered, and If-Match asks that it is"),
+        _ => Ok(()),
+    }
+}
+
 #[derive(Deserialize)]
-pub struct Receivers {
+struct To {
     to: String,
 }
 
-/// `GET /v1/keys`: for which public keys images must be sealed.
-pub async fn keys(
+#[derive(Serialize, ToSchema)]
+struct Keys {
+    keys: Vec<ReceiverKey>,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ReceiverKey {
+    name: String,
+    key: Key,
+}
+
+/// The public key for which images must be sealed, as `age` writes it; null if they need not be.
+#[derive(Serialize, ToSchema)]
+struct Key(Option<String>);
+
+impl Key {
+    fn of(seal: &str) -> Key {
+        Key((!seal.is_empty()).then(|| seal.to_owned()))
+    }
+}
+
+/// Ask for which public keys images must be sealed
+#[utoipa::path(
+    get, path = "/v1/keys", tag = "images",
+    params(("to" = Receivers, Query, description = "Who receives.")),
+    responses((status = 200, description = "The key of each receiver.", body = Keys)),
+)]
+async fn keys(
     State(door): Shared,
-    Query(Receivers { to }): Query<Receivers>,
+    Query(To { to }): Query<To>,
+    notes: Notes,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Result<Json<Keys>, Problem> {
     let caller = door.callers.of(guard::token(&headers)?)?;
-    let names = names_of(&to);
-    if names.len() > RECEIVERS_MAX {
-        return Err(Problem::bad(format!("an image has at most {RECEIVERS_MAX} receivers")));
-    }
-    for name in &names {
-        check_receiver(name).map_err(|error| Problem::bad(format!("to: {name:?}: {error}")))?;
-    }
+    let names = receivers_of(&to)?;
     let asked = names.clone();
     let seals = blocking(move || caller.ask(|client| client.seals(&asked))).await??;
-    let key = |(name, seal): (&String, &String)| json!({ "name": name, "key": key_of(seal) });
-    Ok(Json(json!({ "keys": names.iter().zip(&seals).map(key).collect::<Vec<_>>() })).into_response())
+    let keys = names.into_iter().zip(&seals).map(|(name, seal)| ReceiverKey { name, key: Key::of(seal) }).collect();
+    Ok(Json(Keys { keys, notes: notes.texts() }))
 }
 
-/// The public key of a receiver, or null.
-fn key_of(seal: &str) -> Option<&str> {
-    (!seal.is_empty()).then_some(seal)
-}
-
-/// Names that are separated by commas, each once.
-pub fn names_of(text: &str) -> Vec<String> {
-    let mut names: Vec<String> = Vec::new();
-    for name in text.split(',').map(str::trim) {
-        if !names.iter().any(|known| known == name) {
-            names.push(name.to_owned());
-        }
-    }
-    names
-}
-
-/// The query of `inboxes`.
-#[derive(Deserialize)]
-pub struct Names {
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Names {
+    /// Only names that begin with this.
     #[serde(default)]
+    #[param(pattern = "^[A-Za-z0-9._-]{0,128}$")]
     prefix: String,
+    /// Only names after this one.
     #[serde(default)]
+    #[param(pattern = "^[A-Za-z0-9._-]{0,128}$")]
     after: String,
 }
 
-/// `GET /v1/inboxes`: who is registered, and what waits for them.
-pub async fn inboxes(State(door): Shared, Query(names): Query<Names>, headers: HeaderMap) -> Result<Response, Problem> {
-    let caller = door.callers.of(guard::token(&headers)?)?;
-    let page = blocking(move || caller.ask(|client| client.inboxes(&names.prefix, &names.after))).await??;
-    let inbox = |inbox: &InboxStatus| {
-        json!({
-            "name": inbox.name, "received_upto": inbox.acked.0, "waiting": inbox.images, "bytes": inbox.bytes,
-            "key": key_of(&inbox.seal), "href": format!("/v1/inboxes/{}", inbox.name),
-        })
-    };
-    let last = page.inboxes.last().filter(|_| page.more);
-    let list = json!({
-        "inboxes": page.inboxes.iter().map(inbox).collect::<Vec<_>>(),
-        "next_after": last.map(|last| &last.name),
-    });
-    Ok(Json(list).into_response())
+#[derive(Serialize, ToSchema)]
+struct Inboxes {
+    inboxes: Vec<Inbox>,
+    /// The `after` of the next page; null on the last one.
+    #[schema(required = true)]
+    next_after: Option<String>,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
 }
 
-/// The query of `list` and `events`.
-#[derive(Deserialize)]
-pub struct Listing {
-    pub after: Option<u64>,
+#[derive(Serialize, ToSchema)]
+struct Inbox {
+    name: String,
+    received_upto: u64,
+    waiting: u64,
+    bytes: u64,
+    key: Key,
+    /// Where its images are listed, from the root of the gateway: put the path prefix of a proxy in front.
+    href: String,
+}
+
+/// List receivers, and how much waits for each
+#[utoipa::path(
+    get, path = "/v1/inboxes", tag = "images", params(Names),
+    responses((status = 200, description = "Receivers by name.", body = Inboxes)),
+)]
+async fn inboxes(
+    State(door): Shared,
+    Query(names): Query<Names>,
+    notes: Notes,
+    headers: HeaderMap,
+) -> Result<Json<Inboxes>, Problem> {
+    let caller = door.callers.of(guard::token(&headers)?)?;
+    let page = blocking(move || caller.ask(|client| client.inboxes(&names.prefix, &names.after))).await??;
+    let inbox = |inbox: &InboxStatus| Inbox {
+        name: inbox.name.clone(),
+        received_upto: inbox.acked.0,
+        waiting: inbox.images,
+        bytes: inbox.bytes,
+        key: Key::of(&inbox.seal),
+        href: format!("/v1/inboxes/{}", inbox.name),
+    };
+    let next_after = page.inboxes.last().filter(|_| page.more).map(|last| last.name.clone());
+    Ok(Json(Inboxes { inboxes: page.inboxes.iter().map(inbox).collect(), next_after, notes: notes.texts() }))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Listing {
+    /// Only images after this place.
+    #[serde(default)]
+    after: u64,
+    /// At most so many.
+    #[param(nullable = false, minimum = 1, maximum = 256)]
     limit: Option<usize>,
 }
 
-/// `GET /v1/inboxes/NAME`: the images that wait. They stay.
-pub async fn list(
+// An annotation can only have the number itself.
+const _: () = assert!(LIST_MAX == 256);
+
+#[derive(Serialize, ToSchema)]
+struct Waiting {
+    name: String,
+    /// The id of the inbox, among all clusters. Places count only together with it.
+    inbox: String,
+    received_upto: u64,
+    waiting: u64,
+    bytes: u64,
+    key: Key,
+    images: Vec<Image>,
+    /// The `after` of the next page; null on the last one.
+    #[schema(required = true)]
+    next_after: Option<u64>,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+/// List images that wait; they stay
+#[utoipa::path(
+    get, path = "/v1/inboxes/{name}", tag = "images",
+    params(("name" = Name, Path, description = "The receiver."), Listing, Meant),
+    responses((status = 200, description = "Images in the order in which they arrive.", body = Waiting)),
+)]
+async fn list(
     State(door): Shared,
     Path(name): Path<String>,
     Query(query): Query<Listing>,
     Query(meant): Query<Meant>,
+    notes: Notes,
     headers: HeaderMap,
-) -> Result<Response, Problem> {
+) -> Result<Json<Waiting>, Problem> {
     let caller = door.callers.of(guard::token(&headers)?)?;
     let limit = query.limit.unwrap_or(LIST_MAX);
     if limit == 0 || limit > LIST_MAX {
         return Err(Problem::bad(format!("limit is 1 to {LIST_MAX}")));
     }
     let mut viewer = Viewer { caller, name, meant };
-    let page = viewer.page(InboxSeq(query.after.unwrap_or(0)), true).await?;
-    let images: Vec<Value> = page.images.iter().take(limit).map(|image| viewer.describe(image)).collect();
+    let page = viewer.page(InboxSeq(query.after), true).await?;
+    let images: Vec<Image> = page.images.iter().take(limit).map(|image| viewer.describe(image)).collect();
     let has_more = page.has_more() || page.images.len() > limit;
-    let last = page.images.iter().take(limit).next_back().filter(|_| has_more);
-    let list = json!({
-        "name": viewer.name,
-        "inbox": viewer.meant.inbox,
-        "received_upto": page.inbox.acked.0,
-        "waiting": page.inbox.images,
-        "bytes": page.inbox.bytes,
-        "key": key_of(&page.inbox.seal),
-        "images": images,
-        "next_after": last.map(|image| image.seq.0),
-    });
-    Ok(Json(list).into_response())
+    Ok(Json(Waiting {
+        name: viewer.name,
+        inbox: viewer.meant.inbox.expect("a page was read"),
+        received_upto: page.inbox.acked.0,
+        waiting: page.inbox.images,
+        bytes: page.inbox.bytes,
+        key: Key::of(&page.inbox.seal),
+        next_after: images.last().filter(|_| has_more).map(|image| image.place),
+        images,
+        notes: notes.texts(),
+    }))
 }
 
-/// The body of `acknowledge`.
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Upto {
     upto: u64,
 }
 
-/// `POST /v1/inboxes/NAME/ack`: the images up to a place were received.
-pub async fn acknowledge(
+#[derive(Serialize, ToSchema)]
+struct Left {
+    received_upto: u64,
+    waiting: u64,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+/// Say that the images up to a place were received; they are deleted
+#[utoipa::path(
+    post, path = "/v1/inboxes/{name}/ack", tag = "images",
+    params(("name" = Name, Path, description = "The receiver."), Meant),
+    request_body = Upto,
+    responses((status = 200, description = "What is left.", body = Left)),
+)]
+async fn acknowledge(
     State(door): Shared,
     Path(name): Path<String>,
     Query(meant): Query<Meant>,
-    request: Request,
-) -> Result<Response, Problem> {
-    let caller = door.callers.of(guard::token(request.headers())?)?;
-    let expected = |_| Problem::bad("expected a body like {\"upto\": 17}");
-    let body = to_bytes(request.into_body(), JSON_BYTES_MAX).await.map_err(Problem::bad)?;
-    let Upto { upto } = serde_json::from_slice(&body).map_err(expected)?;
+    notes: Notes,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<Left>, Problem> {
+    let caller = door.callers.of(guard::token(&headers)?)?;
+    let expected = || Problem::bad("expected a body like {\"upto\": 17}");
+    let too_large =
+        |bytes_max| Problem::bad(format!("expected a body of at most {bytes_max} bytes, like {{\"upto\": 17}}"));
+    let mut content = Content::open((&headers, body), (JSON_BYTES_MAX as u64, too_large), &notes)?;
+    let mut text = Vec::new();
+    while let Some(piece) = content.next().await? {
+        text.extend_from_slice(&piece);
+    }
+    let Upto { upto } = serde_json::from_slice(&text).map_err(|_| expected())?;
+    check_conditions(&caller, &name, &headers).await?;
     let acknowledge = move || {
         let (inbox, cluster) = caller.ask(|client| Ok((client.inbox(&name)?, client.cluster())))?;
         meant.check(cluster, &inbox)?;
@@ -198,5 +334,5 @@ pub async fn acknowledge(
         caller.ask(|client| client.drop_images(&inbox, upto, |_| {})).map(|dropped| dropped.left)
     };
     let left = blocking(acknowledge).await??;
-    Ok(Json(json!({ "received_upto": left.acked.0, "waiting": left.images })).into_response())
+    Ok(Json(Left { received_upto: left.acked.0, waiting: left.images, notes: notes.texts() }))
 }

@@ -18,6 +18,7 @@ mod https;
 mod inboxes;
 mod kinds;
 mod limits;
+mod openapi;
 mod probes;
 mod problem;
 mod read;
@@ -223,7 +224,7 @@ impl Drop for Running {
 }
 
 fn routes(door: Arc<Door>) -> Router {
-    let (described, _) = OpenApiRouter::new()
+    let routes = OpenApiRouter::new()
         .merge(send::routes())
         .merge(inboxes::routes())
         .merge(read::routes())
@@ -231,9 +232,8 @@ fn routes(door: Arc<Door>) -> Router {
         .merge(resumable::routes())
         .merge(cluster::routes())
         .merge(probes::routes())
-        .split_for_parts();
-    described
-        .merge(console::routes())
+        .merge(console::routes());
+    openapi::finish(routes)
         .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "there is nothing here; see GUIDE.md, section HTTP") })
         .method_not_allowed_fallback(|| async {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "this resource does not know that method")

@@ -1,30 +1,55 @@
 //! Errors as `application/problem+json` (RFC 9457): what is wrong, and what to do.
 
+mod notes;
+
 use axum::extract::FromRequestParts;
 use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::session::SessionFailure;
 use client::{ClientError, SendError, Troubles};
 use proto::error::Refusal;
-use serde_json::json;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+pub use self::notes::{Notes, quoted};
 
 /// An answer that says what is wrong.
 #[derive(Debug)]
 pub struct Problem {
     pub status: StatusCode,
     detail: String,
+    members: Vec<(&'static str, Value)>,
+    headers: Vec<(HeaderName, &'static str)>,
 }
 
 impl Problem {
     /// `detail` names the remedy.
     pub fn new(status: StatusCode, detail: impl ToString) -> Problem {
-        Problem { status, detail: detail.to_string() }
+        Problem { status, detail: detail.to_string(), members: Vec::new(), headers: Vec::new() }
     }
 
     /// The request makes no sense.
     pub fn bad(detail: impl ToString) -> Problem {
         Problem::new(StatusCode::BAD_REQUEST, detail)
+    }
+
+    /// Says first what the problem is a part of.
+    pub fn within(mut self, context: &str) -> Problem {
+        self.detail = format!("{context}: {}", self.detail);
+        self
+    }
+
+    /// Adds a member to the document, for programs.
+    pub fn with_member(mut self, name: &'static str, value: impl Serialize) -> Problem {
+        self.members.push((name, json!(value)));
+        self
+    }
+
+    /// Adds a header to the answer.
+    pub fn with_header(mut self, name: HeaderName, value: &'static str) -> Problem {
+        self.headers.push((name, value));
+        self
     }
 }
 
@@ -53,9 +78,13 @@ impl From<QueryRejection> for Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let title = self.status.canonical_reason().unwrap_or("error");
-        let body = json!({ "title": title, "status": self.status.as_u16(), "detail": self.detail }).to_string();
-        let mut response = (self.status, body).into_response();
+        let mut body = json!({ "title": title, "status": self.status.as_u16(), "detail": self.detail });
+        for (name, value) in self.members {
+            body[name] = value;
+        }
+        let mut response = (self.status, body.to_string()).into_response();
         let headers = response.headers_mut();
+        headers.extend(self.headers.into_iter().map(|(name, value)| (name, HeaderValue::from_static(value))));
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
             headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));

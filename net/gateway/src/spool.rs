@@ -1,21 +1,38 @@
 //! The body of a request on its way to the cluster. A sender must know the checksum of the whole image before it begins, so the bytes wait
-//! here: small images in memory, large ones in a file without a name.
+//! here: in memory while they are few and memory is left, otherwise in a file without a name.
+//!
+//! Both are charged for bytes that have arrived, not for those that were announced, and nobody waits for either. So a client that stalls
+//! keeps nobody else from sending. The bounds hold for the whole process.
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::Path;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use axum::body::Body;
+use axum::body::Bytes;
 use axum::http::StatusCode;
-use client::{FileSource, ImageSource, MemorySource};
-use futures_lite::StreamExt;
+use client::{FileSource, ImageSource};
 use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::Fingerprint;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::blocking;
 use crate::limits::{DISK_RESERVE_BYTES, MEMORY_BYTES_MAX, WRITE_BYTES};
 use crate::problem::Problem;
+
+/// Bytes of images that all requests together keep in memory.
+const MEMORY_TOTAL_BYTES_MAX: usize = 32 << 20;
+/// A buffer grows to so many times the bytes that it has.
+const GROWTH: usize = 4;
+
+const NOTHING: Fingerprint = Fingerprint { length: 0, checksum: CRC64_EMPTY };
+
+/// A permit for each byte.
+static MEMORY: Semaphore = Semaphore::const_new(MEMORY_TOTAL_BYTES_MAX);
+/// Bytes in all `OnDisk`.
+static DISK_BYTES: AtomicU64 = AtomicU64::new(0);
 
 /// An image that waits.
 pub struct Spooled {
@@ -32,43 +49,190 @@ impl Spooled {
     }
 }
 
-/// Takes a whole body of at most `bytes_max` bytes. `expected` are probably coming.
-pub async fn take(body: Body, (folder, expected): (&Path, u64), bytes_max: u64) -> Result<Spooled, Problem> {
-    let mut pieces = body.into_data_stream();
-    let is_large = expected > MEMORY_BYTES_MAX as u64;
-    let mut waiting = Vec::with_capacity(if is_large { 0 } else { expected as usize });
-    let mut file: Option<File> = None;
-    let mut fingerprint = Fingerprint { length: 0, checksum: CRC64_EMPTY };
-    while let Some(piece) = pieces.next().await {
-        let piece = piece.map_err(|error| Problem::bad(format!("the image did not arrive whole: {error}")))?;
+/// Takes the images of one request, one after the other.
+pub struct Spool {
+    folder: PathBuf,
+    expected: u64,            // bytes that are probably coming; 0 if that is not known
+    disk: Option<OnDisk>,     // the first bytes
+    memory: InMemory,         // those after them
+    images: Vec<Fingerprint>, // those that have ended
+    image: Fingerprint,       // of the bytes since then
+}
+
+impl Spool {
+    /// `expected` bytes are probably coming.
+    pub fn new(folder: &Path, expected: u64) -> Spool {
+        let (folder, memory) = (folder.to_owned(), InMemory::default());
+        Spool { folder, expected, disk: None, memory, images: Vec::new(), image: NOTHING }
+    }
+
+    /// Adds bytes to the present image, which may have `bytes_max`.
+    pub async fn push(&mut self, piece: Bytes, bytes_max: u64) -> Result<(), Problem> {
         let length = piece.len() as u64;
-        fingerprint.length += length;
-        if fingerprint.length > bytes_max {
+        if self.image.length + length > bytes_max {
             return Err(too_large(bytes_max));
         }
-        fingerprint.checksum = crc64_combine(fingerprint.checksum, crc64(&piece), length);
-        waiting.extend_from_slice(&piece);
-        let most = if is_large || file.is_some() { WRITE_BYTES } else { MEMORY_BYTES_MAX };
-        if waiting.len() > most {
-            file = Some(write(std::mem::take(&mut waiting), file, (folder, expected)).await?);
+        self.image.length += length;
+        self.image.checksum = crc64_combine(self.image.checksum, crc64(&piece), length);
+        let capacity_max = match self.expected {
+            expected if self.disk.is_some() || expected > MEMORY_BYTES_MAX as u64 => WRITE_BYTES,
+            0 => MEMORY_BYTES_MAX,
+            expected => expected as usize,
+        };
+        if self.memory.add(&piece, capacity_max) { Ok(()) } else { self.write(piece).await }
+    }
+
+    /// Ends the present image, and tells whether it has any bytes. One without is not kept.
+    pub fn end_image(&mut self) -> bool {
+        let image = std::mem::replace(&mut self.image, NOTHING);
+        self.images.extend((image.length > 0).then_some(image));
+        image.length > 0
+    }
+
+    /// The images that have ended. Their room is free again when the last of them is dropped.
+    pub async fn finish(mut self) -> Result<Vec<Spooled>, Problem> {
+        if self.disk.is_some() {
+            self.write(Bytes::new()).await?;
+        }
+        let store = Arc::new(self.disk.map_or(Store::Memory(self.memory), Store::Disk));
+        let mut end = 0;
+        let spooled = |fingerprint: Fingerprint| {
+            let slice = Slice { store: store.clone(), start: end, length: fingerprint.length };
+            end += fingerprint.length;
+            Spooled { fingerprint, source: Arc::new(slice) }
+        };
+        Ok(self.images.into_iter().map(spooled).collect())
+    }
+
+    /// Moves what is in memory, and then `piece`, into the file.
+    async fn write(&mut self, piece: Bytes) -> Result<(), Problem> {
+        let (memory, disk) = (std::mem::take(&mut self.memory), self.disk.take());
+        let (folder, expected) = (self.folder.clone(), self.expected);
+        let written = blocking(move || {
+            let mut disk = match disk {
+                Some(disk) => disk,
+                None => OnDisk { file: file(&folder, expected)?, length: 0 },
+            };
+            disk.append([memory.as_ref(), &piece]).map(|()| disk)
+        });
+        self.disk = Some(written.await?.map_err(no_room)?);
+        Ok(())
+    }
+}
+
+/// Bytes that count towards `MEMORY_TOTAL_BYTES_MAX`.
+#[derive(Default)]
+pub struct InMemory {
+    bytes: Vec<u8>,
+    permits: Vec<SemaphorePermit<'static>>, // together as many as `bytes` has capacity
+}
+
+impl InMemory {
+    /// Gives the bytes back if there is no memory left for them.
+    pub fn of(bytes: Vec<u8>) -> Result<InMemory, Vec<u8>> {
+        match MEMORY.try_acquire_many(bytes.capacity() as u32) {
+            Ok(permit) => Ok(InMemory { bytes, permits: vec![permit] }),
+            Err(_) => Err(bytes),
         }
     }
-    match file {
-        None => Ok(Spooled { fingerprint, source: Arc::new(MemorySource(Arc::new(waiting))) }),
-        Some(file) => {
-            let file = write(waiting, Some(file), (folder, expected)).await?;
-            Spooled::of_file(file, fingerprint)
+
+    /// Returns false if there is no room for the piece.
+    fn add(&mut self, piece: &[u8], capacity_max: usize) -> bool {
+        let needed = self.bytes.len() + piece.len();
+        if needed > capacity_max {
+            return false;
+        }
+        if needed > self.bytes.capacity() {
+            let capacity = (needed * GROWTH).min(capacity_max);
+            let Ok(permit) = MEMORY.try_acquire_many((capacity - self.bytes.capacity()) as u32) else { return false };
+            self.permits.push(permit);
+            self.bytes.reserve_exact(capacity - self.bytes.len());
+        }
+        self.bytes.extend_from_slice(piece);
+        true
+    }
+}
+
+impl AsRef<[u8]> for InMemory {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// A file that counts towards `DISK_BYTES`.
+struct OnDisk {
+    file: File,
+    length: u64,
+}
+
+impl OnDisk {
+    /// The other spools may never take more than is left free: the node beside this gateway needs as much again to store them.
+    fn append(&mut self, pieces: [&[u8]; 2]) -> io::Result<()> {
+        let length: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+        let others = DISK_BYTES.fetch_add(length, Ordering::Relaxed) - self.length;
+        self.length += length;
+        check_room(&self.file, length + others.saturating_sub(DISK_RESERVE_BYTES))?;
+        pieces.into_iter().try_for_each(|piece| self.file.write_all(piece))
+    }
+}
+
+impl Drop for OnDisk {
+    fn drop(&mut self) {
+        DISK_BYTES.fetch_sub(self.length, Ordering::Relaxed);
+    }
+}
+
+enum Store {
+    Memory(InMemory),
+    Disk(OnDisk),
+}
+
+/// One image of a spool.
+struct Slice {
+    store: Arc<Store>,
+    start: u64,
+    length: u64,
+}
+
+impl ImageSource for Slice {
+    fn length(&self) -> u64 {
+        self.length
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        if offset + buffer.len() as u64 > self.length {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        match &*self.store {
+            Store::Memory(memory) => {
+                buffer.copy_from_slice(&memory.bytes[(self.start + offset) as usize..][..buffer.len()]);
+                Ok(())
+            }
+            Store::Disk(disk) => disk.file.read_exact_at(buffer, self.start + offset),
+        }
+    }
+
+    fn in_memory(&self) -> Option<&[u8]> {
+        match &*self.store {
+            Store::Memory(memory) => Some(&memory.bytes[self.start as usize..][..self.length as usize]),
+            Store::Disk(_) => None,
         }
     }
 }
 
-/// A file without a name, if the disk has room for so many bytes.
+/// A file without a name, if the disk has room for so many bytes. May block.
 pub fn file(folder: &Path, bytes: u64) -> io::Result<File> {
-    let disk = rustix::fs::statvfs(folder)?;
+    let file = tempfile::tempfile_in(folder)?;
+    check_room(&file, bytes).map(|()| file)
+}
+
+/// Whether the disk of that file keeps its reserve with so many more bytes. May block.
+pub fn check_room(file: &File, bytes: u64) -> io::Result<()> {
+    let disk = rustix::fs::fstatvfs(file)?;
     if disk.f_bavail.saturating_mul(disk.f_frsize) < bytes.saturating_add(DISK_RESERVE_BYTES) {
         return Err(io::ErrorKind::StorageFull.into());
     }
-    tempfile::tempfile_in(folder)
+    Ok(())
 }
 
 /// There is no room for the image now.
@@ -80,15 +244,4 @@ pub fn no_room(error: io::Error) -> Problem {
 pub fn too_large(bytes_max: u64) -> Problem {
     let text = format!("the image has more than {bytes_max} bytes, the most that this cluster accepts");
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
-}
-
-/// Moves the bytes into the file, which is made if there is none.
-async fn write(bytes: Vec<u8>, file: Option<File>, (folder, expected): (&Path, u64)) -> Result<File, Problem> {
-    let folder = folder.to_owned();
-    let written = blocking(move || {
-        let mut file = file.map_or_else(|| self::file(&folder, expected), Ok)?;
-        file.write_all(&bytes)?;
-        Ok::<File, io::Error>(file)
-    });
-    written.await?.map_err(no_room)
 }

@@ -6,8 +6,8 @@ use axum::http::StatusCode;
 use client::Client;
 use proto::ids::{ClusterId, InboxSeq};
 use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use crate::blocking;
 use crate::callers::Caller;
@@ -15,8 +15,11 @@ use crate::problem::Problem;
 
 /// The inbox that a request means, if it says so. A name that is registered anew, or in another cluster, has other images at the
 /// same places (promise P7).
-#[derive(Clone, Deserialize)]
+#[derive(Clone, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct Meant {
+    /// The `inbox` of an earlier list. If the name has another inbox now, the answer is 409 and nothing happens.
+    #[param(nullable = false)]
     pub inbox: Option<String>,
 }
 
@@ -33,6 +36,21 @@ impl Meant {
         );
         Err(Problem::new(StatusCode::CONFLICT, text))
     }
+}
+
+/// An image that waits.
+#[derive(Serialize, ToSchema)]
+pub struct Image {
+    pub place: u64,
+    from: String,
+    name: String,
+    bytes: u64,
+    /// Its CRC-64, in hex.
+    checksum: String,
+    accepted_ms: u64,
+    is_damaged: bool,
+    /// Where its bytes are, from the root of the gateway: put the path prefix of a proxy in front.
+    href: String,
 }
 
 /// Somebody who looks at the images in one inbox.
@@ -63,17 +81,18 @@ impl Viewer {
         }
     }
 
-    pub fn describe(&self, image: &WaitingImage) -> Value {
+    /// An image of the last page, as answers show it.
+    pub fn describe(&self, image: &WaitingImage) -> Image {
         let inbox = self.meant.inbox.as_ref().expect("the image is from a page");
-        json!({
-            "place": image.seq.0,
-            "from": image.sender,
-            "name": image.name,
-            "bytes": image.fingerprint.length,
-            "checksum": format!("{:016x}", image.fingerprint.checksum),
-            "accepted_ms": image.accepted_ms,
-            "is_damaged": image.is_damaged,
-            "href": format!("/v1/inboxes/{}/{}?inbox={inbox}", self.name, image.seq),
-        })
+        Image {
+            place: image.seq.0,
+            from: image.sender.clone(),
+            name: image.name.clone(),
+            bytes: image.fingerprint.length,
+            checksum: format!("{:016x}", image.fingerprint.checksum),
+            accepted_ms: image.accepted_ms,
+            is_damaged: image.is_damaged,
+            href: format!("/v1/inboxes/{}/{}?inbox={inbox}", self.name, image.seq),
+        }
     }
 }

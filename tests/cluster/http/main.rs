@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod bodies;
+mod forms;
 mod ground;
 mod images;
 mod server;

@@ -1,0 +1,142 @@
+//! What the parts of a form (RFC 7578) mean: each file is an image, and the fields `from` and `to` may stand in for the query.
+
+use axum::http::{HeaderMap, StatusCode};
+use proto::limits::IMAGE_BYTES_MAX;
+
+use crate::problem::{Notes, Problem, quoted};
+use crate::send::digests::Claims;
+use crate::send::parameters::Parameters;
+use crate::send::parts::Parts;
+use crate::send::{Address, head};
+use crate::spool::Spool;
+
+/// Files of one form.
+const FILES_MAX: usize = 256;
+/// Parts of one form, files included.
+const PARTS_MAX: usize = 1024;
+/// Bytes of a field that is not a file.
+const TEXT_BYTES_MAX: u64 = 64 << 10;
+/// Bytes that a form may have beside its largest possible file.
+const WRAPPING_BYTES_MAX: u64 = 1 << 20;
+
+/// Bytes that a whole form may have. A compressed one costs its sender little, so it gets the room of one image.
+pub fn bytes_max(headers: &HeaderMap, image_bytes_max: u64) -> u64 {
+    WRAPPING_BYTES_MAX + if head::content_codings(headers).is_empty() { IMAGE_BYTES_MAX } else { image_bytes_max }
+}
+
+/// The form as a whole is too large.
+pub fn too_large(bytes_max: u64) -> Problem {
+    let text = format!("the form has more than {bytes_max} bytes: send fewer or smaller files");
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+}
+
+/// A form that is being read.
+pub struct Form<'a> {
+    pub parts: Parts,
+    pub spool: &'a mut Spool,
+    pub address: &'a mut Address,
+    pub image_bytes_max: u64,
+    pub notes: &'a Notes,
+}
+
+impl Form<'_> {
+    /// Puts all files into the spool, and returns their names.
+    pub async fn read(mut self) -> Result<Vec<String>, Problem> {
+        if !self.read_text(&HeaderMap::new(), "the start of the form").await?.trim_ascii().is_empty() {
+            self.notes.add("the text before the first boundary of the form was ignored");
+        }
+        let mut names = Vec::new();
+        for _ in 0..=PARTS_MAX {
+            let Some(headers) = self.parts.next_head().await? else {
+                let text = "the form has no file: give the picture's part a filename, as `curl -F file=@cat.jpg` does";
+                return if names.is_empty() { Err(Problem::bad(text)) } else { Ok(names) };
+            };
+            names.extend(self.read_part(&headers).await?);
+            if names.len() > FILES_MAX {
+                break;
+            }
+        }
+        let text = format!("a form has at most {FILES_MAX} files and {PARTS_MAX} parts: send several forms");
+        Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text))
+    }
+
+    /// Returns the name of the image, if the part is one.
+    async fn read_part(&mut self, headers: &HeaderMap) -> Result<Option<String>, Problem> {
+        head::check_transfer_encoding(headers)?;
+        head::check_not_encoded(headers)?;
+        if headers.contains_key("transfer-encoding") {
+            return Err(Problem::bad("a part of a form cannot have a Transfer-Encoding: send its bytes as they are"));
+        }
+        let disposition = Parameters::of(headers, "content-disposition")?;
+        let field = disposition.get("name")?.unwrap_or_default();
+        let kind = Parameters::of(headers, "content-type")?.kind;
+        let is_text =
+            kind.is_empty() || kind.starts_with("text/") || kind.ends_with("json") || kind == "application/xml";
+        match disposition.file_name()? {
+            // Browsers escape these three in `filename`.
+            Some(name) if disposition.get("filename*")?.is_none() => {
+                let name = name.replace("%22", "\"").replace("%0D", "\r").replace("%0A", "\n");
+                self.read_file(headers, &field, &name).await
+            }
+            Some(name) => self.read_file(headers, &field, &name).await,
+            None if kind.starts_with("multipart/") => {
+                let text =
+                    format!("the field {} has parts of its own: send each file as a part of the form", quoted(&field));
+                Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
+            }
+            None if is_text => self.read_field(headers, &field).await.map(|()| None),
+            // Some cameras give their pictures only a type.
+            None => self.read_file(headers, &field, "").await,
+        }
+    }
+
+    async fn read_file(&mut self, headers: &HeaderMap, field: &str, name: &str) -> Result<Option<String>, Problem> {
+        let mut claims = Claims::of(headers, self.notes)?;
+        while let Some(piece) = self.parts.next_piece().await? {
+            claims.update(&piece);
+            self.spool.push(piece, self.image_bytes_max).await?;
+        }
+        claims.verify()?;
+        if self.spool.end_image() {
+            return Ok(Some(self.notes.file_name(name)));
+        }
+        if !name.is_empty() {
+            return Err(Problem::bad(format!("the file {} is empty: an image has at least one byte", quoted(name))));
+        }
+        // So a browser sends a field in which no file was chosen.
+        self.notes.add(format!("the field {} was ignored: it has no file", quoted(field)));
+        Ok(None)
+    }
+
+    async fn read_field(&mut self, headers: &HeaderMap, field: &str) -> Result<(), Problem> {
+        let text = self.read_text(headers, &format!("the field {}", quoted(field))).await?;
+        let known = match field {
+            "from" => &mut self.address.from,
+            "to" => &mut self.address.to,
+            _ => {
+                self.notes.add(format!("the field {} was ignored: it is not a file", quoted(field)));
+                return Ok(());
+            }
+        };
+        let text = String::from_utf8_lossy(&text);
+        if known.get_or_insert_with(|| text.to_string()) != &text {
+            return Err(Problem::bad(format!("{field} is given twice, with different values: give it once")));
+        }
+        Ok(())
+    }
+
+    /// Refuses what may be a picture: it must not be dropped as if it were a remark.
+    async fn read_text(&mut self, headers: &HeaderMap, what: &str) -> Result<Vec<u8>, Problem> {
+        let (mut claims, mut text) = (Claims::of(headers, self.notes)?, Vec::new());
+        while let Some(piece) = self.parts.next_piece().await? {
+            claims.update(&piece);
+            if claims.length() > TEXT_BYTES_MAX || piece.iter().any(|byte| *byte < b'\t') {
+                return Err(Problem::bad(format!(
+                    "{what} is neither a file nor a text of at most {TEXT_BYTES_MAX} bytes: a picture needs a part with a filename"
+                )));
+            }
+            text.extend_from_slice(&piece);
+        }
+        claims.verify().map(|()| text)
+    }
+}

@@ -1,0 +1,147 @@
+//! Hands an image that is whole at this gateway to the cluster.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use client::{Receipt, SendError, Sender};
+use proto::limits::RECEIVERS_MAX;
+use proto::name::{check_file_name, check_name, check_receiver};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::callers::Caller;
+use crate::limits::{KEY_BYTES_MAX, PATIENCE, UPLOADS_MAX};
+use crate::problem::{Notes, Problem, quoted};
+use crate::spool::Spooled;
+use crate::{blocking, spool};
+
+/// Images that are sent from a file at the same time, each in a session of its own. Such a session needs memory for a chunk.
+const BUFFERS_MAX: usize = 48;
+
+/// Images that this process is handing to the cluster. No permit is held while a client is waited for.
+static PERMITS: Semaphore = Semaphore::const_new(UPLOADS_MAX);
+static BUFFERS: Semaphore = Semaphore::const_new(BUFFERS_MAX);
+
+/// Who sends an image to whom, under which file name.
+pub struct Sending {
+    pub from: String,
+    /// Names, separated by commas.
+    pub to: String,
+    pub name: String,
+}
+
+/// The way of one image to the cluster. It has no session until the image is sent.
+#[derive(Clone)]
+pub struct Way {
+    caller: Arc<Caller>,
+    from: String,
+    receivers: Vec<String>,
+    name: String,
+    key: Option<String>,
+    bytes_max: u64,
+}
+
+impl Way {
+    /// Checks the names, and that the cluster admits the caller. With a key, the image is sent once, however often this is repeated.
+    pub async fn open(caller: Arc<Caller>, sending: Sending, key: Option<String>) -> Result<Way, Problem> {
+        key.as_deref().map(check_key).transpose()?;
+        let Sending { from, to, name } = sending;
+        check_name(&from).map_err(|error| Problem::bad(format!("from: {}: {error}", quoted(&from))))?;
+        let receivers = receivers_of(&to)?;
+        let name = Notes::default().file_name(&name);
+        check_file_name(&name).map_err(|error| Problem::bad(format!("file name {}: {error}", quoted(&name))))?;
+        Ok(Way { bytes_max: caller.image_bytes_max().await?, caller, from, receivers, name, key })
+    }
+
+    /// The way of the file with that index in a form. Each file has a key of its own; the first one has that of the request.
+    pub(super) fn of_file(mut self, index: usize) -> Way {
+        // No header can have a line break, so this is no other request's key.
+        self.key = self.key.map(|key| if index == 0 { key } else { format!("{key}\n{index}") });
+        self
+    }
+
+    /// Whether the caller's key may send under this name. It takes a session to find out.
+    pub async fn check_sender(&self) -> Result<(), Problem> {
+        let (caller, from) = (self.caller.clone(), self.from.clone());
+        blocking(move || caller.sender(&from).map(drop)).await?
+    }
+
+    /// Whether the caller's key knows these receivers. The cluster decides again when the image is sent.
+    pub async fn check_receivers(&self) -> Result<(), Problem> {
+        let (caller, names) = (self.caller.clone(), self.receivers.clone());
+        if !caller.has_key() {
+            return Ok(());
+        }
+        blocking(move || caller.ask(|client| client.seals(&names))).await?.map(drop)
+    }
+
+    /// Whether the cluster accepts an image of that length.
+    pub fn check_length(&self, length: u64) -> Result<(), Problem> {
+        if length > self.bytes_max { Err(spool::too_large(self.bytes_max)) } else { Ok(()) }
+    }
+
+    /// Waits for its turn, and then until the image is accepted.
+    pub async fn send(self, image: Spooled) -> Result<Receipt, Problem> {
+        let buffers = u32::from(self.key.is_some() && image.source.in_memory().is_none());
+        let turn = async { (BUFFERS.acquire_many(buffers).await, PERMITS.acquire().await) };
+        let Ok(permits) = timeout(PATIENCE, turn).await else {
+            let text = "too many images are being sent here; try again";
+            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
+        };
+        // The image goes on if its client leaves, so the permits must outlive the request.
+        let sent = tokio::spawn(async move {
+            let _permits = permits;
+            self.hand_over(image).await
+        });
+        sent.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error))?
+    }
+
+    async fn hand_over(self, image: Spooled) -> Result<Receipt, Problem> {
+        let Way { caller, from, receivers, name, key, .. } = self;
+        let connecting = caller.clone();
+        let submit = move || {
+            let sender: Arc<Sender> = match key {
+                Some(key) => connecting.sender_once(&from, key)?,
+                None => connecting.sender(&from)?,
+            };
+            let pending = sender.submit_known(image.source, image.fingerprint, &name, &receivers);
+            Ok::<_, Problem>((sender, pending))
+        };
+        let (sender, pending) = blocking(submit).await??;
+        let outcome = match pending {
+            Ok(pending) => pending.await,
+            Err(error) => Err(error),
+        };
+        if let Err(SendError::Client(_)) = outcome {
+            caller.forget(&sender);
+        }
+        // Nobody else uses the session. Ending it waits for its thread.
+        if Arc::strong_count(&sender) == 1 {
+            drop(tokio::task::spawn_blocking(move || drop(sender)));
+        }
+        Ok(outcome?)
+    }
+}
+
+/// Whether that may be an idempotency key.
+pub fn check_key(key: &str) -> Result<(), Problem> {
+    if key.is_empty() || key.len() > KEY_BYTES_MAX {
+        return Err(Problem::bad(format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} printable characters")));
+    }
+    Ok(())
+}
+
+/// Names of receivers that are separated by commas, each once.
+pub fn receivers_of(text: &str) -> Result<Vec<String>, Problem> {
+    let mut names: Vec<String> = Vec::new();
+    for name in text.split(',').map(str::trim) {
+        check_receiver(name).map_err(|error| Problem::bad(format!("to: {}: {error}", quoted(name))))?;
+        if !names.iter().any(|known| known == name) {
+            names.push(name.to_owned());
+        }
+        if names.len() > RECEIVERS_MAX {
+            return Err(Problem::bad(format!("an image has at most {RECEIVERS_MAX} receivers")));
+        }
+    }
+    Ok(names)
+}
