@@ -6,6 +6,7 @@ mod bodies;
 mod forms;
 mod ground;
 mod images;
+mod reading;
 mod server;
 #[allow(dead_code)] // The other process tests use the rest.
 #[path = "../cases/setup.rs"]

@@ -1,0 +1,112 @@
+//! Conditions and ranges as RFC 9110 defines them, and the stream of events.
+
+use std::io::Read;
+use std::net::TcpStream;
+
+use crate::bodies::{Gallery, SEND, head_of, picture};
+use crate::ground::Judge;
+use crate::setup::helio;
+
+const READ: &str = "GET /v1/inboxes/gallery/1";
+
+#[test]
+fn conditions_and_ranges_are_honoured() {
+    let gallery = Gallery::new();
+    let all = "0123456789";
+    gallery.ask(&format!("{SEND}&name=a%20%22%0D%0A%C3%A4.png"), &[], all.as_bytes());
+    let head = gallery.ask(READ, &[], b"").head;
+    assert!(head.contains("filename*=UTF-8''a%20%22%0D%0A%C3%A4.png\r\n"), "{head}");
+    let tag = head.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap();
+    let (weak, range) = (format!("W/{tag}"), ("Range", "bytes=2-3"));
+    let check = |headers: &[(&str, &str)], status, body: &str| {
+        let answer = gallery.ask(READ, headers, b"");
+        assert!(
+            answer.status == status && (status >= 400 || answer.body == body.as_bytes()),
+            "{headers:?}: {answer:?}"
+        );
+        answer.head
+    };
+    for known in [tag, &weak, "*", &format!("\"a\", {tag}")] {
+        let head = check(&[("If-None-Match", known), range], 304, "");
+        assert!(head.contains(tag) && head.contains("cache-control"), "{head}");
+    }
+    check(&[("If-None-Match", "\"a\""), ("If-None-Match", tag)], 304, "");
+    check(&[("If-None-Match", "\"a\"")], 200, all);
+    check(&[("If-Match", tag)], 200, all);
+    check(&[("If-Match", "*")], 200, all);
+    for other in ["\"a\"", &weak, "no tag"] {
+        check(&[("If-Match", other), ("If-None-Match", tag)], 412, "");
+    }
+    assert!(check(&[range, ("If-Range", tag)], 206, "23").contains("content-range: bytes 2-3/10"));
+    for other in ["\"a\"", &weak, "no tag", "Sun, 06 Nov 1994 08:49:37 GMT"] {
+        check(&[range, ("If-Range", other)], 200, all);
+    }
+    for (range, body) in [("8-", "89"), ("-2", "89"), ("-99", all), ("8-99", "89"), ("0-0", "0")] {
+        check(&[("Range", &format!("bytes={range}"))], 206, body);
+    }
+    for range in ["bytes=10-", "bytes=-0", "bytes=9-8"] {
+        assert!(check(&[("Range", range)], 416, "").contains("content-range: bytes */10"));
+    }
+    for range in ["bytes=0-1,5-6", "bytes=-", "lines=0-1", "bytes=a-b"] {
+        check(&[("Range", range)], 200, all);
+    }
+    let head = gallery.ask("HEAD /v1/inboxes/gallery/1", &[range], b"");
+    assert!(head.status == 200 && head.head.contains("content-length: 10") && head.body.is_empty(), "{head:?}");
+}
+
+/// The image is larger than what sockets hold, so its end is fetched after the inbox has changed.
+#[test]
+fn image_that_is_replaced_while_it_is_read_does_not_end_well() {
+    let gallery = Gallery::with(&[]);
+    let length = 24 << 20;
+    assert_eq!(gallery.ask(SEND, &[], &vec![1; length]).status, 201);
+    let mut readers = ["", "Range: bytes=1-\r\n"].map(|headers| gallery.begin(READ, headers, b""));
+    for reader in &mut readers {
+        assert!(head_of(reader).starts_with("HTTP/1.1 20"));
+    }
+    helio(&gallery.cluster.address(1).client, &["unregister", "gallery", "--yes"]).ok();
+    gallery.ask("PUT /v1/inboxes/gallery", &[], b"");
+    assert_eq!(gallery.ask(SEND, &[], &vec![2; length]).status, 201);
+    for mut reader in readers {
+        let mut bytes = Vec::new();
+        let _ = reader.read_to_end(&mut bytes);
+        assert!(bytes.len() < length - 1, "{} bytes came", bytes.len());
+    }
+}
+
+/// Those that stall use up the memory for images.
+#[test]
+fn readers_that_stall_do_not_stop_others() {
+    let gallery = Gallery::with(&[]);
+    let cat = picture(1, 7 << 20);
+    assert_eq!(gallery.ask(SEND, &[], &cat).status, 201);
+    let mut stalled: Vec<TcpStream> = (0..40).map(|_| gallery.begin(READ, "", b"")).collect();
+    stalled.iter_mut().for_each(|stream| drop(head_of(stream)));
+    assert!(gallery.ask(READ, &[("Range", "bytes=2000000-2199999")], b"").body == cat[2_000_000..2_200_000]);
+    assert!(gallery.ask(READ, &[], b"").body == cat);
+}
+
+#[test]
+fn events_begin_at_once_and_go_on_after_the_last_id() {
+    let gallery = Gallery::new();
+    let watch = |last: &str, until: &str| {
+        let mut stream =
+            gallery.begin("GET /v1/inboxes/gallery/events?after=0", &format!("Last-Event-ID: {last}\r\n"), b"");
+        let (mut heard, mut piece) = (String::new(), [0; 4096]);
+        while !heard.contains(until) {
+            let read = stream.read(&mut piece).unwrap();
+            assert!(read > 0, "it ended after {heard}");
+            heard.push_str(&String::from_utf8_lossy(&piece[..read]));
+        }
+        heard
+    };
+    let heard = watch("", "retry: 1000\n\n");
+    assert!(heard.contains("x-accel-buffering: no") && heard.contains("no-transform"), "{heard}");
+    for name in ["a%0A%0Adata:", "b"] {
+        gallery.ask(&format!("{SEND}&name={name}"), &[], b"abc");
+    }
+    assert!(!watch("1", "id: 2\n").contains("id: 1\n"));
+    let heard = watch("3", "id: 2\n");
+    assert!(heard.contains("id: 1\n") && heard.contains("never had") && heard.contains(r"a\n\ndata:"), "{heard}");
+    gallery.ask("GET /v1/inboxes/gallery/events", &[("Last-Event-ID", "x")], b"").fails(400, "give a place");
+}
