@@ -49,7 +49,7 @@ use crate::callers::Callers;
 use crate::connections::Server;
 use crate::guard::Guard;
 pub use crate::https::{CertificateError, Certificates};
-use crate::limits::{CONNECTIONS_MAX, PASSED_MAX, SILENCE, THREADS, UPLOADS_MAX, WATCHES_MAX};
+use crate::limits::{CONNECTIONS_MAX, PASSED_MAX, SILENCE, THREADS, WATCHES_MAX};
 use crate::probes::Readiness;
 use crate::problem::Problem;
 pub use crate::relay::MARK as RELAY_MARK;
@@ -125,7 +125,6 @@ struct Door {
     node: Option<NodeId>,
     guard: Guard,
     readiness: Arc<Readiness>,
-    uploads: Semaphore,
     watches: Semaphore,
     resumables: Resumables,
     report: Report,
@@ -155,7 +154,7 @@ pub fn serve_with(listener: TcpListener, gateway: Gateway, settings: Settings) -
     let address = listener.local_addr()?;
     let resumables = Resumables::new(node.map_or(0, |node| node.0), address.port());
     listener.set_nonblocking(true)?;
-    let (uploads, watches) = (Semaphore::new(UPLOADS_MAX), Semaphore::new(WATCHES_MAX));
+    let watches = Semaphore::new(WATCHES_MAX);
     let (certificates, has_keys) = (Arc::new(certificates), options.key.is_some());
     let door = Door {
         callers: Callers::new(options.clone()),
@@ -164,7 +163,6 @@ pub fn serve_with(listener: TcpListener, gateway: Gateway, settings: Settings) -
         spool,
         options,
         node,
-        uploads,
         watches,
         resumables,
         report,

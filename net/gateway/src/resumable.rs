@@ -1,302 +1,414 @@
-//! Uploads that go on after an interruption, as tus 1.0 defines them (https://tus.io), with the extensions creation, termination and
-//! expiration.
+//! Uploads that go on after an interruption, as tus 1.0 defines them (https://tus.io).
 //!
 //! ```text
 //! POST /v1/uploads -> Location      HEAD Location -> how far it is      PATCH Location: more bytes      DELETE Location
 //! ```
-//! The image is sent when its last byte is here, and only its acceptance ends the last `PATCH` well. Until then a complete upload says that
-//! its last byte is missing: to a client, an offset that equals the length means success.
+//! The image is sent when its last byte is here, and only its acceptance ends the last `PATCH` well.
 //!
 //! Uploads live at one gateway. Others relay requests to it, or answer 409 if it is gone: then clients begin again, while 404 would end
 //! their work. With a `key` in the metadata the image cannot arrive twice then.
 
-use std::collections::{BTreeMap, HashMap};
-use std::fs::File;
-use std::os::unix::fs::FileExt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Instant, SystemTime};
+mod checksum;
+mod table;
+mod upload;
+mod wish;
 
-use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::{FromRequestParts, Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{patch, post};
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use axum::routing::any;
+use client::{Client, Receipt};
 use futures_lite::StreamExt;
-use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::Fingerprint;
+use serde_json::{Value, json};
+use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 
-use crate::limits::{RESUMABLE_IDLE, RESUMABLE_MAX};
-use crate::problem::{Path, Problem};
-use crate::send::{Sending, Way};
-use crate::spool::{self, Spooled};
-use crate::{Door, Shared, blocking, guard, relay};
+use self::checksum::{ALGORITHMS, Checksum};
+use self::table::Home;
+pub use self::table::Resumables;
+use self::upload::{Turn, Upload, too_long};
+use self::wish::{Endpoint, Wish, number, single};
+use crate::callers::Caller;
+use crate::limits::RESUMABLE_IDLE;
+use crate::openapi::{Binary, Name, Receivers};
+use crate::problem::{Notes, Path, Problem, Query};
+use crate::send::{Sending, Way, check_plain, receivers_of};
+use crate::{Door, Shared, blocking, guard, relay, spool};
 
 const VERSION: &str = "1.0.0";
+const EXTENSIONS: &str = "creation,creation-with-upload,termination,expiration,checksum";
+const BYTES: &str = "application/offset+octet-stream";
 
-/// The uploads of this gateway.
-pub struct Resumables {
-    home: String, // the beginning of all their names: "NODE.PORT."
-    open: Mutex<HashMap<String, Arc<Upload>>>,
+#[derive(OpenApi)]
+#[openapi(paths(abilities, create))]
+struct OfEndpoint;
+
+#[derive(OpenApi)]
+#[openapi(paths(tell, append, end))]
+struct OfUpload;
+
+/// The routes of this file. They take any method, since a header may name another one.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    let mut endpoints = OfEndpoint::openapi().paths;
+    let mut with_slash = endpoints.paths["/v1/uploads"].clone();
+    [&mut with_slash.post, &mut with_slash.options].into_iter().flatten().for_each(|same| same.operation_id = None);
+    endpoints.paths.insert("/v1/uploads/".to_owned(), with_slash);
+    let router = OpenApiRouter::new().routes((Vec::new(), endpoints, any(on_endpoint)));
+    router.routes((Vec::new(), OfUpload::openapi().paths, any(on_upload)))
 }
 
-struct Upload {
-    token: Option<String>,
-    sending: BTreeMap<String, String>, // its metadata
-    length: u64,
-    used: Mutex<Instant>,
-    state: tokio::sync::Mutex<Progress>, // held by the request that adds bytes
+async fn on_endpoint(State(door): Shared, notes: Notes, request: Request) -> Response {
+    stamped(match method_of(&request, "OPTIONS, POST") {
+        Ok(Method::OPTIONS) => abilities(),
+        Ok(_) => create(door, &notes, request).await.into_response(),
+        Err(refusal) => *refusal,
+    })
 }
 
-struct Progress {
-    file: Option<Arc<File>>, // until the image is accepted
-    received: Fingerprint,   // of the bytes so far
+async fn on_upload(State(door): Shared, name: Result<Path<String>, Problem>, request: Request) -> Response {
+    stamped(match (method_of(&request, "DELETE, HEAD, OPTIONS, PATCH"), name) {
+        (Ok(Method::OPTIONS), _) => abilities(),
+        (Ok(method), Ok(Path(name))) => go_on(door, method, name, request).await.into_response(),
+        (Ok(_), Err(problem)) => problem.into_response(),
+        (Err(refusal), _) => *refusal,
+    })
 }
 
-impl Resumables {
-    /// `node` is 0 for a gateway without one.
-    pub fn new(node: u64, port: u16) -> Resumables {
-        Resumables { home: format!("{node}.{port}."), open: Mutex::default() }
+/// The method that a request means, if it is `allowed` and the request is of our version of tus.
+fn method_of(request: &Request, allowed: &'static str) -> Result<Method, Box<Response>> {
+    let headers = request.headers();
+    let named = single(headers, "x-http-method-override").map_err(IntoResponse::into_response)?;
+    let meant = named.unwrap_or(request.method().as_str());
+    let Some(method) = allowed.split(", ").find(|known| known.eq_ignore_ascii_case(meant)) else {
+        let problem = Problem::new(StatusCode::METHOD_NOT_ALLOWED, format!("this resource knows only {allowed}"));
+        return Err(Box::new(([(header::ALLOW, allowed)], problem).into_response()));
+    };
+    if method != "OPTIONS" && headers.get("tus-resumable").is_none_or(|version| version != VERSION) {
+        let text = format!("expected the header Tus-Resumable: {VERSION}");
+        return Err(Box::new(Problem::new(StatusCode::PRECONDITION_FAILED, text).into_response()));
     }
+    Ok(method.parse().expect("the callers name methods"))
+}
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<Upload>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+/// Adds what every answer has.
+fn stamped(mut response: Response) -> Response {
+    for (name, value) in [("tus-resumable", VERSION), ("tus-version", VERSION), ("cache-control", "no-store")] {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
+    response
+}
 
-    fn add(&self, upload: Upload) -> Result<String, Problem> {
-        let random = || getrandom::u64().map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error));
-        let name = format!("{}{:016x}{:016x}", self.home, random()?, random()?);
-        let mut open = self.lock();
-        open.retain(|_, upload| upload.idle_since().elapsed() < RESUMABLE_IDLE);
-        if open.len() >= RESUMABLE_MAX {
-            // Those that are accepted only stay for clients that ask again.
-            open.retain(|_, upload| !matches!(upload.state.try_lock(), Ok(progress) if progress.file.is_none()));
+/// Which version and extensions of tus this server knows
+#[utoipa::path(options, path = "/v1/uploads", tag = "uploads", operation_id = "upload_abilities", responses(
+    (status = 204, description = "What the server knows.", headers(
+        ("Tus-Version" = String), ("Tus-Extension" = String), ("Tus-Checksum-Algorithm" = String),
+    )),
+))]
+fn abilities() -> Response {
+    (StatusCode::NO_CONTENT, [("tus-extension", EXTENSIONS), ("tus-checksum-algorithm", ALGORITHMS)]).into_response()
+}
+
+/// Begin a resumable upload by tus 1.0
+///
+/// The sender and the receivers stand in the metadata or in the query. The body may have the first bytes.
+#[utoipa::path(post, path = "/v1/uploads", tag = "uploads", operation_id = "create_upload",
+    params(
+        ("Tus-Resumable" = String, Header, pattern = r"^1\.0\.0$"),
+        ("Upload-Length" = u64, Header, minimum = 1, description = "Bytes of the whole image."),
+        ("Upload-Metadata" = Option<String>, Header, nullable = false,
+            description = "Pairs of a key and a value in base64, with commas between them: `from`, `to`, `filename`, the idempotency `key`, and the `checksum` of the whole image as in a receipt."),
+        ("from" = Option<Name>, Query, nullable = false, description = "The sender."),
+        ("to" = Option<Receivers>, Query, nullable = false, description = "The receivers, with commas between them."),
+    ),
+    request_body(content = Option<Binary>, content_type = "application/offset+octet-stream"),
+    responses((status = 201, description = "The upload exists. The image is accepted once the offset equals the length.", headers(
+        ("Location" = String, description = "The upload. Resolve it against the address of this request."),
+        ("Upload-Offset" = u64), ("Upload-Length" = u64), ("Upload-Expires" = String),
+        ("Heliograph-Receipt" = String, description = "`pending`, or the receipt as JSON."),
+    ))),
+)]
+async fn create(door: Arc<Door>, notes: &Notes, request: Request) -> Result<Response, Problem> {
+    let (mut head, body) = request.into_parts();
+    let token = guard::token(&head.headers)?;
+    let caller = door.callers.of(token.clone())?;
+    let sum = checked(&mut head.headers)?;
+    let Query(endpoint) = Query::<Endpoint>::from_request_parts(&mut head, &()).await?;
+    let wish = Wish::read(&head.headers, endpoint, notes)?;
+    let name = door.resumables.new_name()?;
+    check_wish(&caller, &wish, &name).await?;
+    if number(&head.headers, "upload-offset")?.is_some_and(|offset| offset > 0) {
+        return Err(Problem::bad("a new upload begins at 0: leave Upload-Offset out"));
+    }
+    let body = if has_bytes(&head.headers) { body } else { nothing(body).await? };
+    let (folder, length) = (door.spool.clone(), wish.length);
+    let made = blocking(move || Ok((spool::file(&folder, length)?, rustix::fs::statvfs(&folder)?)));
+    let (file, disk) = made.await?.map_err(spool::no_room)?;
+    let client = token.clone().filter(|_| caller.has_key()).map_or(wish.from.clone(), |token| token.to_lowercase());
+    let upload = Arc::new(Upload::new(token, wish, file));
+    let turn = upload.take_over().await?;
+    door.resumables.add(&name, client, upload.clone(), disk.f_bavail.saturating_mul(disk.f_frsize))?;
+    let visit = Visit { door, caller, name, upload };
+    let (turn, outcome) = visit.add(turn, body, sum).await?;
+    // After a failure of the cluster the image may still arrive. The client finds out with this upload's last byte.
+    if let Some(problem) = outcome.err().filter(|problem| problem.status.is_client_error()) {
+        visit.door.resumables.remove(&visit.name);
+        return Err(problem);
+    }
+    let place = [(header::LOCATION, location(&head, &visit.name))];
+    Ok((StatusCode::CREATED, place, expiry(), visit.report(&turn)).into_response())
+}
+
+/// The cluster says now, and not after hours, whether this may be sent. It decides again when the image is whole.
+async fn check_wish(caller: &Arc<Caller>, wish: &Wish, name: &str) -> Result<(), Problem> {
+    let way = way(caller.clone(), wish, name).await?;
+    way.check_length(wish.length)?;
+    if caller.has_key() {
+        way.check_sender().await?;
+    }
+    way.check_receivers().await?;
+    let (caller, to) = (caller.clone(), receivers_of(&wish.to)?);
+    let check_registered = move |receiver: &String| match caller.ask(|client| client.inbox(receiver)) {
+        // A key that may only send is told no more than that the inbox is there.
+        Err(problem) if problem.status != StatusCode::FORBIDDEN => Err(problem),
+        _ => Ok(()),
+    };
+    blocking(move || to.iter().try_for_each(check_registered)).await?
+}
+
+/// Without a key of its own, the upload has its name as one: so at least this gateway sends it once.
+async fn way(caller: Arc<Caller>, wish: &Wish, name: &str) -> Result<Way, Problem> {
+    let sending = Sending { from: wish.from.clone(), to: wish.to.clone(), name: wish.name.clone() };
+    Way::open(caller, sending, Some(wish.key.as_deref().unwrap_or(name).to_owned())).await
+}
+
+/// Where a new upload is.
+///
+/// A proxy may have removed a prefix from the path, and only a relative address keeps that. Clients that reach the gateway directly get
+/// the whole path, since programs append it to the gateway's address. An endpoint with a final slash always gets a relative one.
+fn location(head: &Parts, name: &str) -> String {
+    let text = |name| head.headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
+    let is_of_proxy =
+        |name: &str| ["forwarded", "via", "x-real-ip"].contains(&name) || name.starts_with("x-forwarded-");
+    let page = text(header::ORIGIN).and_then(|origin| origin.split_once("://")).map(|(_, host)| host);
+    // With its default settings, nginx shows itself only by the version and by another host than the page's.
+    let is_proxied = head.version == Version::HTTP_10
+        || head.headers.keys().any(|name| is_of_proxy(name.as_str()))
+        || page.is_some_and(|page| Some(page) != text(header::HOST));
+    match head.uri.path().ends_with('/') {
+        true => name.to_owned(),
+        false if is_proxied => format!("uploads/{name}"),
+        false => format!("/v1/uploads/{name}"),
+    }
+}
+
+/// Serves a request for an upload, here or at the gateway where it lives.
+async fn go_on(door: Arc<Door>, method: Method, name: String, request: Request) -> Result<Response, Problem> {
+    let token = guard::token(request.headers())?;
+    let caller = door.callers.of(token.clone())?;
+    match door.resumables.home_of(&name) {
+        Some(Home::Here) => {}
+        Some(Home::Node(node)) => return relay::pass(caller, node, request).await,
+        Some(Home::Lone) => {
+            let text = "this upload lives at a gateway without a node, and continues only there: begin a new one";
+            return Err(Problem::new(StatusCode::CONFLICT, text));
         }
-        if open.len() >= RESUMABLE_MAX {
-            return Err(Problem::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "too many uploads are unfinished here; try again",
-            ));
+        None => return Err(Problem::new(StatusCode::NOT_FOUND, "there is no such upload")),
+    }
+    let upload = door.resumables.find(&name).filter(|upload| upload.token == token).ok_or_else(|| ended(&method))?;
+    if caller.has_key() {
+        // The key may have been revoked since the upload began.
+        let caller = caller.clone();
+        blocking(move || caller.ask(Client::status)).await??;
+    }
+    let visit = Visit { door, caller, name, upload };
+    match method {
+        Method::DELETE => end(&visit).await,
+        Method::HEAD => tell(&visit).await,
+        _ => {
+            let answer = append(&visit, request).await;
+            visit.upload.touch();
+            Ok((expiry(), answer).into_response())
         }
-        open.insert(name.clone(), Arc::new(upload));
-        Ok(name)
     }
 }
 
-impl Upload {
-    fn idle_since(&self) -> Instant {
-        *self.used.lock().unwrap_or_else(PoisonError::into_inner)
+/// How far an upload is; ends earlier requests for it
+#[utoipa::path(head, path = "/v1/uploads/{name}", tag = "uploads", operation_id = "find_upload",
+    params(("name" = String, Path), ("Tus-Resumable" = String, Header, pattern = r"^1\.0\.0$")),
+    responses((status = 200, description = "The image is accepted if the offset equals the length.", headers(
+        ("Upload-Offset" = u64), ("Upload-Length" = u64), ("Upload-Metadata" = String), ("Upload-Expires" = String),
+        ("Heliograph-Receipt" = String, description = "`pending`, or the receipt as JSON."),
+    ))),
+)]
+async fn tell(visit: &Visit) -> Result<Response, Problem> {
+    let turn = visit.take_over(&Method::HEAD).await?;
+    let metadata = visit.upload.wish.metadata.clone().map(|metadata| [("upload-metadata", metadata)]);
+    Ok((StatusCode::OK, expiry(), metadata, visit.report(&turn), ()).into_response())
+}
+
+/// Add bytes to an upload, at any node; the last ones are answered once the image is accepted
+///
+/// After 409, ask with HEAD how far the upload is; if that fails, begin a new one. Clients without this method use POST and
+/// `X-HTTP-Method-Override: PATCH`.
+#[utoipa::path(patch, path = "/v1/uploads/{name}", tag = "uploads", operation_id = "append_to_upload",
+    params(
+        ("name" = String, Path),
+        ("Tus-Resumable" = String, Header, pattern = r"^1\.0\.0$"),
+        ("Upload-Offset" = u64, Header, description = "Where the bytes belong: the offset of the last answer."),
+        ("Upload-Checksum" = Option<String>, Header, nullable = false,
+            description = "An algorithm, a space, and the body's sum in base64. Other bytes get 460."),
+    ),
+    request_body(content = Binary, content_type = "application/offset+octet-stream"),
+    responses((status = 204, description = "The image is accepted if the offset equals the length.", headers(
+        ("Upload-Offset" = u64), ("Upload-Length" = u64), ("Upload-Expires" = String),
+        ("Heliograph-Receipt" = String, description = "`pending`, or the receipt as JSON."),
+    ))),
+)]
+async fn append(visit: &Visit, request: Request) -> Result<Response, Problem> {
+    let (Parts { mut headers, .. }, body) = request.into_parts();
+    let (sum, wish) = (checked(&mut headers)?, &visit.upload.wish);
+    if !has_bytes(&headers) {
+        return Err(wrong_type());
+    }
+    if number(&headers, "upload-length")?.is_some_and(|length| length != wish.length) {
+        return Err(Problem::bad(format!("the upload has {} bytes: another length needs a new one", wish.length)));
+    }
+    if headers.get("upload-metadata").is_some_and(|metadata| Some(metadata) != wish.metadata.as_ref()) {
+        return Err(Problem::bad("Upload-Metadata cannot be changed: other metadata needs a new upload"));
+    }
+    let given = number(&headers, "upload-offset")?.ok_or_else(|| Problem::bad("expected the header Upload-Offset"))?;
+    let turn = visit.take_over(&Method::PATCH).await?;
+    if given != turn.offset() {
+        let text = format!("the next byte is {}: the header Upload-Offset must say so", turn.offset());
+        return Err(Problem::new(StatusCode::CONFLICT, text));
+    }
+    let (turn, outcome) = visit.add(turn, body, sum).await?;
+    outcome.map(|()| (StatusCode::NO_CONTENT, visit.report(&turn)).into_response())
+}
+
+/// End an upload; an image that is accepted is still delivered
+#[utoipa::path(delete, path = "/v1/uploads/{name}", tag = "uploads", operation_id = "end_upload",
+    params(("name" = String, Path), ("Tus-Resumable" = String, Header, pattern = r"^1\.0\.0$")),
+    responses((status = 204, description = "The upload is gone.")),
+)]
+async fn end(visit: &Visit) -> Result<Response, Problem> {
+    let _turn = visit.take_over(&Method::DELETE).await?;
+    visit.door.resumables.remove(&visit.name);
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// A request at the upload that it is for.
+#[derive(Clone)]
+struct Visit {
+    door: Arc<Door>,
+    caller: Arc<Caller>,
+    name: String,
+    upload: Arc<Upload>,
+}
+
+impl Visit {
+    async fn take_over(&self, method: &Method) -> Result<Turn, Problem> {
+        let turn = self.upload.take_over().await?;
+        // An earlier request may have ended it meanwhile.
+        self.door.resumables.find(&self.name).map(|_| turn).ok_or_else(|| ended(method))
     }
 
-    /// How far the client should think it is.
-    fn offset(&self, progress: &Progress) -> u64 {
-        match progress.file {
-            Some(_) => progress.received.length.min(self.length - 1),
-            None => self.length,
+    /// Adds a body, and sends the image if it is whole then. That goes on whatever becomes of the request, so the next one finds the outcome.
+    async fn add(
+        &self,
+        mut turn: Turn,
+        body: Body,
+        sum: Option<Checksum>,
+    ) -> Result<(Turn, Result<(), Problem>), Problem> {
+        let visit = self.clone();
+        let adding = tokio::spawn(async move {
+            let outcome = visit.append_and_send(&mut turn, body, sum).await;
+            (turn, outcome)
+        });
+        let failed =
+            |_| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the request failed; the log of the node says why");
+        adding.await.map_err(failed)
+    }
+
+    async fn append_and_send(&self, turn: &mut Turn, body: Body, sum: Option<Checksum>) -> Result<(), Problem> {
+        let wish = &self.upload.wish;
+        if body.size_hint().lower() > wish.length - turn.offset() {
+            return Err(too_long(wish.length));
         }
+        let Some(image) = turn.append(body, sum).await? else { return Ok(()) };
+        if wish.checksum.is_some_and(|expected| expected != image.fingerprint.checksum) {
+            self.door.resumables.remove(&self.name);
+            return Err(Problem::bad("the image does not match the checksum in its metadata: begin a new upload"));
+        }
+        turn.on_accepted(way(self.caller.clone(), wish, &self.name).await?.send(image).await?);
+        Ok(())
     }
 
-    fn headers(&self, offset: u64) -> [(HeaderName, String); 5] {
-        *self.used.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+    /// The headers that tell the client how far the upload is.
+    fn report(&self, turn: &Turn) -> [(&'static str, String); 3] {
+        let wish = &self.upload.wish;
+        // If a later request waits, nobody reads this answer.
+        if wish.is_told_once && turn.offset() == wish.length && turn.is_newest() {
+            self.door.resumables.remove(&self.name);
+        }
+        let receipt = turn.receipt().map_or("pending".to_owned(), |receipt| receipt_of(receipt).to_string());
         [
-            (HeaderName::from_static("tus-resumable"), VERSION.to_owned()),
-            (HeaderName::from_static("upload-offset"), offset.to_string()),
-            (HeaderName::from_static("upload-length"), self.length.to_string()),
-            (HeaderName::from_static("upload-expires"), httpdate::fmt_http_date(SystemTime::now() + RESUMABLE_IDLE)),
-            (header::CACHE_CONTROL, "no-store".to_owned()),
+            ("upload-offset", turn.offset().to_string()),
+            ("upload-length", wish.length.to_string()),
+            ("heliograph-receipt", receipt),
         ]
     }
 }
 
-/// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
-    OpenApiRouter::new()
-        .route("/v1/uploads", post(create).options(abilities))
-        .route("/v1/uploads/{name}", patch(go_on).delete(go_on).head(go_on))
+fn receipt_of(receipt: &Receipt) -> Value {
+    let Fingerprint { length, checksum } = receipt.fingerprint;
+    json!({ "image": receipt.image.to_string(), "record": receipt.index.0, "bytes": length, "checksum": format!("{checksum:016x}") })
 }
 
-/// `OPTIONS /v1/uploads`: what this server can do.
-pub async fn abilities() -> Response {
-    let headers =
-        [("tus-resumable", VERSION), ("tus-version", VERSION), ("tus-extension", "creation,termination,expiration")];
-    (StatusCode::NO_CONTENT, headers).into_response()
+/// Refuses headers about the body that we cannot honour, and returns its checksum.
+fn checked(headers: &mut HeaderMap) -> Result<Option<Checksum>, Problem> {
+    if headers.contains_key("upload-concat") {
+        return Err(Problem::bad(
+            "Upload-Concat is not supported: send the image as one upload, without parallelUploads",
+        ));
+    }
+    if headers.contains_key("upload-defer-length") {
+        return Err(Problem::bad("Upload-Defer-Length is not supported: give Upload-Length when the upload begins"));
+    }
+    let sum = Checksum::take(headers)?;
+    check_plain(headers).map(|()| sum)
 }
 
-/// `POST /v1/uploads`: begins an upload.
-pub async fn create(State(door): Shared, headers: HeaderMap) -> Result<Response, Problem> {
-    check_version(&headers)?;
-    let token = guard::token(&headers)?;
-    let Some(length) = number(&headers, "upload-length").filter(|length| *length > 0) else {
-        return Err(Problem::bad("expected the header Upload-Length, at least 1"));
-    };
-    let sending = metadata(headers.get("upload-metadata"))?;
-    // The cluster says now, and not after hours, whether this may be sent.
-    let way = way(&door, token.clone(), &sending, None).await?;
-    way.check_length(length)?;
-    way.check_receivers().await?;
-    let folder = door.spool.clone();
-    let file = blocking(move || spool::file(&folder, length)).await?.map_err(spool::no_room)?;
-    let received = Fingerprint { length: 0, checksum: CRC64_EMPTY };
-    let state = tokio::sync::Mutex::new(Progress { file: Some(Arc::new(file)), received });
-    let upload = Upload { token, sending, length, used: Mutex::new(Instant::now()), state };
-    let shown = upload.headers(0);
-    let name = door.resumables.add(upload)?;
-    let place = [(header::LOCATION, format!("/v1/uploads/{name}"))];
-    Ok((StatusCode::CREATED, shown, place).into_response())
+/// Whether the body is declared as bytes of an upload.
+fn has_bytes(headers: &HeaderMap) -> bool {
+    let is_ours = |kind: &str| kind.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case(BYTES));
+    single(headers, "content-type").is_ok_and(|kind| kind.is_some_and(is_ours))
 }
 
-/// `HEAD`, `PATCH` and `DELETE` of an upload, here or at the gateway where it lives.
-pub async fn go_on(State(door): Shared, Path(name): Path<String>, request: Request) -> Result<Response, Problem> {
-    check_version(request.headers())?;
-    let token = guard::token(request.headers())?;
-    if !name.starts_with(&door.resumables.home) {
-        return relay::pass(&door, token, &name, request).await;
-    }
-    let found = door.resumables.lock().get(&name).filter(|upload| upload.token == token).cloned();
-    let Some(upload) = found else {
-        // Who was in the middle of it begins again.
-        let status = if request.method() == Method::PATCH { StatusCode::CONFLICT } else { StatusCode::NOT_FOUND };
-        return Err(Problem::new(status, "this upload has ended, or its node was restarted: begin a new one"));
-    };
-    let caller = door.callers.of(token.clone())?;
-    if caller.has_key() {
-        // The key may have been revoked since the upload began.
-        blocking(move || caller.ask(client::Client::status)).await??;
-    }
-    if request.method() == Method::DELETE {
-        door.resumables.lock().remove(&name);
-        return Ok((StatusCode::NO_CONTENT, [("tus-resumable", VERSION)]).into_response());
-    }
-    let Ok(mut progress) = upload.state.try_lock() else {
-        return Err(Problem::new(StatusCode::LOCKED, "another request adds to this upload; try again"));
-    };
-    if request.method() == Method::HEAD {
-        return Ok((StatusCode::OK, upload.headers(upload.offset(&progress))).into_response());
-    }
-    append(&upload, &mut progress, request).await?;
-    if let Some(file) = progress.file.as_ref().filter(|_| progress.received.length == upload.length) {
-        let Ok(_permit) = door.uploads.try_acquire() else {
-            return Err(Problem::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "too many images are being sent here; try again",
-            ));
-        };
-        let file = file.try_clone().map_err(spool::no_room)?;
-        // Without a key of its own, the upload has its name as one: so at least this gateway sends it once.
-        let way = way(&door, token, &upload.sending, Some(name)).await?;
-        way.send(Spooled::of_file(file, progress.received)?).await?;
-        progress.file = None;
-    }
-    Ok((StatusCode::NO_CONTENT, upload.headers(upload.offset(&progress))).into_response())
-}
-
-/// Adds the body to the file.
-async fn append(upload: &Upload, progress: &mut Progress, request: Request) -> Result<(), Problem> {
-    let headers = request.headers();
-    if headers.get(header::CONTENT_TYPE).is_none_or(|kind| kind != "application/offset+octet-stream") {
-        let text = "expected the Content-Type application/offset+octet-stream";
-        return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
-    }
-    let offset = upload.offset(progress);
-    if number(headers, "upload-offset") != Some(offset) {
-        let text = format!("the next byte is {offset}: the header Upload-Offset must say so");
-        return Err(Problem::new(StatusCode::CONFLICT, text));
-    }
-    // The last byte of a complete upload only comes again to ask for its acceptance.
-    let mut known = progress.received.length - offset;
-    let mut pieces = Body::into_data_stream(request.into_body());
-    let Some(file) = progress.file.clone() else { return Ok(()) };
-    while let Some(piece) = pieces.next().await {
-        let mut piece = piece.map_err(|error| Problem::bad(format!("the rest did not arrive: {error}")))?;
-        let skipped = known.min(piece.len() as u64);
-        known -= skipped;
-        let piece = piece.split_off(skipped as usize);
-        let (at, length) = (progress.received.length, piece.len() as u64);
-        if at + length > upload.length {
-            return Err(Problem::bad(format!("the upload has {} bytes, and more came", upload.length)));
-        }
-        let checksum = crc64_combine(progress.received.checksum, crc64(&piece), length);
-        let file = file.clone();
-        blocking(move || file.write_all_at(&piece, at)).await?.map_err(spool::no_room)?;
-        progress.received = Fingerprint { length: at + length, checksum };
-    }
-    Ok(())
-}
-
-async fn way(
-    door: &Door,
-    token: Option<String>,
-    metadata: &BTreeMap<String, String>,
-    name: Option<String>,
-) -> Result<Way, Problem> {
-    let text = |key: &str| metadata.get(key).cloned();
-    let needed = |key: &str| {
-        text(key).ok_or_else(|| Problem::bad(format!("the header Upload-Metadata must have {key:?}, in base64")))
-    };
-    let file_name = text("filename").or_else(|| text("name")).unwrap_or_default();
-    let sending = Sending { from: needed("from")?, to: needed("to")?, name: file_name };
-    let key = name.map(|name| text("key").unwrap_or(name));
-    Way::open(door.callers.of(token)?, sending, key).await
-}
-
-fn check_version(headers: &HeaderMap) -> Result<(), Problem> {
-    match headers.get("tus-resumable") {
-        Some(version) if version == VERSION => Ok(()),
-        _ => {
-            Err(Problem::new(StatusCode::PRECONDITION_FAILED, format!("expected the header Tus-Resumable: {VERSION}")))
-        }
+/// Checks that a body of another type is empty.
+async fn nothing(body: Body) -> Result<Body, Problem> {
+    match body.into_data_stream().find(|piece| !piece.as_ref().is_ok_and(|piece| piece.is_empty())).await {
+        Some(_) => Err(wrong_type()),
+        None => Ok(Body::empty()),
     }
 }
 
-fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
-    headers.get(name)?.to_str().ok()?.parse().ok()
+fn wrong_type() -> Problem {
+    Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("expected the Content-Type {BYTES}"))
 }
 
-/// Pairs of a name and a value in base64, separated by commas.
-fn metadata(header: Option<&HeaderValue>) -> Result<BTreeMap<String, String>, Problem> {
-    let malformed = || {
-        Problem::bad("the header Upload-Metadata has pairs of a name and a value in base64, and commas between them")
-    };
-    let text = header.map_or(Ok(""), HeaderValue::to_str).map_err(|_| malformed())?;
-    let pair = |pair: &str| {
-        let (name, value) = pair.trim().split_once(' ').unwrap_or((pair.trim(), ""));
-        let value = BASE64_STANDARD.decode(value.trim()).ok().and_then(|value| String::from_utf8(value).ok());
-        value.map(|value| (name.to_owned(), value)).ok_or_else(malformed)
-    };
-    text.split(',').filter(|part| !part.trim().is_empty()).map(pair).collect()
+/// Who was in the middle of it begins again.
+fn ended(method: &Method) -> Problem {
+    let status = if method == Method::PATCH { StatusCode::CONFLICT } else { StatusCode::NOT_FOUND };
+    Problem::new(status, "this upload has ended, or its node was restarted: begin a new one")
 }
 
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn metadata_is_pairs_in_base64() {
-        let read = |text: &str| metadata(Some(&HeaderValue::from_str(text).unwrap()));
-        let found = read("filename QsOkdW1lLmpwZw==,to Z2FsbGVyeQ==, is_confidential").unwrap();
-        let values = ["filename", "to", "is_confidential", "from"].map(|name| found.get(name).map(String::as_str));
-        assert_eq!(values, [Some("Bäume.jpg"), Some("gallery"), Some(""), None]);
-        assert!(metadata(None).unwrap().is_empty());
-        assert!(read("filename ???").is_err());
-    }
-
-    #[test]
-    fn accepted_uploads_make_room_for_new_ones() {
-        let resumables = Resumables::new(1, 7480);
-        let upload = |is_accepted: bool| {
-            let file = (!is_accepted).then(|| Arc::new(tempfile::tempfile().unwrap()));
-            let state = tokio::sync::Mutex::new(Progress { file, received: Fingerprint { length: 0, checksum: 0 } });
-            Upload { token: None, sending: BTreeMap::new(), length: 1, used: Mutex::new(Instant::now()), state }
-        };
-        for _ in 1..RESUMABLE_MAX {
-            assert!(resumables.add(upload(true)).unwrap().starts_with("1.7480."));
-        }
-        let unfinished = resumables.add(upload(false)).unwrap();
-        resumables.add(upload(false)).unwrap();
-        let open = resumables.lock();
-        assert!(open.len() == 2 && open.contains_key(&unfinished));
-    }
+fn expiry() -> [(&'static str, String); 1] {
+    [("upload-expires", httpdate::fmt_http_date(SystemTime::now() + RESUMABLE_IDLE))]
 }

@@ -11,3 +11,4 @@ mod server;
 #[allow(dead_code)] // The other process tests use the rest.
 #[path = "../cases/setup.rs"]
 mod setup;
+mod tus;
