@@ -19,6 +19,7 @@ mod pictures;
 mod runs;
 mod slow;
 mod soak;
+mod uploads;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -124,6 +125,7 @@ const SCENARIOS: &[Scenario] = &[
     fast("wildcard-join", addresses::wildcard_join),
     fast("new-addresses", addresses::new_addresses),
     fast("one-port", addresses::one_port),
+    fast("tus-relay", uploads::tus_relay),
 ];
 const SOAK: Scenario = fast("soak", soak::soak);
 
