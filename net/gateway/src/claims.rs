@@ -32,6 +32,7 @@ use utoipa_axum::routes;
 
 use crate::callers::Caller;
 use crate::limits::WATCH_EVERY;
+use crate::openapi::Name;
 use crate::problem::{Path, Problem, Query};
 use crate::viewer::{Meant, Viewer};
 use crate::{Door, Shared, guard};
@@ -73,7 +74,7 @@ impl Fill {
 #[utoipa::path(
     post, path = "/v1/inboxes/{name}/claim", tag = "images",
     params(
-        ("name" = String, Path, description = "The receiver.", pattern = "^[A-Za-z0-9._-]+$"),
+        ("name" = Name, Path, description = "The receiver."),
         ("inbox" = Option<String>, Query, nullable = false, description = "The id of the inbox that is meant; 409 if the name has another."),
     ),
     responses((status = 200, description = "Server-sent events.", content_type = "text/event-stream", body = String)),

@@ -9,6 +9,7 @@
 //! Bounds: clients and the time that they may stay silent (`connections`), memory for bodies (`spool`), keys (`callers`).
 
 mod callers;
+mod claims;
 mod cluster;
 mod connections;
 mod console;
@@ -227,6 +228,7 @@ fn routes(door: Arc<Door>) -> Router {
         .merge(inboxes::routes())
         .merge(read::routes())
         .merge(events::routes())
+        .merge(claims::routes())
         .merge(resumable::routes())
         .merge(cluster::routes())
         .merge(probes::routes())

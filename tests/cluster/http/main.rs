@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod bodies;
+mod claims;
 mod forms;
 mod ground;
 mod images;
