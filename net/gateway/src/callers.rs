@@ -1,5 +1,6 @@
 //! Who asks: each key has its own connections to the cluster, which judges what that key may do.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -8,10 +9,11 @@ use axum::http::StatusCode;
 use client::credentials::TOKEN_BYTES;
 use client::{Client, ClientError, KeySource, Options, Sender};
 use proto::limits::IMAGE_BYTES_MAX;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::blocking;
-use crate::limits::{CALLERS_MAX, CLIENTS_IDLE_MAX, LIMIT_KEPT, PATIENCE, SENDER_IDLE, SENDERS_MAX};
+use crate::limits::{CALLERS_MAX, CLIENTS_IDLE_MAX, LIMIT_KEPT, PATIENCE, SENDER_IDLE, SENDERS_MAX, TURN};
 use crate::problem::Problem;
 
 /// All who asked lately.
@@ -27,6 +29,7 @@ pub struct Caller {
     senders: Mutex<Vec<Known>>,                        // the one used last at the end
     clients: Mutex<Vec<(Client, Option<KeySource>)>>,  // each with the key that it connects with
     limit: tokio::sync::Mutex<Option<(Instant, u64)>>, // the largest image, and when the cluster told it
+    turns: Semaphore,                                  // a permit for each question that has just begun
     is_admitted: AtomicBool,                           // whether the cluster has ever answered it
 }
 
@@ -80,7 +83,8 @@ impl Callers {
         };
         let options = self.options.clone();
         let (senders, clients, limit, is_admitted) = Default::default();
-        let caller = Arc::new(Caller { options, key, senders, clients, limit, is_admitted });
+        let turns = Semaphore::new(CLIENTS_IDLE_MAX);
+        let caller = Arc::new(Caller { options, key, senders, clients, limit, turns, is_admitted });
         if known.len() >= CALLERS_MAX {
             // Made-up tokens replace each other, and not the keys that are in use.
             let stranger = known.iter().position(|(_, caller)| !caller.is_admitted.load(Ordering::Relaxed));
@@ -131,6 +135,22 @@ impl Caller {
             clients.push((client, key));
         }
         Ok(answer?)
+    }
+
+    /// Asks on a thread for that. A crowd takes turns on the connections that are kept, instead of making a thread and a connection
+    /// each. A question that is slow gives up its turn, so that others do not wait with it.
+    pub async fn ask_in_turn<T: Send + 'static>(
+        self: &Arc<Caller>,
+        ask: impl FnOnce(&mut Client) -> Result<T, ClientError> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let (turn, caller) = (self.turns.acquire().await, self.clone());
+        let mut answer = pin!(blocking(move || caller.ask(ask)));
+        let early = timeout(TURN, &mut answer).await;
+        drop(turn);
+        match early {
+            Ok(answer) => answer?,
+            Err(_) => answer.await?,
+        }
     }
 
     /// The largest image that the cluster accepts. Fails if it does not admit the key. Requests that come together share one question.

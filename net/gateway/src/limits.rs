@@ -60,8 +60,10 @@ pub const RELAY_PATIENCE: Duration = Duration::from_secs(2);
 pub const CALLERS_MAX: usize = 64;
 /// Senders that are remembered for each key.
 pub const SENDERS_MAX: usize = 64;
-/// Idle connections for questions that are kept for each key.
-pub const CLIENTS_IDLE_MAX: usize = 8;
+/// Idle connections for questions that are kept for each key. So many of its questions have their turn at the same time.
+pub const CLIENTS_IDLE_MAX: usize = 16;
+/// A question that takes longer lets the next one begin.
+pub const TURN: Duration = Duration::from_millis(250);
 /// How long a request waits for the cluster.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 /// How long the cluster's limit for images is remembered.

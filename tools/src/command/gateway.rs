@@ -41,6 +41,8 @@ struct Port<'a> {
 
 /// Runs until stopped.
 pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
+    // Huge pages help a node's disk. Here they would only round up the memory of each thread. A failure costs nothing else.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     let options = connect::options(&arguments.nodes)?;
     let is_over = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
