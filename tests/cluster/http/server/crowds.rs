@@ -1,4 +1,4 @@
-//! A gateway that has as many connections as it may have.
+//! A gateway that has as many connections or keys as it may have.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -31,4 +31,20 @@ fn full_gateway_says_so_and_replaces_those_that_stall() {
     });
     assert_eq!(bytes_until_closed(&mut stalled), 0);
     assert_eq!(exchange(&mut moving, vec![b'x'; 10_000 - sent]).status, 201);
+}
+
+#[test]
+fn unknown_tokens_do_not_end_the_session_of_a_valid_one() {
+    let site = Site::start(1, |_| Vec::new());
+    let mut stream = connect(site.doors[0]);
+    let mut session = || {
+        let receipt = exchange(&mut stream, site.post("localhost", 7, "") + "picture").json();
+        receipt["image"].as_str().unwrap().split_once('.').unwrap().0.to_owned()
+    };
+    let first = session();
+    for token in 0..70 {
+        let request = format!("GET /metrics HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token:064}\r\n\r\n");
+        assert_eq!(exchange(&mut connect(site.doors[0]), request).status, 403);
+    }
+    assert_eq!(session(), first);
 }

@@ -1,7 +1,8 @@
 //! Probes and metrics come from the node's own knowledge.
 
+use std::io::{Read, Write};
 use std::net::SocketAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::site::{Site, connect, exchange, until};
 use crate::ground::Judge;
@@ -21,6 +22,14 @@ fn status(door: SocketAddr, request: &str) -> u16 {
     exchange(&mut connect(door), request).status
 }
 
+/// Kubernetes waits for one second.
+fn succeeds_in_time(door: SocketAddr, request: &str) -> bool {
+    let (mut stream, mut start) = (connect(door), [0; 12]);
+    stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+    stream.write_all(request.as_bytes()).unwrap();
+    stream.read_exact(&mut start).is_ok() && start.ends_with(b" 200")
+}
+
 #[test]
 fn probe_tells_of_its_own_node() {
     let mut site = Site::start(3, |_| vec!["--https-only".to_owned()]);
@@ -30,10 +39,10 @@ fn probe_tells_of_its_own_node() {
     let door = |number: u64| site.doors[number as usize - 1];
     let (of_leader, of_other) = (door(leader), door(other));
     site.cluster.process(silent).pause().unwrap();
-    // A probe waits for less time than it takes to give up a silent node. So none of them succeeds if it asks that one.
+    // It takes longer to give up a silent node than a probe waits. So no attempt succeeds if that node is asked.
     for door in [of_leader, of_other, alone] {
         for request in READINESS {
-            until(request, || status(door, request) == 200);
+            until(request, || succeeds_in_time(door, request));
         }
     }
 

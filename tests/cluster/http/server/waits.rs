@@ -135,14 +135,15 @@ fn events_outlast_silence_and_end_with_their_client() {
     closed.conn.send_close_notify();
     closed.flush().unwrap();
     closed.sock.shutdown(Shutdown::Write).unwrap();
-    bytes_until_closed(&mut closed);
+    until("the stream of a client that has closed ends", || !is_held(&closed.sock));
 
     // This filter, "return 0", drops every packet: the client acknowledges nothing any more.
     SockRef::from(&vanished).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)]).unwrap();
     let send = || assert_eq!(exchange(&mut connect(door), site.post("localhost", 7, "") + "picture").status, 201);
-    assert!(is_held(&vanished));
+    until("the stream is seen to be open", || is_held(&vanished));
     send();
     until("the vanished client is given up", || !is_held(&vanished));
+    // This takes as long as a client may be silent.
     bytes_until_closed(&mut connect(door));
     send();
     let (mut heard, mut piece) = (String::new(), [0; 1000]);
