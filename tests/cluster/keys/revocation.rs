@@ -19,6 +19,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
     crate::ground::helio(&["keys", "renew", "--dir", text(&ground.file(""))])?;
     ground.client("camera", &[])?;
     let mut administrator = ground.administrator()?;
+    administrator.register("camera").map_err(problem("register"))?;
     let mut grants = administrator.grants().map_err(problem("list"))?;
     let door = ground.gateway(ground.options(&ground.file("node-1.pem")))?;
     let bearer = ground.bearer("camera")?;
