@@ -279,9 +279,13 @@ fn unfinished_uploads_of_one_client_do_not_keep_others_out() {
     // Each has a byte, so it is under way.
     let statuses: Vec<u16> = (0..1030).map(|_| tus.post(3, &greedy, &[BYTES], b"a").status).collect();
     assert!(statuses[..1023].iter().all(|status| *status == 201));
-    for place in [tus.create(3, &[("from", "late"), ("to", "gallery")]), early] {
-        assert_eq!(offset(&tus.patch(&place, 0, &[], b"abc")), 3);
+    let places = [tus.create(3, &[("from", "late"), ("to", "gallery")]), early];
+    for place in &places {
+        assert_eq!(offset(&tus.patch(place, 0, &[], b"abc")), 3);
     }
+    // A finished upload goes before any that is under way.
+    tus.create(3, &[("from", "last"), ("to", "gallery")]);
+    assert_eq!(places.map(|place| tus.head(&place).status), [404, 200]);
 }
 
 /// A client that went silent at `lost` continues at `next`.

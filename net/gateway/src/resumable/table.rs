@@ -1,8 +1,8 @@
 //! The uploads of this gateway, and who must make room for a new one.
 //!
 //! Each upload takes a place, and an unfinished one takes its length of the disk. While there is room, one client may have all of it. When
-//! there is none, the client that holds the most loses the upload that has been idle longest, and begins it again if it still wants to. A
-//! client is a key, or a sender's name in a cluster without keys.
+//! there is none, a finished upload is forgotten. Failing that, the client that holds the most loses the upload that has been idle longest,
+//! and begins it again if it still wants to. A client is a key, or a sender's name in a cluster without keys.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -118,7 +118,7 @@ fn evict(open: &mut Open, new: &Entry, cost: impl Fn(&Entry) -> u64) -> bool {
         let has_more = theirs > cost(entry) && theirs > own + cost(new);
         cost(entry) > 0 && (upload.is_accepted() || is_unused && theirs >= own || has_more)
     };
-    let rank = |entry: &Entry| (held[&*entry.client], entry.upload.is_accepted(), entry.upload.idle());
+    let rank = |entry: &Entry| (entry.upload.is_accepted(), held[&*entry.client], entry.upload.idle());
     let chosen = open.iter().filter(|(_, entry)| may_go(entry)).max_by_key(|(_, entry)| rank(entry));
     let name = chosen.map(|(name, _)| name.clone());
     name.and_then(|name| open.remove(&name)).map(|entry| entry.upload.interrupt()).is_some()
