@@ -55,6 +55,7 @@ class _Resumable:
         self._door, self._picture, self._refusal = door, picture, refusal
         self._metadata = ",".join(f"{name} {b64encode(text.encode()).decode()}" for name, text in facts.items() if text)
         self._path: str | None = None
+        self._notes: list[str] = []
         self._offset: int | None = None  # none: the gateway must be asked
 
     def send(self) -> dict[str, Any]:
@@ -108,10 +109,11 @@ class _Resumable:
         receipt, offset = answer.headers.get("Heliograph-Receipt"), answer.headers.get("Upload-Offset", "")
         if self._path is None:
             self._path, offset = "/v1/uploads/" + answer.headers.get("Location", "").rsplit("/", 1)[-1], "0"
+            self._notes = answer.headers.get_all("Heliograph-Note", [])
             if receipt is None:
                 raise self._refusal  # This gateway gives no receipts for uploads.
         if receipt not in (None, "pending"):
-            return document(receipt)
+            return {"notes": self._notes, **document(receipt)}
         least = 0 if self._offset is None else self._offset + 1
         if not offset.isdecimal() or not least <= int(offset) <= self._picture.length:
             raise answer.fails("does not continue the upload")

@@ -58,6 +58,7 @@ class Resumable {
   readonly #metadata: string;
   readonly #refusal: HeliographError;
   #path: string | undefined;
+  #notes: string | null = null;
   /** None: the gateway must be asked. */
   #offset: number | undefined;
 
@@ -119,10 +120,11 @@ class Resumable {
     let offset = parseInt(answer.headers.get("Upload-Offset") ?? "", 10);
     if (!this.#path) {
       [this.#path, offset] = [`/v1/uploads/${answer.headers.get("Location")?.split("/").pop()}`, 0];
+      this.#notes = answer.headers.get("Heliograph-Note");
       if (said === null) throw this.#refusal; // This gateway gives no receipts for uploads.
     }
     const receipt = parsed<Receipt>(said ?? "");
-    if (receipt) return receipt;
+    if (receipt) return this.#notes ? { notes: [this.#notes], ...receipt } : receipt;
     if (!(offset > (this.#offset ?? -1) && offset <= this.#picture.length)) throw answer.fails("does not continue the upload");
     this.#offset = offset;
     return undefined;
