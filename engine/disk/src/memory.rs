@@ -9,25 +9,36 @@ use mimalloc::MiMalloc;
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// `mi_option_purge_delay`, for which the crate has no name: milliseconds until free memory goes back to the kernel.
+/// `mi_option_purge_delay`: milliseconds until free memory goes back to the kernel. The crate names neither option.
 const PURGE_DELAY: mi_option_t = 15;
-const NEVER: libc::c_long = -1;
+/// `mi_option_minimal_purge_size`: the aligned unit in which it goes back, in KiB.
+const PURGE_UNIT: mi_option_t = 44;
+const PURGE_DELAY_MS: libc::c_long = 10_000;
+const HUGE_PAGE_KIB: libc::c_long = 2048;
 
-/// Keeps freed memory for reuse, since giving a part of a huge page back breaks it up. So the process stays as large as it was at its
-/// busiest, unless the variable `MIMALLOC_PURGE_DELAY` says otherwise. Call it first in `main`.
+/// Gives freed memory back rarely, and only in whole huge pages: giving a part back breaks one up. Call it first in `main`.
+///
+/// If nothing went back, a node would grow under a steady load, since each size of buffer would keep the memory of its own busiest moment.
 #[allow(unsafe_code)]
 pub fn keep_huge_pages() {
-    // SAFETY: the call stores a number in mimalloc's table of options, and checks the index. No other thread reads the table yet.
-    unsafe { mi_option_set_default(PURGE_DELAY, NEVER) }
+    for (option, value) in [(PURGE_DELAY, PURGE_DELAY_MS), (PURGE_UNIT, HUGE_PAGE_KIB)] {
+        // SAFETY: the call stores a number in mimalloc's table of options, and checks the index. No other thread reads the table yet.
+        unsafe { mi_option_set_default(option, value) }
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    /// Its neighbours have other defaults, so a version of mimalloc that numbers them differently is noticed.
+    use super::{PURGE_DELAY, PURGE_UNIT};
+
+    /// A version of mimalloc that numbers its options differently has other defaults at these places.
     #[test]
     #[allow(unsafe_code)]
-    fn purge_delay_is_the_option_that_defaults_to_a_second() {
+    fn options_are_where_we_expect_them() {
         // SAFETY: the call reads a number from mimalloc's table of options, which no test changes.
-        assert_eq!(unsafe { libmimalloc_sys::mi_option_get(super::PURGE_DELAY) }, 1000);
+        let default = |option| unsafe { libmimalloc_sys::mi_option_get(option) };
+        assert_eq!(default(PURGE_DELAY), 1000);
+        // Between "huge pages are allowed" and the largest object of an arena, in KiB.
+        assert_eq!([PURGE_UNIT - 1, PURGE_UNIT, PURGE_UNIT + 1].map(default), [1, 0, 2 << 20]);
     }
 }
