@@ -398,6 +398,7 @@ impl Holder {
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.repair(cx);
         self.go_on_scrubbing(cx);
+        self.chunks.expire_cached(cx);
         let hopeless = self.chunks.take_hopeless(cx);
         self.refuse_for_space(cx, hopeless);
         let now_us = cx.now.mono_us;

@@ -41,6 +41,8 @@ pub const RELAY_HELP_US: u64 = 30_000_000;
 pub const RELAY_HELPERS: usize = 2;
 /// Chunks of one receiver being read ahead of sending.
 pub const READ_AHEAD_CHUNKS: usize = 4;
+/// A chunk stays in the cache for this long at most.
+pub const CACHED_US: u64 = 30_000_000;
 /// Requests to the leader that one core has open; more are answered "busy".
 pub const REQUESTS_MAX: usize = 65_536;
 /// A request without an answer is sent again after this long.

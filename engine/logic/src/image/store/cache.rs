@@ -1,6 +1,7 @@
 //! Recent chunks in memory, so that a connected receiver and the next holder are served without reading the disk.
 //!
 //! First in, first out: an image is wanted soon after it came, or much later. Each entry has one hold on its buffer.
+//! Entries also expire: nothing tells a core when an image that it only fetched was received.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +10,13 @@ use proto::limits::BLOCK_BYTES;
 
 use crate::image::store::slot::blocks_for;
 use crate::seam::io::{Body, BufId};
+use crate::seam::limits::CACHED_US;
 
 /// The chunks kept in memory by one core.
 #[derive(Debug)]
 pub struct Cache {
     chunks: BTreeMap<(ObjectId, u64), (u64, Body)>, // (object, offset) -> (age, body)
-    ages: BTreeMap<u64, (ObjectId, u64)>,           // the same entries, oldest first
+    ages: BTreeMap<u64, (ObjectId, u64, u64)>,      // the same entries and when they came, oldest first
     next_age: u64,
     bytes: u64, // sum over `chunks`
     bytes_max: u64,
@@ -27,14 +29,23 @@ impl Cache {
     }
 
     /// Keeps a chunk; takes over the caller's hold. What must be released instead goes to `released`.
-    pub fn insert(&mut self, object: ObjectId, offset: u64, body: Body, released: &mut Vec<BufId>) {
+    pub fn insert(&mut self, now_us: u64, object: ObjectId, offset: u64, body: Body, released: &mut Vec<BufId>) {
         self.remove_one(object, offset, released);
         self.chunks.insert((object, offset), (self.next_age, body));
-        self.ages.insert(self.next_age, (object, offset));
+        self.ages.insert(self.next_age, (object, offset, now_us));
         self.next_age += 1;
         self.bytes += size(&body);
         while self.bytes > self.bytes_max && self.chunks.len() > 1 {
-            let (_, &(object, offset)) = self.ages.first_key_value().expect("bytes are counted per entry");
+            let (_, &(object, offset, _)) = self.ages.first_key_value().expect("bytes are counted per entry");
+            self.remove_one(object, offset, released);
+        }
+    }
+
+    /// Forgets the chunks that are older than `CACHED_US`.
+    pub fn expire(&mut self, now_us: u64, released: &mut Vec<BufId>) {
+        while let Some((_, &(object, offset, since_us))) = self.ages.first_key_value()
+            && now_us >= since_us + CACHED_US
+        {
             self.remove_one(object, offset, released);
         }
     }
@@ -73,7 +84,7 @@ fn size(body: &Body) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::Cache;
+    use super::{CACHED_US, Cache};
     use crate::seam::io::{Body, BufId};
     use proto::ids::{ImageId, ObjectId, Sequence, SessionId};
 
@@ -90,22 +101,33 @@ mod tests {
     fn each_hold_comes_back_once_and_the_bound_is_kept() {
         let (mut cache, mut released) = (Cache::new(3 * 4096), Vec::new());
         for n in 1..=4 {
-            cache.insert(object(n), 0, body(n), &mut released);
+            cache.insert(0, object(n), 0, body(n), &mut released);
         }
         assert_eq!(released, [BufId(1)]);
         assert_eq!((cache.get(object(1), 0), cache.get(object(4), 0)), (None, Some(body(4))));
-        cache.insert(object(4), 0, body(9), &mut released);
+        cache.insert(0, object(4), 0, body(9), &mut released);
         cache.remove(object(3), &mut released);
         cache.remove(object(3), &mut released);
         assert_eq!(released, [BufId(1), BufId(4), BufId(3)]);
     }
 
     #[test]
+    fn old_chunks_leave_a_cache_that_is_not_full() {
+        let (mut cache, mut released) = (Cache::new(1 << 20), Vec::new());
+        cache.insert(10, object(1), 0, body(1), &mut released);
+        cache.insert(20, object(2), 0, body(2), &mut released);
+        cache.expire(9 + CACHED_US, &mut released);
+        assert!(released.is_empty());
+        cache.expire(10 + CACHED_US, &mut released);
+        assert_eq!((released.as_slice(), cache.bytes()), ([BufId(1)].as_slice(), 4096));
+    }
+
+    #[test]
     fn newest_chunk_stays_however_small_the_cache_is() {
         let (mut cache, mut released) = (Cache::new(0), Vec::new());
-        cache.insert(object(1), 0, body(7), &mut released);
+        cache.insert(0, object(1), 0, body(7), &mut released);
         assert!(released.is_empty() && cache.get(object(1), 0).is_some());
-        cache.insert(object(2), 0, body(8), &mut released);
+        cache.insert(0, object(2), 0, body(8), &mut released);
         assert_eq!(released, [BufId(7)]);
     }
 }

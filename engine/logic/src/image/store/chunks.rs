@@ -156,7 +156,14 @@ impl Chunks {
             cx.out.push(Effect::Cached { buf: body.buf });
         }
         let mut released = Vec::new();
-        self.cache.insert(object, offset, body, &mut released);
+        self.cache.insert(cx.now.mono_us, object, offset, body, &mut released);
+        release(cx, &released);
+    }
+
+    /// Frees the memory of chunks that were cached long ago.
+    pub fn expire_cached(&mut self, cx: &mut Context<'_>) {
+        let mut released = Vec::new();
+        self.cache.expire(cx.now.mono_us, &mut released);
         release(cx, &released);
     }
 
@@ -287,7 +294,13 @@ impl Chunks {
         self.writing.insert(ticket, slots);
         let mut released = Vec::new();
         for &(id, body) in chunks {
-            self.cache.insert(id.object, u64::from(id.number) * CHUNK_BYTES_MAX as u64, body, &mut released);
+            self.cache.insert(
+                cx.now.mono_us,
+                id.object,
+                u64::from(id.number) * CHUNK_BYTES_MAX as u64,
+                body,
+                &mut released,
+            );
         }
         release(cx, &released);
         true
