@@ -26,11 +26,14 @@ use crate::problem::Problem;
 const MEMORY_TOTAL_BYTES_MAX: usize = 32 << 20;
 /// A buffer grows to so many times the bytes that it has.
 const GROWTH: usize = 4;
+/// Writes that run at the same time. They share one disk, and each takes a thread, which keeps memory of its own.
+const WRITES_MAX: usize = 4;
 
 const NOTHING: Fingerprint = Fingerprint { length: 0, checksum: CRC64_EMPTY };
 
 /// A permit for each byte.
 static MEMORY: Semaphore = Semaphore::const_new(MEMORY_TOTAL_BYTES_MAX);
+static WRITES: Semaphore = Semaphore::const_new(WRITES_MAX);
 /// Bytes in all `OnDisk`.
 static DISK_BYTES: AtomicU64 = AtomicU64::new(0);
 
@@ -91,7 +94,7 @@ impl Spool {
 
     /// The images that have ended. Their room is free again when the last of them is dropped.
     pub async fn finish(mut self) -> Result<Vec<Spooled>, Problem> {
-        if self.disk.is_some() {
+        if self.disk.is_some() && !self.memory.bytes.is_empty() {
             self.write(Bytes::new()).await?;
         }
         let store = Arc::new(self.disk.map_or(Store::Memory(self.memory), Store::Disk));
@@ -106,6 +109,7 @@ impl Spool {
 
     /// Moves what is in memory, and then `piece`, into the file.
     async fn write(&mut self, piece: Bytes) -> Result<(), Problem> {
+        let _turn = WRITES.acquire().await;
         let (memory, disk) = (std::mem::take(&mut self.memory), self.disk.take());
         let (folder, expected) = (self.folder.clone(), self.expected);
         let written = blocking(move || {

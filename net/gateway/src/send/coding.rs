@@ -8,7 +8,7 @@ use crate::problem::{Problem, quoted};
 use crate::send::head;
 
 /// Bytes that are decompressed at once.
-const PIECE_BYTES: usize = 64 << 10;
+const PIECE_BYTES: usize = 16 << 10;
 /// The largest window of the format.
 const WINDOW_BITS: u8 = 15;
 
