@@ -155,6 +155,9 @@ fn digests_are_checked() {
     assert_eq!(gallery.chunked(announced, (b"abc", 2), &right).status, 201);
     gallery.has(&[("", b"abc")]);
 
+    let unchecked = gallery.chunked(announced, (b"abc", 2), "").json();
+    assert!(unchecked["notes"][0].as_str().unwrap().contains("not checked"), "{unchecked}");
+
     let ack = "POST /v1/inboxes/gallery/ack";
     gallery.ask(ack, &[("Content-Digest", &sha512)], br#"{"upto": 1}"#).fails(400, "do not have the digest");
 }
@@ -167,6 +170,9 @@ fn what_cannot_be_honoured_is_refused() {
         (("Content-Range", "bytes 6-8/9"), 400, "/v1/uploads"),
         (("Content-Range", "bytes 0-2/*"), 400, "/v1/uploads"),
         (("Content-Range", "bytes 0-8/9"), 400, "3 came"),
+        (("Upload-Complete", "?0"), 400, "/v1/uploads"),
+        (("Upload-Offset", "6"), 400, "/v1/uploads"),
+        (("Upload-Length", "9"), 400, "3 came"),
         (("Content-Encoding", "br"), 415, "gzip"),
         (("Content-Encoding", "aws-chunked"), 415, "gzip"),
         (("Content-Encoding", "gzip, gzip"), 415, "gzip"),

@@ -49,6 +49,9 @@ fn files_of_a_form_arrive_in_order_with_their_names() {
         assert_eq!(gallery.chunked(&format!("{}: {}\r\n", FORM.0, FORM.1), (&body, size), "").status, 201);
         gallery.has(&[("a", tricky), ("b", b"\r\n")]);
     }
+    let comma = (FORM.0, "multipart/form-data, boundary=a=b");
+    assert_eq!(gallery.ask(SEND, &[comma], &form(&[file("a", b"abc")])).status, 201);
+    gallery.has(&[("a", b"abc")]);
     let compressed = gzip(&form(&[file("blob", &cat)]));
     let receipt =
         gallery.ask(&format!("{SEND}&name=cat.jpg"), &[FORM, ("Content-Encoding", "gzip")], &compressed).json();
@@ -76,6 +79,7 @@ fn form_with_one_fault_stores_nothing() {
         (with(&format!("X-Long: {}", "x".repeat(9000))), 400, "headers of a part"),
         (part("name=files\r\nContent-Type: multipart/mixed; boundary=c", b"--c--"), 415, "parts of its own"),
         (part("name=file", b"\xff\xd8\xff\xe0\0\x10JFIF"), 400, "filename"),
+        (part("name=dztotalchunkcount", b"3"), 400, "not the whole"),
         (part("name=to", b"other"), 400, "twice"),
         (file("b", b"abc").repeat(256), 413, "several forms"),
         (part("name=b", b"").repeat(1024), 413, "several forms"),

@@ -57,6 +57,7 @@ impl Content {
                 (Some(piece), None) => break piece,
                 (None, decoder) => {
                     self.claims.verify()?;
+                    self.claims.note_missing(&self.notes);
                     return decoder.as_ref().map_or(Ok(()), Decoder::finish).map(|()| None);
                 }
             }

@@ -1,7 +1,7 @@
 //! What headers and trailers say about the bytes of a body: their digests, and how many they are. All of it concerns the bytes as they are
 //! sent, before a content coding is undone (RFC 9530).
 
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 use headers::{ContentRange, HeaderMapExt};
@@ -49,9 +49,11 @@ pub fn is_digest(field: &str) -> bool {
 }
 
 /// What was said about a body, and what its bytes have been so far.
+#[derive(Default)]
 pub struct Claims {
     digests: Vec<(String, Algorithm, Vec<u8>)>, // each with the name of its field
     lengths: Vec<(&'static str, u64)>,          // the same
+    awaited: Vec<String>,                       // fields with digests that are announced as trailers
     hashers: Vec<(Algorithm, Hasher)>,
     length: u64,
 }
@@ -59,21 +61,30 @@ pub struct Claims {
 impl Claims {
     /// Those of the headers. Refuses what cannot be checked, and a body that is only a part of something.
     pub fn of(headers: &HeaderMap, notes: &Notes) -> Result<Claims, Problem> {
-        let mut claims = Claims { digests: Vec::new(), lengths: Vec::new(), hashers: Vec::new(), length: 0 };
+        let mut claims = Claims::default();
         for (field, value) in headers {
             claims.add(field.as_str(), value, notes)?;
         }
-        if let Some(text) = head::single(headers, "content-length")? {
-            let malformed = |_| Problem::bad(format!("Content-Length {} is not a number", quoted(&text)));
-            claims.lengths.push(("Content-Length", text.parse().map_err(malformed)?));
+        for field in ["Content-Length", "Upload-Length"] {
+            let Some(text) = head::single(headers, field)? else { continue };
+            let malformed = |_| Problem::bad(format!("{field} {} is not a number", quoted(&text)));
+            claims.lengths.push((field, text.parse().map_err(malformed)?));
+        }
+        // Those of resumable uploads, each with the value that it has for a whole body.
+        for (field, whole) in [("Upload-Offset", "0"), ("Upload-Complete", "?1"), ("Upload-Incomplete", "?0")] {
+            if let Some(text) = head::single(headers, field)?.filter(|text| text != whole) {
+                return Err(only_a_part(field, &text));
+            }
         }
         if let Some(text) = head::single(headers, "content-range")? {
-            claims.lengths.push(("Content-Range", whole_length(headers).ok_or_else(|| only_a_part(&text))?));
+            claims
+                .lengths
+                .push(("Content-Range", whole_length(headers).ok_or_else(|| only_a_part("Content-Range", &text))?));
         }
         // Which algorithm a trailer uses is known only at the end.
-        let has_trailer = head::list(headers, header::TRAILER.as_str()).iter().any(|field| is_digest(field));
+        claims.awaited = head::list(headers, "trailer").into_iter().filter(|field| is_digest(field)).collect();
         for algorithm in [Algorithm::Crc64, Algorithm::Md5, Algorithm::Sha1, Algorithm::Sha256, Algorithm::Sha512] {
-            if has_trailer || claims.digests.iter().any(|(_, used, _)| *used == algorithm) {
+            if !claims.awaited.is_empty() || claims.digests.iter().any(|(_, used, _)| *used == algorithm) {
                 claims.hashers.push((algorithm, Hasher::new(algorithm)));
             }
         }
@@ -115,6 +126,13 @@ impl Claims {
             }
         }
         Ok(())
+    }
+
+    /// Notes the digests that were announced as trailers and did not come. Proxies drop trailers.
+    pub fn note_missing(&self, notes: &Notes) {
+        for field in self.awaited.iter().filter(|field| self.digests.iter().all(|(known, ..)| known != *field)) {
+            notes.add(format!("the trailer {} was announced and did not come, so it was not checked", quoted(field)));
+        }
     }
 
     /// Whether all of it is true of the bytes, now that they have ended.
@@ -225,9 +243,8 @@ fn whole_length(headers: &HeaderMap) -> Option<u64> {
     (range.bytes_range()? == (0, length.checked_sub(1)?)).then_some(length)
 }
 
-fn only_a_part(range: &str) -> Problem {
-    Problem::bad(format!(
-        "Content-Range {} is not the whole: send all bytes at once, or in parts by tus at /v1/uploads",
-        quoted(range)
-    ))
+/// A field with that value says that the bytes are a part of something.
+pub fn only_a_part(field: &str, value: &str) -> Problem {
+    let value = quoted(value);
+    Problem::bad(format!("{field} {value} is not the whole: send all bytes at once, or in parts by tus at /v1/uploads"))
 }

@@ -4,7 +4,7 @@ use axum::http::{HeaderMap, StatusCode};
 use proto::limits::IMAGE_BYTES_MAX;
 
 use crate::problem::{Notes, Problem, quoted};
-use crate::send::digests::Claims;
+use crate::send::digests::{self, Claims};
 use crate::send::parameters::Parameters;
 use crate::send::parts::Parts;
 use crate::send::{Address, head};
@@ -18,6 +18,10 @@ const PARTS_MAX: usize = 1024;
 const TEXT_BYTES_MAX: u64 = 64 << 10;
 /// Bytes that a form may have beside its largest possible file.
 const WRAPPING_BYTES_MAX: u64 = 1 << 20;
+
+/// Fields in which Dropzone, Plupload, Resumable.js, Flow.js and Fine Uploader say into how many requests they have cut a file.
+const PIECE_COUNTS: [&str; 5] =
+    ["dztotalchunkcount", "chunks", "resumableTotalChunks", "flowTotalChunks", "qqtotalparts"];
 
 /// Bytes that a whole form may have. A compressed one costs its sender little, so it gets the room of one image.
 pub fn bytes_max(headers: &HeaderMap, image_bytes_max: u64) -> u64 {
@@ -42,7 +46,7 @@ pub struct Form<'a> {
 impl Form<'_> {
     /// Puts all files into the spool, and returns their names.
     pub async fn read(mut self) -> Result<Vec<String>, Problem> {
-        if !self.read_text(&HeaderMap::new(), "the start of the form").await?.trim_ascii().is_empty() {
+        if !self.read_text(&HeaderMap::new(), "the start of the form", false).await?.is_empty() {
             self.notes.add("the text before the first boundary of the form was ignored");
         }
         let mut names = Vec::new();
@@ -109,7 +113,13 @@ impl Form<'_> {
     }
 
     async fn read_field(&mut self, headers: &HeaderMap, field: &str) -> Result<(), Problem> {
-        let text = self.read_text(headers, &format!("the field {}", quoted(field))).await?;
+        let is_count = PIECE_COUNTS.contains(&field);
+        let is_kept = is_count || matches!(field, "from" | "to");
+        let text = self.read_text(headers, &format!("the field {}", quoted(field)), is_kept).await?;
+        let text = String::from_utf8_lossy(&text);
+        if is_count && text.parse().is_ok_and(|count: u64| count > 1) {
+            return Err(digests::only_a_part(field, &text));
+        }
         let known = match field {
             "from" => &mut self.address.from,
             "to" => &mut self.address.to,
@@ -118,15 +128,15 @@ impl Form<'_> {
                 return Ok(());
             }
         };
-        let text = String::from_utf8_lossy(&text);
         if known.get_or_insert_with(|| text.to_string()) != &text {
             return Err(Problem::bad(format!("{field} is given twice, with different values: give it once")));
         }
         Ok(())
     }
 
-    /// Refuses what may be a picture: it must not be dropped as if it were a remark.
-    async fn read_text(&mut self, headers: &HeaderMap, what: &str) -> Result<Vec<u8>, Problem> {
+    /// Refuses what may be a picture: it must not be dropped as if it were a remark. Unless `is_kept`, returns only the first
+    /// byte that is not blank.
+    async fn read_text(&mut self, headers: &HeaderMap, what: &str, is_kept: bool) -> Result<Vec<u8>, Problem> {
         let (mut claims, mut text) = (Claims::of(headers, self.notes)?, Vec::new());
         while let Some(piece) = self.parts.next_piece().await? {
             claims.update(&piece);
@@ -135,7 +145,11 @@ impl Form<'_> {
                     "{what} is neither a file nor a text of at most {TEXT_BYTES_MAX} bytes: a picture needs a part with a filename"
                 )));
             }
-            text.extend_from_slice(&piece);
+            if is_kept {
+                text.extend_from_slice(&piece);
+            } else if text.is_empty() {
+                text.extend(piece.trim_ascii().first());
+            }
         }
         claims.verify().map(|()| text)
     }

@@ -19,11 +19,11 @@ impl Parameters {
     /// The header of that name.
     pub fn of(headers: &HeaderMap, header: &'static str) -> Result<Parameters, Problem> {
         let text = head::single(headers, header)?.unwrap_or_default();
-        // Some clients leave out the kind of a disposition.
-        let (kind, rest) = match text.find([';', '=']) {
-            Some(at) if text[at..].starts_with(';') => text.split_at(at),
-            Some(_) if header == "content-disposition" => ("", text.as_str()),
-            _ => (text.as_str(), ""),
+        // Some clients end the kind with a comma or a blank, and some leave it out.
+        let (kind, rest) = match text.find([';', ',', ' ', '=']) {
+            Some(at) if text[at..].starts_with('=') => ("", text.as_str()),
+            Some(at) => text.split_at(at),
+            None => (text.as_str(), ""),
         };
         Ok(Parameters { kind: kind.trim().to_lowercase(), header, rest: rest.to_owned() })
     }
@@ -32,7 +32,7 @@ impl Parameters {
     pub fn get(&self, wanted: &str) -> Result<Option<String>, Problem> {
         let (mut rest, mut found) = (self.rest.as_str(), None);
         loop {
-            rest = rest.trim_start_matches([';', ' ', '\t']);
+            rest = rest.trim_start_matches([';', ',', ' ', '\t']);
             let Some(at) = rest.find([';', '=']) else { return Ok(found) };
             let name = rest[..at].trim();
             rest = &rest[at..];
