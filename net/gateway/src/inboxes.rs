@@ -77,7 +77,7 @@ async fn register(
         Some(key) => client.register_sealed(&registered, key),
         None => client.register(&registered),
     };
-    blocking(move || caller.ask(register)).await??;
+    caller.ask_in_turn(register).await?;
     Ok(Json(Registered { name, notes: notes.texts() }))
 }
 
@@ -92,8 +92,8 @@ async fn check_conditions(caller: &Arc<Caller>, name: &str, headers: &HeaderMap)
     if !wants_known && !wants_unknown {
         return Ok(());
     }
-    let (caller, name) = (caller.clone(), name.to_owned());
-    match blocking(move || caller.ask(|client| client.inbox(&name))).await? {
+    let name = name.to_owned();
+    match caller.ask_in_turn(move |client| client.inbox(&name)).await {
         Ok(_) if wants_unknown => failed("the name is registered, and If-None-Match asks that it is not"),
         Err(problem) if problem.status != StatusCode::NOT_FOUND => Err(problem),
         Err(_) if wants_known => failed("the name is not registered, and If-Match asks that it is"),
@@ -145,7 +145,7 @@ async fn keys(
     let caller = door.callers.of(guard::token(&headers)?)?;
     let names = receivers_of(&to)?;
     let asked = names.clone();
-    let seals = blocking(move || caller.ask(|client| client.seals(&asked))).await??;
+    let seals = caller.ask_in_turn(move |client| client.seals(&asked)).await?;
     let keys = names.into_iter().zip(&seals).map(|(name, seal)| ReceiverKey { name, key: Key::of(seal) }).collect();
     Ok(Json(Keys { keys, notes: notes.texts() }))
 }
@@ -197,7 +197,7 @@ async fn inboxes(
     headers: HeaderMap,
 ) -> Result<Json<Inboxes>, Problem> {
     let caller = door.callers.of(guard::token(&headers)?)?;
-    let page = blocking(move || caller.ask(|client| client.inboxes(&names.prefix, &names.after))).await??;
+    let page = caller.ask_in_turn(move |client| client.inboxes(&names.prefix, &names.after)).await?;
     let inbox = |inbox: &InboxStatus| Inbox {
         name: inbox.name.clone(),
         received_upto: inbox.acked.0,

@@ -9,7 +9,6 @@ use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::blocking;
 use crate::callers::Caller;
 use crate::problem::Problem;
 
@@ -63,9 +62,9 @@ pub struct Viewer {
 impl Viewer {
     /// The images after a place. With `is_fresh`, the node asks the leader first.
     pub async fn page(&mut self, after: InboxSeq, is_fresh: bool) -> Result<WaitingPage, Problem> {
-        let (caller, name) = (self.caller.clone(), self.name.clone());
+        let name = self.name.clone();
         let ask = move |client: &mut Client| Ok((client.waiting(&name, after, is_fresh)?, client.cluster()));
-        let (page, cluster) = blocking(move || caller.ask(ask)).await??;
+        let (page, cluster) = self.caller.ask_in_turn(ask).await?;
         self.meant.inbox = Some(self.meant.check(cluster, &page.inbox)?);
         Ok(page)
     }

@@ -14,7 +14,6 @@ use proto::limits::CHUNK_BYTES_MAX;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::blocking;
 use crate::kinds;
 use crate::limits::PATIENCE;
 use crate::problem::Problem;
@@ -85,10 +84,9 @@ impl Reader {
         let ask = move |client: &mut Client| {
             let chunk = client.peek(&name, seq, at - at % CHUNK_BYTES_MAX as u64)?;
             let page = (!is_whole).then(|| client.waiting(&name, InboxSeq(u64::MAX), false)).transpose()?;
-            Ok((chunk, page, client.cluster()))
+            Ok((chunk, page, client.cluster(), permit))
         };
-        let ((chunk, page, cluster), _permit) =
-            blocking(move || caller.ask(ask).map(|found| (found, permit))).await??;
+        let (chunk, page, cluster, _permit) = caller.ask_in_turn(ask).await?;
         page.map(|page| meant.check(cluster, &page.inbox)).transpose()?;
         Ok(chunk)
     }
