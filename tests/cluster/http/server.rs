@@ -2,6 +2,7 @@
 
 mod crowds;
 mod https;
+mod load;
 mod pages;
 mod probes;
 mod site;
