@@ -31,8 +31,6 @@ pub mod memory;
 mod new_file;
 #[cfg(test)]
 mod no_descriptor_test;
-#[cfg(test)]
-mod no_space_test;
 mod reading;
 pub mod repair;
 mod set_aside;

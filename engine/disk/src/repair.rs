@@ -80,7 +80,7 @@ impl fmt::Display for Repair {
 
 /// Lengthens a file with `grow`, or restores its old length if that fails: a file that grew only partly would use up the last
 /// disk space.
-pub(crate) fn lengthen(file: &mut File, grow: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+pub fn lengthen(file: &mut File, grow: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let found = file.metadata()?.len();
     let result = grow(file);
     if result.is_err() {

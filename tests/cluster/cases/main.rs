@@ -11,7 +11,6 @@ mod crashes;
 mod crowd;
 mod errors;
 mod fanout;
-mod fulldisk;
 mod garbage;
 mod healing;
 mod inboxes;

@@ -40,9 +40,13 @@ fn main() -> ExitCode {
     let chosen: Vec<_> =
         parts.into_iter().filter(|(name, _, is_long)| only.map_or(is_full || !is_long, |only| only == name)).collect();
     println!("\nrunning {} tests", chosen.len());
-    let (mut passed, mut failed, start) = (0, 0, Instant::now());
+    let (mut passed, mut failed, mut ignored, start) = (0, 0, 0, Instant::now());
     for (name, part, _) in chosen {
         match part(is_full) {
+            Ok(said) if said.starts_with("not run: ") => {
+                println!("test {name} ... ignored, {said}");
+                ignored += 1;
+            }
             Ok(said) => {
                 println!("{said}\ntest {name} ... ok");
                 passed += 1;
@@ -55,7 +59,7 @@ fn main() -> ExitCode {
     }
     let (result, seconds) = (if failed == 0 { "ok" } else { "FAILED" }, start.elapsed().as_secs_f64());
     println!(
-        "\ntest result: {result}. {passed} passed; {failed} failed; 0 ignored; 0 measured; 0 filtered out; finished in \
+        "\ntest result: {result}. {passed} passed; {failed} failed; {ignored} ignored; 0 measured; 0 filtered out; finished in \
          {seconds:.2}s\n"
     );
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

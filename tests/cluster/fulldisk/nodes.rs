@@ -1,12 +1,8 @@
 //! A full disk: the sender is told, accepted images survive, and everything works again when space is freed.
-//!
-//! Needs a small filesystem of its own, hence a user and mount namespace with a tmpfs. Where that is not allowed the test
-//! says so and is skipped.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Instant;
 
 use client::{Client, ProbeLoad, ProbePlan, Routing, SendError, Sender};
@@ -16,48 +12,13 @@ use proto::error::Refusal;
 
 use crate::setup::{HELIO, PATIENCE, hand_over, receive_and_check, send, settle};
 
-/// Set by the outer half of the test for the inner one.
-const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
-/// Size of the filesystem that three nodes share.
-const FILESYSTEM: &str = "size=700m";
+/// Three nodes share them.
+pub const FILESYSTEM_BYTES: u64 = 700 << 20;
 const IMAGE_BYTES: usize = 8 << 20;
 /// More images than fit.
 const IMAGES_MAX: usize = 100;
 /// Probes of 1,000 bytes each: eight times as many as a log segment of these nodes holds.
 const PROBES: u64 = 8000;
-
-#[test]
-fn full_disk_is_reported_and_accepted_images_survive_it() {
-    match std::env::var_os(FOLDER) {
-        Some(folder) => inside(Path::new(&folder)),
-        None => outside(),
-    }
-}
-
-/// Runs this test again in a namespace with the small filesystem.
-fn outside() {
-    let folder = tempfile::tempdir().unwrap();
-    let script = format!("mount -t tmpfs -o {FILESYSTEM} heliograph \"$0\" && exec \"$@\"");
-    let can_mount = Command::new("unshare")
-        .args(["--user", "--map-root-user", "--mount", "sh", "-c", &script])
-        .arg(folder.path())
-        .arg("true")
-        .output();
-    match can_mount {
-        Ok(output) if output.status.success() => {}
-        Ok(output) => return println!("skipped: {}", String::from_utf8_lossy(&output.stderr).trim()),
-        Err(error) => return println!("skipped: unshare: {error}"),
-    }
-    let status = Command::new("unshare")
-        .args(["--user", "--map-root-user", "--mount", "sh", "-c", &script])
-        .arg(folder.path())
-        .arg(std::env::current_exe().unwrap())
-        .args(["--exact", "fulldisk::full_disk_is_reported_and_accepted_images_survive_it", "--nocapture"])
-        .env(FOLDER, folder.path())
-        .status()
-        .unwrap();
-    assert!(status.success(), "inside the namespace: {status}");
-}
 
 /// Writes a file until the filesystem has no space left.
 fn fill(path: &Path) -> io::Result<()> {
@@ -68,7 +29,7 @@ fn fill(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn inside(folder: &Path) {
+pub fn run(folder: &Path) {
     let mut setup = Setup::new(HELIO);
     setup.parent = Some(PathBuf::from(folder));
     let mut cluster = Cluster::start(setup).unwrap();

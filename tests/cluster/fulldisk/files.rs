@@ -1,56 +1,18 @@
-//! What happens on a full filesystem: a real one of a few MiB, mounted in namespaces of a child process. So the test needs no
-//! root, and leaves no mount. Where namespaces are forbidden it says that it was skipped.
-
-#![allow(clippy::unwrap_used)]
+//! The files of one node on a full filesystem.
 
 use std::fs;
 use std::io::Write;
 use std::path::Path;
-use std::process::Command;
 
+use disk::repair::lengthen;
+use disk::{BufferPool, ChunkFiles, DataDir, FlushMethod, LogDevice, LogFiles};
 use logic::seam::io::{DiskError, FileId, LogFile, LogWrite, SegmentId};
 use proto::ids::{CoreId, NodeId};
 
-use crate::buffers::BufferPool;
-use crate::chunk_files::ChunkFiles;
-use crate::dir::DataDir;
-use crate::log_device::{FlushMethod, LogDevice};
-use crate::log_files::LogFiles;
-use crate::repair::lengthen;
-use crate::test_dir::test_dir;
-
-/// Where the child finds the small filesystem.
-const SMALL: &str = "DISK_TEST_SMALL_FILESYSTEM";
-const TEST: &str = "no_space_test::full_filesystem_leaves_no_partial_files_and_existing_ones_still_work";
 /// Room for three segments of 1 MiB and the rounds, but not for a fourth, and for no chunk file.
-const SMALL_BYTES: u32 = 4 << 20;
+pub const FILESYSTEM_BYTES: u64 = 4 << 20;
 
-#[test]
-fn full_filesystem_leaves_no_partial_files_and_existing_ones_still_work() {
-    if let Some(small) = std::env::var_os(SMALL) {
-        return on_small_filesystem(Path::new(&small));
-    }
-    let mount_point = test_dir();
-    let namespaces = ["--user", "--map-root-user", "--mount"];
-    let allowed = Command::new("unshare").args(namespaces).arg("true").status().is_ok_and(|status| status.success());
-    if !allowed {
-        println!("skipped: user and mount namespaces are not allowed here");
-        return;
-    }
-    let script = format!("mount -t tmpfs -o size={SMALL_BYTES} none \"$1\" && exec \"$2\" --exact {TEST} --nocapture");
-    let output = Command::new("unshare")
-        .args(namespaces)
-        .args(["sh", "-c", &script, "sh"])
-        .arg(mount_point.path())
-        .arg(std::env::current_exe().unwrap())
-        .env(SMALL, mount_point.path())
-        .output()
-        .unwrap();
-    let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && text.contains("1 passed"), "{text}");
-}
-
-fn on_small_filesystem(path: &Path) {
+pub fn run(path: &Path) {
     for method in [FlushMethod::Direct, FlushMethod::Mmap] {
         let path = path.join(method.to_string());
         let dir = DataDir::open(&path, NodeId(1), 1, true).unwrap();
