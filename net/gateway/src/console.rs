@@ -76,3 +76,31 @@ fn file(kind: &'static str, text: &'static [u8]) -> Response {
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     response
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use ring::digest::{SHA256, digest};
+
+    #[test]
+    fn code_that_seals_in_the_browser_was_built_from_these_sources() {
+        let net = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+        let mut paths =
+            ["seal/Cargo.toml", "seal/browser/Cargo.toml", "seal/browser/Cargo.lock"].map(String::from).to_vec();
+        paths.extend(["gateway/console/seal.js", "gateway/console/seal_bg.wasm"].map(String::from));
+        for folder in ["seal/src", "seal/browser/src"] {
+            let files = fs::read_dir(net.join(folder)).unwrap();
+            paths.extend(files.map(|file| format!("{folder}/{}", file.unwrap().file_name().display())));
+        }
+        let checksums = fs::read_to_string(net.join("seal/browser/checksums")).unwrap();
+        assert_eq!(checksums.lines().count(), paths.len(), "a file was added or removed: run net/seal/browser/build");
+        for path in paths {
+            let sum = digest(&SHA256, &fs::read(net.join(&path)).unwrap());
+            let sum: String = sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+            assert!(checksums.contains(&format!("{sum}  {path}\n")), "{path} was changed: run net/seal/browser/build");
+        }
+    }
+}
