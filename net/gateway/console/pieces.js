@@ -6,20 +6,29 @@ const PIECE_BYTES = 512 << 10;
 /** Stands for an answer after which the whole file is sent again. */
 const AGAIN = 503;
 
+/** @param {string} text */
 const base64 = (text) => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
 
-/** Returns `{ status, text, notes }`. The status is 201 once the image is accepted. */
+/**
+ * The status is 201 once the image is accepted.
+ * @param {File} file
+ * @param {string} from
+ * @param {string} to
+ * @param {string} key
+ * @param {(part: number) => void} onProgress
+ * @returns {Promise<{ status: number, text?: string, notes?: string | null }>}
+ */
 export async function uploadInPieces(file, from, to, key, onProgress) {
   const always = { "Tus-Resumable": "1.0.0", ...(token() && { Authorization: `Bearer ${token()}` }) };
   const metadata = Object.entries({ from, to, key, filename: file.name }).map(([name, value]) => `${name} ${base64(value)}`);
   try {
-    const headers = { ...always, "Upload-Length": file.size, "Upload-Metadata": metadata.join(",") };
+    const headers = { ...always, "Upload-Length": `${file.size}`, "Upload-Metadata": metadata.join(",") };
     const created = await fetch("v1/uploads/", { method: "POST", headers });
     if (!created.ok) return await refusal(created);
-    const place = new URL(created.headers.get("Location"), created.url);
+    const place = new URL(created.headers.get("Location") ?? "", created.url);
     for (let offset = 0; offset < file.size; offset += PIECE_BYTES) {
       onProgress(offset / file.size);
-      const headers = { ...always, "Upload-Offset": offset, "Content-Type": "application/offset+octet-stream" };
+      const headers = { ...always, "Upload-Offset": `${offset}`, "Content-Type": "application/offset+octet-stream" };
       const answer = await fetch(place, { method: "PATCH", headers, body: file.slice(offset, offset + PIECE_BYTES) });
       if (!answer.ok) return await refusal(answer);
     }
@@ -29,6 +38,7 @@ export async function uploadInPieces(file, from, to, key, onProgress) {
   }
 }
 
+/** @param {Response} answer */
 async function refusal(answer) {
   const problem = await answer.json().catch(() => ({}));
   // 409 says that the upload was lost with its node.

@@ -112,7 +112,7 @@ class _Resumable:
             self._notes = answer.headers.get_all("Heliograph-Note", [])
             if receipt is None:
                 raise self._refusal  # This gateway gives no receipts for uploads.
-        if receipt not in (None, "pending"):
+        if receipt is not None and receipt != "pending":
             return {"notes": self._notes, **document(receipt)}
         least = 0 if self._offset is None else self._offset + 1
         if not offset.isdecimal() or not least <= int(offset) <= self._picture.length:
