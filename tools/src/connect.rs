@@ -122,7 +122,7 @@ fn key_file(nodes: &Nodes) -> Option<PathBuf> {
 }
 
 /// The folder of this program in the user's home.
-fn own_folder(variable: &str, usual: &str) -> Option<PathBuf> {
+pub fn own_folder(variable: &str, usual: &str) -> Option<PathBuf> {
     let folder = std::env::var_os(variable).filter(|folder| !folder.is_empty()).map(PathBuf::from);
     let folder = folder.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(usual)))?;
     Some(folder.join("heliograph"))

@@ -25,6 +25,7 @@ mod authority;
 mod command;
 mod connect;
 mod exit;
+mod format1;
 mod logging;
 mod moment;
 mod table;
@@ -73,6 +74,7 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Log(which) => command::log::run(&which),
         Command::Snapshot(which) => command::snapshot::run(&which),
         Command::Trace(arguments) => command::trace::run(&arguments),
+        Command::Migrate(arguments) => command::migrate::run(&arguments),
         Command::Doctor(arguments) => command::doctor::run(&arguments),
         Command::Demo(arguments) => command::demo::run(&arguments, log),
         Command::Completions(arguments) => command::completions::run(&arguments),

@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 
 use logic::seam::io::{FileId, SegmentId};
 use proto::ids::{CoreId, LogIndex, NodeId};
+use proto::limits::SECTOR_BYTES;
 
 use crate::reading;
 use crate::set_aside::SET_ASIDE;
@@ -40,10 +41,12 @@ const SNAPSHOTS: &str = "snapshots";
 const BALLAST: &str = "ballast";
 /// `mkfs` creates this in a new filesystem.
 const LOST_AND_FOUND: &str = "lost+found";
-/// Format version of the whole data directory.
+/// Version of the marker and of the directory's layout. The files in it have versions of their own.
 const FORMAT: u32 = 1;
 /// A marker is smaller than this.
 const MARKER_BYTES_MAX: u64 = 4096;
+/// An identity file of the first format is smaller than this.
+const IDENTITY_BYTES_MAX: u64 = 1 << 20;
 
 /// Why a data directory cannot be used. The text names the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -93,6 +96,14 @@ pub enum DirError {
         found: u32,
         /// Ours.
         known: u32,
+    },
+    /// Its files have the first format, which only `helio migrate` reads.
+    #[error(
+        "{path}: has format 1, on which this program cannot run: start a new cluster with new directories, and move the names and images to it with `helio migrate` (see `helio migrate --help`)"
+    )]
+    NeedsMigration {
+        /// The directory.
+        path: PathBuf,
     },
     /// It belongs to another node.
     #[error("{path}: belongs to node {found}, this is node {node}: correct the node's id or the path")]
@@ -443,6 +454,9 @@ fn first_foreign(path: &Path) -> Result<Content, DirError> {
         }
         Err(error) => return Err(system(path, "list it")(error)),
     };
+    if has_first_format(path) {
+        return Err(DirError::NeedsMigration { path: path.to_owned() });
+    }
     if path.join(MARKER).exists() {
         return Ok(Content::Ours);
     }
@@ -460,6 +474,20 @@ fn first_foreign(path: &Path) -> Result<Content, DirError> {
         }
     }
     Ok(Content::Nothing)
+}
+
+/// The marker is the same in both formats, so the version of the identity tells, or that of a segment if the identity is damaged.
+fn has_first_format(dir: &Path) -> bool {
+    // Both have a magic, then their version, and end with a CRC-32.
+    let version = |path: &Path, bytes_max: u64| {
+        let mut bytes = Vec::new();
+        reading::open(path).ok()?.take(bytes_max).read_to_end(&mut bytes).ok()?;
+        let (content, crc) = bytes.split_last_chunk()?;
+        let version = u16::from_le_bytes(*content.get(8..)?.first_chunk()?);
+        (crc32fast::hash(content) == u32::from_le_bytes(*crc)).then_some(version)
+    };
+    let of_log = || segments_in(&dir.join(LOG)).ok()?.iter().find_map(|(_, path)| version(path, SECTOR_BYTES as u64));
+    version(&dir.join(IDENTITY), IDENTITY_BYTES_MAX).or_else(of_log) == Some(1)
 }
 
 /// Creates the directory durably, but not its parents: a mistyped path must be an error.

@@ -43,7 +43,8 @@ fn complain(findings: Vec<String>) {
 /// The user chose these folders. Files that tools leave behind must not be added by mistake.
 #[test]
 fn top_level_has_only_the_chosen_folders_and_documents() {
-    const CHOSEN: &[&str] = &["bench", "engine", "net", "proto", "target", "tests", "tools", "LICENSE", "Cargo.lock"];
+    const CHOSEN: &[&str] =
+        &["bench", "docs", "engine", "net", "proto", "target", "tests", "tools", "LICENSE", "Cargo.lock"];
     let is_known = |name: &str| {
         let ending = name.rsplit_once('.').map(|(_, ending)| ending);
         CHOSEN.contains(&name) || name.starts_with('.') || matches!(ending, Some("md" | "toml"))

@@ -13,6 +13,7 @@ pub mod list;
 pub mod log;
 pub mod manual;
 pub mod metrics;
+pub mod migrate;
 pub mod node;
 pub mod peek;
 pub mod receipts;
@@ -25,7 +26,20 @@ pub mod status;
 pub mod trace;
 pub mod verify;
 
+use std::path::Path;
+
+use disk::{DataDirView, DirError};
 use proto::ids::{Holder, NodeId};
+
+use crate::exit::{Cause, Failure};
+
+/// The data directory at `path`; `None` if it is something else, such as a folder with copies of some files.
+pub fn data_dir_at(path: &Path) -> Result<Option<DataDirView>, Failure> {
+    match DataDirView::open(path) {
+        Err(error @ DirError::NeedsMigration { .. }) => Err(Failure::new(Cause::Data, error)),
+        opened => Ok(opened.ok()),
+    }
+}
 
 /// The nodes among `holders`, each once, as "n1 n3".
 pub fn node_names(holders: &[Holder]) -> String {

@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use disk::DataDirView;
 use disk::dir::segments_in;
 use logic::group::log::layout::SEGMENT_HEADER_BYTES;
 use logic::group::log::{Position, Reason};
@@ -26,6 +25,7 @@ use super::print::Printer;
 use super::printed;
 use super::segments::{no_segment, unread};
 use crate::args::DumpArguments;
+use crate::command::data_dir_at;
 use crate::exit::{Cause, Failure};
 
 /// Time between two turns.
@@ -58,7 +58,7 @@ pub fn run(arguments: &DumpArguments) -> Result<(), Failure> {
 
 /// The folder that has the segments of `path`.
 fn folder(path: &Path) -> Result<PathBuf, Failure> {
-    if let Ok(view) = DataDirView::open(path) {
+    if let Some(view) = data_dir_at(path)? {
         return Ok(view.log_dir());
     }
     match segments_in(path) {

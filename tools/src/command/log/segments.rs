@@ -4,10 +4,10 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use disk::DataDirView;
 use disk::log_files::SegmentMap;
 use logic::group::log::{Bad, HeaderError, Reader, Reason};
 
+use crate::command::data_dir_at;
 use crate::exit::{Cause, Failure};
 
 /// A segment begins with this, whatever the file's name.
@@ -59,7 +59,7 @@ pub fn segments(path: &Path) -> Result<Vec<Segment>, Failure> {
     let files = if is_single {
         vec![path.to_owned()]
     } else {
-        let folder = DataDirView::open(path).map_or_else(|_| path.to_owned(), |view| view.log_dir());
+        let folder = data_dir_at(path)?.map_or_else(|| path.to_owned(), |view| view.log_dir());
         let entries = fs::read_dir(&folder).map_err(|error| unread(&folder, &error))?;
         entries.flatten().map(|entry| entry.path()).filter(|path| path.is_file() && !is_spare(path)).collect()
     };
