@@ -13,6 +13,7 @@ use headers::{HeaderMapExt, IfMatch, IfNoneMatch};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
 use serde::{Deserialize, Serialize};
+use serde_json::Number;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -281,7 +282,16 @@ async fn list(
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Upto {
-    upto: u64,
+    #[schema(value_type = u64)]
+    upto: Number,
+}
+
+impl Upto {
+    /// To JSON Schema, 17.0 is an integer too.
+    fn place(self) -> Option<u64> {
+        let is_whole = |number: &f64| number.fract() == 0.0 && (0.0..u64::MAX as f64).contains(number);
+        self.upto.as_u64().or_else(|| self.upto.as_f64().filter(is_whole).map(|number| number as u64))
+    }
 }
 
 #[derive(Serialize, ToSchema)]
@@ -317,7 +327,7 @@ async fn acknowledge(
     while let Some(piece) = content.next().await? {
         text.extend_from_slice(&piece);
     }
-    let Upto { upto } = serde_json::from_slice(&text).map_err(|_| expected())?;
+    let upto = serde_json::from_slice(&text).ok().and_then(Upto::place).ok_or_else(expected)?;
     check_conditions(&caller, &name, &headers).await?;
     let acknowledge = move || {
         let (inbox, cluster) = caller.ask(|client| Ok((client.inbox(&name)?, client.cluster())))?;

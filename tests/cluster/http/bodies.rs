@@ -271,6 +271,17 @@ fn stalled_bodies_hold_no_session_and_arrive_when_they_go_on() {
 }
 
 #[test]
+fn place_is_any_whole_number_of_json() {
+    let gallery = Gallery::new();
+    gallery.ask(SEND, &[], b"abc");
+    let ack = |upto: &str| gallery.ask("POST /v1/inboxes/gallery/ack", &[], format!("{{\"upto\": {upto}}}").as_bytes());
+    for upto in ["1.5", "-1", "1e20", "\"1\""] {
+        ack(upto).fails(400, "upto");
+    }
+    assert_eq!(ack("1.0").json(), json!({ "received_upto": 1, "waiting": 0 }));
+}
+
+#[test]
 fn changed_names_are_reported() {
     let gallery = Gallery::new();
     let (long, cut) = (format!("{}.jpg", "x".repeat(300)), format!("{}.jpg", "x".repeat(251)));
