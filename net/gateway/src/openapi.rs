@@ -56,8 +56,9 @@ schemas! {
     /// A form that is sent.
     FormOfFiles = {
         "type": "object",
-        "description": "Each file is an image, whatever its field is called.",
+        "description": "A form with one file. Further files, under any field name, become images too.",
         "required": ["file"],
+        "additionalProperties": false,
         "properties": { "file": { "type": "string", "format": "binary", "minLength": 1 } },
     };
     /// What `problem::Problem` answers.
@@ -134,7 +135,21 @@ fn completed(mut document: Value) -> Value {
             response["headers"]["Heliograph-Note"] = json!({ "$ref": "#/components/headers/Note" });
         }
     }
+    widen_integers(&mut document);
     document
+}
+
+/// `utoipa` calls a `u64` an `int64`, which would forbid half of its values.
+fn widen_integers(value: &mut Value) {
+    if value["format"] == "int64" && value.get("minimum").is_some() {
+        let schema = value.as_object_mut().expect("it has members");
+        schema.remove("format");
+        schema.entry("maximum").or_insert(u64::MAX.into());
+    }
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(widen_integers),
+        other => members(other).for_each(widen_integers),
+    }
 }
 
 fn members(object: &mut Value) -> impl Iterator<Item = &mut Value> {

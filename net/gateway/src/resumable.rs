@@ -58,9 +58,16 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
     let mut endpoints = OfEndpoint::openapi().paths;
     let mut with_slash = endpoints.paths["/v1/uploads"].clone();
     [&mut with_slash.post, &mut with_slash.options].into_iter().flatten().for_each(|same| same.operation_id = None);
+    let mut uploads = OfUpload::openapi().paths;
+    for upload in uploads.paths.values_mut() {
+        // OPTIONS has the same answer here. Of DELETE's parameters, it needs only the name.
+        let name = upload.delete.iter().flat_map(|delete| delete.parameters.iter().flatten()).next().cloned();
+        upload.options = with_slash.options.clone();
+        upload.options.iter_mut().for_each(|options| options.parameters = name.clone().map(|name| vec![name]));
+    }
     endpoints.paths.insert("/v1/uploads/".to_owned(), with_slash);
     let router = OpenApiRouter::new().routes((Vec::new(), endpoints, any(on_endpoint)));
-    router.routes((Vec::new(), OfUpload::openapi().paths, any(on_upload)))
+    router.routes((Vec::new(), uploads, any(on_upload)))
 }
 
 async fn on_endpoint(State(door): Shared, notes: Notes, request: Request) -> Response {

@@ -4,6 +4,7 @@
 
 mod bodies;
 mod claims;
+mod description;
 mod forms;
 mod ground;
 mod images;
