@@ -15,6 +15,7 @@ use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::members::Seat;
 use proto::record::{Record, RecordBody};
 use proto::ring::{Member, Ring};
+use proto::versions::Version;
 
 use crate::PlacementArguments;
 use crate::numbers::{at_us, histogram, record, round, table};
@@ -160,6 +161,7 @@ impl Core {
             session_idle_ms: 1_000,
             scrub_pass_us: 0,
             beginning: Beginning::Forms,
+            version: Version::OWN,
         };
         let start = ShardStart { files: Vec::new(), room: Room { free_bytes: 0, files: u64::MAX }, group: None };
         let mut effects = Vec::new();

@@ -26,6 +26,7 @@ use crate::name::{
 };
 use crate::ring::Member;
 use crate::seals::is_seal;
+use crate::versions::Version;
 
 /// Larger than any file.
 const FILE_BYTES_MAX: u64 = 1 << 62;
@@ -183,6 +184,7 @@ fn cluster_change(change: &ClusterChange) -> Result<(), CheckError> {
         ClusterChange::Leave(id, leaving) => leaves(*id, *leaving),
         ClusterChange::Grant(wanted) => grant(wanted),
         ClusterChange::Revoke(_) => Ok(()),
+        ClusterChange::Require(version) => later_version(*version),
     }
 }
 
@@ -234,6 +236,10 @@ fn settings(settings: &Settings) -> Result<(), CheckError> {
     image_bytes_max.iter().try_for_each(|&bytes| range("image_bytes_max", bytes, 1, IMAGE_BYTES_MAX))?;
     voters.iter().try_for_each(|&voters| range("voters", voters.into(), 1, VOTERS_MAX as u64))?;
     gone_s.iter().try_for_each(|&seconds| range("gone_s", seconds.into(), 1, u64::from(u32::MAX)))
+}
+
+fn later_version(version: Version) -> Result<(), CheckError> {
+    range("version", version.0.into(), Version::GATE.0.into(), u16::MAX.into())
 }
 
 fn node(field: &'static str, node: NodeId) -> Result<(), CheckError> {

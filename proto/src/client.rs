@@ -28,6 +28,7 @@ use crate::inboxes::{InboxDrop, InboxDropped, InboxPage, WaitingPage};
 use crate::links::{Link, LinkChange};
 use crate::members::{ClusterChange, Settings};
 use crate::ring::Ring;
+use crate::versions::Version;
 
 /// Where a connection wants to be served. The listener hands it to that core before anything else is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -486,6 +487,48 @@ pub enum ClientReply {
     },
 }
 
+impl ClientReply {
+    /// What a client of that protocol version gets for this reply: only kinds and codes that it knows. It ignores new fields.
+    #[must_use]
+    pub fn known_in(mut self, version: Version) -> ClientReply {
+        match &mut self {
+            ClientReply::Refused { refusal, .. } | ClientReply::Failure { refusal, .. } => {
+                *refusal = refusal.known_in(version);
+            }
+            ClientReply::Status { status, .. } => {
+                let (RoleKind::Follower | RoleKind::Candidate | RoleKind::Leader) = status.role; // Every version knows these.
+                for (refusal, times) in std::mem::take(&mut status.counts.refused) {
+                    status.counts.refuse(refusal.known_in(version), times);
+                }
+            }
+            ClientReply::Welcome { .. }
+            | ClientReply::Registered { .. }
+            | ClientReply::SessionOpened { .. }
+            | ClientReply::BeginAnswer { .. }
+            | ClientReply::Progress { .. }
+            | ClientReply::Accepted { .. }
+            | ClientReply::Credit { .. }
+            | ClientReply::InboxOpened { .. }
+            | ClientReply::Chunk { .. }
+            | ClientReply::Acked { .. }
+            | ClientReply::InboxEnd { .. }
+            | ClientReply::ProbeDone { .. }
+            | ClientReply::Inboxes { .. }
+            | ClientReply::Dropped { .. }
+            | ClientReply::Received { .. }
+            | ClientReply::Links { .. }
+            | ClientReply::Grants { .. }
+            | ClientReply::Waiting { .. }
+            | ClientReply::Seals { .. }
+            | ClientReply::Peeked { .. }
+            | ClientReply::Head(_)
+            | ClientReply::Guide(_)
+            | ClientReply::Pong => {}
+        }
+        self
+    }
+}
+
 /// See `ClientReply::Head`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageHead {
@@ -580,6 +623,14 @@ pub struct NodeStatus {
     pub stored: Vec<(NodeId, u64)>,
     /// What this node has done since it started.
     pub counts: Counts,
+    /// Images that wait at this node, as leader, for their bytes or their turn.
+    pub undecided: u64,
+    /// The version that this node runs.
+    pub version: Version,
+    /// The version whose records the cluster uses.
+    pub enabled: Version,
+    /// The version of each member, as it last reported it. Empty from a node of the first release.
+    pub versions: Vec<(NodeId, Version)>,
 }
 
 /// How the images of an outbox get to the other cluster.

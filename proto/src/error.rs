@@ -1,5 +1,7 @@
 //! The reasons with which a node refuses a request.
 
+use crate::versions::Version;
+
 /// Why a request was refused. Programs decide by this code; the text sent with it is for people.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 #[repr(u16)]
@@ -95,6 +97,45 @@ impl Refusal {
     /// The reason with that code, if this build knows it.
     pub fn from_code(code: u16) -> Option<Refusal> {
         Refusal::ALL.into_iter().find(|refusal| refusal.code() == code)
+    }
+
+    /// What a program of that version is told for this reason.
+    pub fn known_in(self, version: Version) -> Refusal {
+        match self.added() {
+            Some((since, before)) if version < since => before.known_in(version),
+            _ => self,
+        }
+    }
+
+    /// For a reason that the first release lacks: the version that added it, and what older ones are told instead.
+    pub(crate) fn added(self) -> Option<(Version, Refusal)> {
+        match self {
+            Refusal::UnknownReceiver
+            | Refusal::ImageTooLarge
+            | Refusal::ImageEmpty
+            | Refusal::NoSpace
+            | Refusal::Busy
+            | Refusal::NoLeader
+            | Refusal::WrongCluster
+            | Refusal::BadRequest
+            | Refusal::DifferentBytes
+            | Refusal::SessionUnknown
+            | Refusal::OutOfWindow
+            | Refusal::AlreadyFinished
+            | Refusal::VersionUnsupported
+            | Refusal::NotHome
+            | Refusal::NameInvalid
+            | Refusal::NotReady
+            | Refusal::Superseded
+            | Refusal::NotHeld
+            | Refusal::NotMember
+            | Refusal::Damaged
+            | Refusal::Withdrawn
+            | Refusal::LinkInvalid
+            | Refusal::NotPermitted
+            | Refusal::NotWaiting
+            | Refusal::WrongSeal => None,
+        }
     }
 
     /// Whether the same request may succeed later.

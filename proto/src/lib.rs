@@ -27,6 +27,7 @@ pub mod samples;
 pub mod seals;
 pub mod snapshot;
 pub mod tunnel;
+pub mod versions;
 
 // The only unsafe code of this crate. Every buffer passes the flatbuffers verifier first.
 #[allow(unsafe_code, missing_docs, unused, rust_2018_idioms, unused_qualifications, clippy::all, clippy::unwrap_used)]

@@ -104,7 +104,7 @@ pub const LOST_MAX: usize = 256;
 pub const UPLOAD_CREDIT_BYTES: u64 = 8 << 20;
 /// Chunk bytes that one lane between two cores may have in flight.
 pub const LANE_CREDIT_BYTES: u64 = 16 << 20;
-/// The oldest protocol version that this build speaks.
+/// The oldest protocol version that this build speaks. It never rises: clients that were built with it keep working.
 pub const PROTOCOL_VERSION_MIN: u16 = 7;
 /// The newest protocol version that this build speaks.
 pub const PROTOCOL_VERSION_MAX: u16 = 8;

@@ -2,6 +2,7 @@
 
 use crate::grants::{Grant, KeyId};
 use crate::ids::NodeId;
+use crate::versions::Version;
 
 /// A change of the cluster. It may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub enum ClusterChange {
     Grant(Grant),
     /// A key allows nothing any more.
     Revoke(KeyId),
+    /// Changes nothing, and is refused unless the cluster has enabled this version. Nodes of the first release do not know it.
+    Require(Version),
 }
 
 /// Whether a member leaves the cluster. It is removed once nothing is needed from it any more.

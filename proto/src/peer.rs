@@ -17,6 +17,7 @@ use crate::inboxes::{InboxDrop, InboxDropped};
 use crate::links::{LinkChange, Origin};
 use crate::members::ClusterChange;
 use crate::record::Copies;
+use crate::versions::{Span, Version};
 
 /// What a link carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -313,6 +314,8 @@ pub enum Bootstrap {
         peer_address: String,
         /// Whether it is new. Then no member may have its id.
         joins: bool,
+        /// Its versions.
+        span: Span,
     },
     /// The leader: "You are a member." The record that says so is committed and applied.
     Admitted {
@@ -333,6 +336,8 @@ pub enum Bootstrap {
         incarnation: Incarnation,
         /// Why, for people; empty if the answer only tells the incarnation.
         text: String,
+        /// What the cluster has enabled. The floor of the asking node must be as high.
+        enabled: Version,
     },
 }
 

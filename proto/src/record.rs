@@ -8,6 +8,7 @@ use crate::ids::{
 use crate::links::{LinkChange, Origin};
 use crate::members::{Leaving, Seat, Settings};
 use crate::ring::Member;
+use crate::versions::Version;
 
 /// A log record, with the time at which it was proposed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,7 +92,7 @@ pub enum RecordBody {
         /// Sessions last used before this moment end.
         idle_since_ms: u64,
     },
-    /// Changes nothing when applied. It measures a commit, or it is a mark (`is_mark`).
+    /// It measures a commit, or it is a mark (`is_mark`). It changes nothing, unless its payload is a `versions::Report`.
     Probe {
         /// Any bytes; none in a mark.
         payload: Vec<u8>,
@@ -174,6 +175,11 @@ pub enum RecordBody {
         node: NodeId,
         /// Its life.
         incarnation: Incarnation,
+    },
+    /// Records of this version may follow: no member can run an older one any more.
+    Enable {
+        /// The version.
+        version: Version,
     },
 }
 

@@ -26,7 +26,8 @@ use crate::peer::{
 };
 use crate::record::{Copies, Ready, Record, RecordBody};
 use crate::ring::{Member, Ring};
-use crate::snapshot::{Down, Head, ImageItem, InboxItem, Piece, SessionItem, UndeliveredItem};
+use crate::snapshot::{Down, Head, ImageItem, InboxItem, Piece, Reported, SessionItem, UndeliveredItem};
+use crate::versions::{Span, Version};
 
 /// Any message that travels in a frame.
 #[derive(Clone, Debug, PartialEq)]
@@ -137,6 +138,7 @@ const CLUSTER: ClusterId = ClusterId(0x0123_4567_89ab_cdef_fedc_ba98_7654_3210);
 const REQUEST: RequestId = RequestId(77);
 const INBOX: InboxId = InboxId(31);
 const CHUNK_OFFSET: u64 = 5 << 20;
+const SPAN: Span = Span { floor: Version(8), runs: Version(9) };
 const SEAL: &str = "age1qqqsyqcyq5rqwzqf";
 
 /// The image that samples are about.
@@ -412,6 +414,10 @@ pub fn node_status() -> NodeStatus {
         settings: settings(),
         gone: vec![NodeId(3)],
         few_copies: 18,
+        undecided: 21,
+        version: Version(9),
+        enabled: Version(8),
+        versions: vec![(NodeId(1), Version(9)), (NodeId(2), Version(8))],
         stored: vec![(NodeId(1), 19), (NodeId(2), 20)],
         counts: Counts {
             accepted_images: 21,
@@ -508,6 +514,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
             cores: 4,
             client_address: "10.0.0.2:7401".to_owned(),
             peer_address: "10.0.0.2:7501".to_owned(),
+            span: SPAN,
             joins: true,
         }),
         PeerMessage::Bootstrap(Bootstrap::Admitted {
@@ -517,7 +524,11 @@ pub fn peer_messages() -> Vec<PeerMessage> {
             nonce: u128::MAX - 10,
             term: Term(13),
         }),
-        PeerMessage::Bootstrap(Bootstrap::Deferred { incarnation: Incarnation(3), text: "it is up".to_owned() }),
+        PeerMessage::Bootstrap(Bootstrap::Deferred {
+            incarnation: Incarnation(3),
+            enabled: Version(8),
+            text: "it is up".to_owned(),
+        }),
         PeerMessage::Store {
             image: IMAGE,
             fingerprint: FINGERPRINT,
@@ -633,6 +644,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::Lost(copies()),
         LeaderRequest::Copied(copies()),
         LeaderRequest::ChangeCluster(ClusterChange::Gone(NodeId(3))),
+        LeaderRequest::ChangeCluster(ClusterChange::Require(Version(8))),
         LeaderRequest::ChangeCluster(ClusterChange::Grant(grant())),
         LeaderRequest::ChangeCluster(ClusterChange::Revoke(KeyId([3; 32]))),
         LeaderRequest::ChangeCluster(ClusterChange::Set(settings())),
@@ -714,6 +726,7 @@ pub fn records() -> Vec<Record> {
         RecordBody::Leave { node: NodeId(2), leaving: Leaving::Anyway },
         RecordBody::Removed { node: NodeId(2), incarnation: Incarnation(3) },
         RecordBody::Released(copies()),
+        RecordBody::Enable { version: Version(8) },
         RecordBody::Ready(Ready { origin: Some(origin()), ..ready() }),
     ];
     let with_time =
@@ -737,6 +750,8 @@ pub fn pieces() -> Vec<Piece> {
         inbox_images_max: 7,
         inbox_bytes_max: 1 << 41,
         removed: vec![(NodeId(7), Incarnation(2))],
+        enabled: Version(8),
+        reports: vec![(NodeId(2), Reported { time_ms: 1_763_803_310_000, span: SPAN })],
     };
     let inbox = InboxItem {
         inbox: INBOX,

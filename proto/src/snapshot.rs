@@ -15,6 +15,7 @@ use crate::ids::{
 };
 use crate::links::Link;
 use crate::ring::Ring;
+use crate::versions::{Span, Version};
 
 /// The most items that one piece has, in all its lists together.
 pub const PIECE_ITEMS_MAX: usize = 256;
@@ -65,6 +66,19 @@ pub struct Head {
     pub inbox_images_max: u64,
     /// Their bytes; 0 in snapshots of older programs.
     pub inbox_bytes_max: u64,
+    /// The version whose records the cluster uses.
+    pub enabled: Version,
+    /// What members said about their versions, ascending. Snapshots of the first release have none.
+    pub reports: Vec<(NodeId, Reported)>,
+}
+
+/// What a member said last about its version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reported {
+    /// Log time at which it did.
+    pub time_ms: u64,
+    /// What it said.
+    pub span: Span,
 }
 
 /// A node that is down.

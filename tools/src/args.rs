@@ -475,6 +475,8 @@ pub enum ClusterCommand {
     Remove(ClusterRemoveArguments),
     /// Say that a node never comes back, so that its images get new copies at once
     Gone(ClusterGoneArguments),
+    /// Check that an upgrade is finished, or name the nodes that lack it
+    Upgraded(ClusterUpgradedArguments),
 }
 
 /// `helio cluster list`.
@@ -601,6 +603,20 @@ pub struct ClusterDrainArguments {
     /// Id of the node.
     #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
     pub node: u64,
+    /// The cluster to use.
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
+
+/// `helio cluster upgraded`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Succeeds if the cluster has enabled the version of this program. It does that by itself, a few seconds after the last node is \
+upgraded. From then on no node can go back to an older version.
+
+Example:
+  helio cluster upgraded")]
+pub struct ClusterUpgradedArguments {
     /// The cluster to use.
     #[command(flatten)]
     pub nodes: Nodes,

@@ -17,7 +17,8 @@ pub fn is_no_space(error: &io::Error) -> bool {
 }
 
 /// Whether this process, or the system, has no descriptor left.
-pub(crate) fn is_no_descriptor(error: &io::Error) -> bool {
+#[must_use]
+pub fn is_no_descriptor(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 

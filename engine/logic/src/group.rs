@@ -12,6 +12,7 @@ pub mod consensus;
 mod copying;
 pub mod forecast;
 mod full_there;
+mod gate;
 mod heard;
 mod inboxes;
 mod incoming;
@@ -40,7 +41,9 @@ use proto::ids::{Address, CoreId, Incarnation, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::{self, LeaderAnswer, PeerMessage};
 use proto::ring::Member;
+use proto::versions::{Span, Version};
 
+use self::gate::text_of_outdated;
 use self::heard::Heard;
 use self::recovery::FOR_GOOD;
 use self::rejoin::{Rejoining, text_of_replaced};
@@ -73,7 +76,8 @@ pub(crate) struct Group {
     config: ShardConfig,
     identity: Identity,
     phase: Phase,
-    view: Arc<View>, // as last told to the cores
+    raising: Option<(Ticket, Version)>, // a higher floor that is not durable yet
+    view: Arc<View>,                    // as last told to the cores
     reports: Reports,
     heard: Heard,
     greeting_us: u64,    // when the next greeting, or request to return, is due
@@ -124,6 +128,7 @@ impl Group {
             config,
             identity,
             phase,
+            raising: None,
             view: Arc::default(),
             reports: Reports::default(),
             heard: Heard::new(now),
@@ -210,13 +215,20 @@ impl Group {
             (Phase::Running(running), question @ peer::Bootstrap::Rejoin { .. }) => {
                 running.on_rejoin(cx, from, question, &self.heard);
             }
-            (Phase::Running(_), peer::Bootstrap::Deferred { incarnation, text }) => {
+            (Phase::Running(_), peer::Bootstrap::Deferred { incarnation, text, .. }) => {
                 let own = self.identity.incarnation();
                 let replaced = || text_of_replaced(self.identity.node, incarnation, own);
                 if incarnation > own {
                     let why = if text == TEXT_OF_REMOVED { text } else { replaced() };
                     self.shut_out(cx, &why);
                 }
+            }
+            // One write of the identity at a time. The question is repeated.
+            (Phase::Rejoining(_), _) if self.raising.is_some() => {}
+            (Phase::Rejoining(_), peer::Bootstrap::Deferred { enabled, .. })
+                if enabled > self.identity.floor && enabled <= self.config.version =>
+            {
+                self.raise_floor(cx, enabled);
             }
             (Phase::Rejoining(rejoining), message) => {
                 if let Some((membership, vote)) = rejoining.on_message(cx, from.node, message) {
@@ -234,6 +246,15 @@ impl Group {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Makes older programs refuse the data directory. Others hear of it only when that is durable.
+    fn raise_floor(&mut self, cx: &mut Context<'_>, floor: Version) {
+        if floor > self.identity.floor && self.raising.is_none() {
+            let ticket = cx.tickets.next();
+            cx.out.push(Effect::IdentityWrite { ticket, bytes: Identity { floor, ..self.identity.clone() }.encode() });
+            self.raising = Some((ticket, floor));
         }
     }
 
@@ -288,6 +309,15 @@ impl Group {
     /// A completion that belongs to the group's files.
     pub fn on_completion(&mut self, cx: &mut Context<'_>, input: Input) {
         match (&mut self.phase, input) {
+            (phase, Input::IdentityWritten { ticket })
+                if let Some((_, floor)) = self.raising.filter(|(waits, _)| *waits == ticket) =>
+            {
+                tracing::info!(version = %floor, "older versions cannot use this data directory any more");
+                (self.identity.floor, self.raising) = (floor, None);
+                if let Phase::Running(running) = phase {
+                    running.gate.on_floor(floor);
+                }
+            }
             (Phase::Naming(waits, vote), Input::IdentityWritten { ticket }) if *waits == ticket => {
                 let vote = *vote;
                 self.start_bootstrap(cx, vote);
@@ -312,7 +342,7 @@ impl Group {
                 let node = self.config.address.node;
                 let status = || match &phase {
                     Phase::Running(running) => with_own_addresses(running.status(), &self.config),
-                    _ => NodeStatus { node, ..NodeStatus::default() },
+                    _ => NodeStatus { node, version: self.config.version, ..NodeStatus::default() },
                 };
                 self.reports.on_report(cx, (from, (report, relays, counts)), status);
             }
@@ -356,7 +386,9 @@ impl Group {
                     cx.send(group_address(node), PeerMessage::Bootstrap(greeting.clone()));
                 }
             }
-            Phase::Rejoining(rejoining) if is_due => rejoining.ask(cx, &self.config),
+            Phase::Rejoining(rejoining) if is_due => {
+                rejoining.ask(cx, &self.config, Span { floor: self.identity.floor, runs: self.config.version })
+            }
             Phase::Running(running) => {
                 running.on_tick(cx, &self.heard);
                 if is_due {
@@ -366,6 +398,8 @@ impl Group {
                     self.expiry_us = cx.now.mono_us + EXPIRY_US;
                     running.expire(cx.now, self.config.session_idle_ms);
                 }
+                let floor = running.gate.floor_due(&running.state);
+                self.raise_floor(cx, floor);
             }
             _ => {}
         }
@@ -448,8 +482,12 @@ fn identity_of(config: &ShardConfig, start: &GroupStart<'_>) -> Result<Identity,
             cores: config.cores,
             nonce: u128::from(config.entropy[0]) << 64 | u128::from(config.entropy[1]),
             state: IdentityState::Empty,
+            floor: Version::FIRST,
         },
     };
+    if identity.floor > config.version {
+        return Err(StartError::new(text_of_outdated(config.version, identity.floor)));
+    }
     if identity.node != config.address.node || identity.cores != config.cores {
         let text = format!(
             "the data directory belongs to node {} with {} cores, but the configuration says node {} with {}",

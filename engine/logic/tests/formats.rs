@@ -27,6 +27,7 @@ use proto::ids::{
 };
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
+use proto::versions::Version;
 use raft::Storage;
 use raft::eraftpb::Entry;
 
@@ -137,7 +138,13 @@ fn identity() -> Identity {
         members: members.collect(),
         voters: (1..=3).map(NodeId).collect(),
     };
-    Identity { node: NodeId(1), cores: 2, nonce: NONCE, state: IdentityState::Member(membership) }
+    Identity {
+        node: NodeId(1),
+        cores: 2,
+        nonce: NONCE,
+        state: IdentityState::Member(membership),
+        floor: Version::FIRST,
+    }
 }
 
 fn slot() -> Slot {

@@ -26,6 +26,7 @@ use proto::frame::{FrameLimits, Kind};
 use proto::ids::CoreId;
 use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::ring::core_of;
+use proto::versions::Version;
 
 use crate::buffers::{Dues, Filled};
 use crate::core::{Core, MeshItem};
@@ -98,14 +99,19 @@ async fn refuse(core: Rc<Core>, accepted: Accepted, refusal: Refusal, text: &str
     connection.serve(&outbox, future::pending()).await;
 }
 
+/// In the codes that every client knows.
 fn failure(refusal: Refusal, text: &str) -> ClientReply {
-    ClientReply::Failure { request: None, refusal, text: text.to_owned() }
+    ClientReply::Failure { request: None, refusal, text: text.to_owned() }.known_in(Version::FIRST)
 }
 
 /// Serves a connection on its core until it ends.
 pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted, hello: ClientRequest, voucher: Option<Voucher>) {
     let (conn, peer) = (ConnId(accepted.number), accepted.peer);
     let token = if let ClientRequest::Hello { credentials, .. } = &hello { &credentials[..] } else { &[] };
+    let version = match hello {
+        ClientRequest::Hello { version_max, .. } => Version(version_max).min(Version::OWN),
+        _ => Version::FIRST,
+    };
     let caller = voucher.map_or_else(|| caller(&accepted, core.keys.is_some(), token), |voucher| voucher.caller);
     let vouching_key = voucher.and(accepted.certificate()).map(|shown| key_id(shown));
     let share = match core.shares.take(caller) {
@@ -122,8 +128,8 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted, hello: ClientReque
     let reader = reader.with_pulse(pulse(&core, conn, &meter));
     let upload = Upload::new(&core, (conn, caller), &hello, share, &outbox);
     core.inputs.push(Input::ClientOpened { conn, hello, caller });
-    let registered = Registered::new(&core, conn, &outbox);
-    let passable = voucher.is_none().then(|| (connection.raw(), caller));
+    let registered = Registered::new(&core, conn, &outbox, version);
+    let passable = voucher.is_none().then(|| (connection.raw(), caller, version));
     let reading = or(read(&core, registered, &outbox, reader, &upload, passable), grant(&core, &outbox, &meter));
     let disowned = async {
         let Some(voucher) = voucher else { return future::pending().await };
@@ -152,8 +158,8 @@ struct Registered {
 }
 
 impl Registered {
-    fn new(core: &Rc<Core>, conn: ConnId, outbox: &Outbox) -> Registered {
-        core.outboxes.add(conn, outbox);
+    fn new(core: &Rc<Core>, conn: ConnId, outbox: &Outbox, version: Version) -> Registered {
+        core.outboxes.add(conn, outbox, version);
         Registered { core: core.clone(), conn }
     }
 }
@@ -168,14 +174,14 @@ impl Drop for Registered {
 /// Passes the client's messages to logic. Ends when the connection ends. If the client breaks the protocol, sends it a
 /// failure and waits for the connection to be closed.
 ///
-/// `passable` is the connection and who made it, unless another node has passed it on already.
+/// `passable` is the connection, who made it and its protocol, unless another node has passed it on already.
 async fn read(
     core: &Rc<Core>,
     registered: Registered,
     outbox: &Outbox,
     mut reader: FrameReader,
     upload: &Upload<'_>,
-    mut passable: Option<(RawStream, Caller)>,
+    mut passable: Option<(RawStream, Caller, Version)>,
 ) -> ReadError {
     let conn = registered.conn;
     loop {
@@ -190,10 +196,10 @@ async fn read(
             Ok(frame) => match understand(core, conn, frame, upload).await {
                 Ok(input) => {
                     // Only at the first request: after that, logic may have something to say on this connection.
-                    if let Some((client, caller)) = passable.take()
+                    if let Some((client, caller, version)) = passable.take()
                         && core.outboxes.take_welcome(conn)
                         && let Input::Client { message: first @ ClientRequest::OpenInbox { name, .. }, .. } = &input
-                        && let Some(passage) = Box::pin(Passage::open(core, &client, name, caller)).await
+                        && let Some(passage) = Box::pin(Passage::open(core, &client, name, (caller, version))).await
                     {
                         drop(registered);
                         reader = reader.with_pulse(|_| {}); // Only the home may write from now on.

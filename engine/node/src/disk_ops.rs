@@ -6,17 +6,20 @@
 use std::io;
 use std::rc::Rc;
 
+use disk::error::{is_no_descriptor, is_no_space};
 use disk::{ChunkBuffer, SmallFiles};
+use glommio::timer::sleep;
 use link::breathe;
 
 use logic::image::store::layout::SLOT_BYTES;
 use logic::seam::io::{BufId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};
 use proto::checksum::Sums;
+use proto::ids::ClusterId;
 use proto::limits::SECTOR_BYTES;
 
 use crate::buffers::{BufferUse, Filled, Use};
 use crate::core::{Core, GroupFiles, SmallWrite};
-use crate::limits::{SPACE_INTERVAL_US, SUM_PIECE_BYTES};
+use crate::limits::{IDENTITY_RETRY, SPACE_INTERVAL_US, SUM_PIECE_BYTES};
 
 type Sector = Box<[u8; SECTOR_BYTES]>;
 
@@ -156,15 +159,31 @@ pub(crate) async fn write_small_files(core: Rc<Core>, files: SmallFiles) {
         let _write = core.writes.begin();
         let (written, done) = match write {
             SmallWrite::Vote(ticket, sector) => (files.write_vote(sector).await, Input::VoteWritten { ticket }),
-            SmallWrite::Identity(ticket, bytes) => {
-                (files.write_identity(bytes).await, Input::IdentityWritten { ticket })
-            }
+            SmallWrite::Identity(ticket, bytes) => match files.write_identity(bytes.clone()).await {
+                // A member only raises its floor. That can wait, and the node must go on to free space.
+                Err(error) if is_shortage(&error) && core.belonging.get().cluster != ClusterId::UNKNOWN => {
+                    tracing::warn!(%error, "cannot note a newer version in the data directory; trying again");
+                    core.attend("identity", write_later(core.clone(), SmallWrite::Identity(ticket, bytes)));
+                    continue;
+                }
+                written => (written, Input::IdentityWritten { ticket }),
+            },
         };
         match written {
             Ok(()) => core.inputs.push(done),
             Err(error) => return fatal(&core, "make term and vote or the identity durable", &error),
         }
     }
+}
+
+/// Whether space or file descriptors are lacking. Each attempt makes a new file, so nothing of the failed one is relied on.
+fn is_shortage(error: &io::Error) -> bool {
+    is_no_space(error) || is_no_descriptor(error)
+}
+
+async fn write_later(core: Rc<Core>, write: SmallWrite) {
+    sleep(IDENTITY_RETRY).await;
+    group(&core).small_writes.push(write);
 }
 
 /// Measures the free disk space regularly.

@@ -38,7 +38,7 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect) {
             if Relays::has(conn) {
                 core.relays.tell(conn, message, body)
             } else {
-                core.outboxes.send(conn, &message, body)
+                core.outboxes.send(conn, message, body)
             }
         }
         Effect::ClientClose { conn } if Relays::has(conn) => relaying::close(core, conn),

@@ -85,6 +85,8 @@ pub const NEIGHBOURS_RESOLVED_MAX: usize = 3;
 pub const SEEK_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest time for that question.
 pub const SEEK_PATIENCE: Duration = Duration::from_secs(5);
+/// A member that had no room to replace its identity file tries again after this long.
+pub const IDENTITY_RETRY: Duration = Duration::from_secs(5);
 /// Pieces in which checksums over a chunk are computed, so that no task computes for much longer than 100 us at a time.
 pub const SUM_PIECE_BYTES: usize = 256 << 10;
 const _: () = assert!(TURN_INPUTS_MAX <= QUEUED_INPUTS_MAX);

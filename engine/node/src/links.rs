@@ -18,6 +18,7 @@ use proto::ids::{Address, ClusterId, NodeId};
 use proto::limits::{LANE_CREDIT_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Lane, PeerHello, PeerMessage, PeerWelcome};
 use proto::tunnel::{has_name, name_of_node};
+use proto::versions::Version;
 
 use crate::core::{Core, MeshItem};
 use crate::keys::key_id;
@@ -60,7 +61,7 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
             );
             return PeerWelcome::Refused { refusal: Refusal::NotPermitted, text };
         }
-        judge(hello, core.me, ours, core.is_member(hello.source.node))
+        judge(hello, core.me, (ours, core.view().enabled), core.is_member(hello.source.node))
     };
     let link = match IncomingLink::welcome(accepted, judged).await {
         Ok(link) => link,
@@ -160,7 +161,7 @@ fn text_of_keyless(node: NodeId) -> String {
     )
 }
 
-fn judge(hello: &PeerHello, me: Address, ours: ClusterId, is_member: bool) -> PeerWelcome {
+fn judge(hello: &PeerHello, me: Address, (ours, enabled): (ClusterId, Version), is_member: bool) -> PeerWelcome {
     let refused = |refusal, text: String| PeerWelcome::Refused { refusal, text };
     let version = hello.version_max.min(PROTOCOL_VERSION_MAX);
     if version < hello.version_min.max(PROTOCOL_VERSION_MIN) {
@@ -195,6 +196,12 @@ fn judge(hello: &PeerHello, me: Address, ours: ClusterId, is_member: bool) -> Pe
         );
         return refused(Refusal::WrongCluster, text);
     }
+    if version < enabled.0 {
+        let them = hello.source.node;
+        let text =
+            format!("the cluster has moved on to version {enabled}, and {them} runs version {version}: upgrade {them}");
+        return refused(Refusal::VersionUnsupported, text);
+    }
     PeerWelcome::Welcome { version, cluster: ours, credit: LANE_CREDIT_BYTES }
 }
 
@@ -204,6 +211,7 @@ mod tests {
     use proto::ids::{Address, ClusterId, CoreId, Incarnation, NodeId};
     use proto::limits::PROTOCOL_VERSION_MAX;
     use proto::peer::{Lane, PeerHello, PeerWelcome};
+    use proto::versions::Version;
 
     const ME: Address = Address { node: NodeId(1), core: CoreId(0) };
     const OURS: ClusterId = ClusterId(7);
@@ -223,7 +231,7 @@ mod tests {
     }
 
     fn check(hello: PeerHello, ours: ClusterId, is_member: bool, expected: &str) {
-        let said = match judge(&hello, ME, ours, is_member) {
+        let said = match judge(&hello, ME, (ours, Version::OWN), is_member) {
             PeerWelcome::Welcome { version, cluster, credit } => {
                 assert_eq!((version, cluster), (PROTOCOL_VERSION_MAX, ours));
                 assert!(credit > 0);
@@ -243,6 +251,7 @@ mod tests {
         check(PeerHello { cluster: ClusterId(8), ..hello() }, ClusterId::UNKNOWN, true, "welcome");
         check(PeerHello { cluster: ClusterId::UNKNOWN, ..hello() }, OURS, true, "welcome");
         check(PeerHello { version_min: PROTOCOL_VERSION_MAX + 1, ..hello() }, OURS, true, "VersionUnsupported");
+        check(PeerHello { version_max: Version::FIRST.0, ..hello() }, OURS, true, "VersionUnsupported");
         let other_node = Address { node: NodeId(9), ..ME };
         check(PeerHello { target: other_node, ..hello() }, OURS, true, "NotMember");
         let other_core = Address { core: CoreId(9), ..ME };

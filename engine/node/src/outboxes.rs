@@ -9,19 +9,20 @@ use logic::seam::io::ConnId;
 use proto::client::ClientReply;
 use proto::codec::{Encoder, encode_client_reply, encode_kept};
 use proto::frame::Kept;
+use proto::versions::Version;
 
 /// The client connections of one core that logic knows.
 #[derive(Default)]
 pub(crate) struct Outboxes {
-    open: RefCell<HashMap<ConnId, Outbox>>,
-    resting: RefCell<BTreeSet<ConnId>>,  // from which nothing is read for a moment
-    welcomed: RefCell<BTreeSet<ConnId>>, // by logic, and they have not asked for anything yet
+    open: RefCell<HashMap<ConnId, (Outbox, Version)>>, // with the protocol of the client
+    resting: RefCell<BTreeSet<ConnId>>,                // from which nothing is read for a moment
+    welcomed: RefCell<BTreeSet<ConnId>>,               // by logic, and they have not asked for anything yet
     encoder: RefCell<Encoder>,
 }
 
 impl Outboxes {
-    pub(crate) fn add(&self, conn: ConnId, outbox: &Outbox) {
-        let before = self.open.borrow_mut().insert(conn, outbox.clone());
+    pub(crate) fn add(&self, conn: ConnId, outbox: &Outbox, version: Version) {
+        let before = self.open.borrow_mut().insert(conn, (outbox.clone(), version));
         assert!(before.is_none(), "{conn:?} was added twice");
     }
 
@@ -34,19 +35,19 @@ impl Outboxes {
     }
 
     /// `Effect::ClientSend`. A client that does not read its replies is disconnected.
-    pub(crate) fn send(&self, conn: ConnId, reply: &ClientReply, body: Option<OutBody>) {
-        let Some(outbox) = self.of(conn) else { return };
+    pub(crate) fn send(&self, conn: ConnId, reply: ClientReply, body: Option<OutBody>) {
+        let Some((outbox, version)) = self.of(conn) else { return };
         if matches!(reply, ClientReply::Welcome { .. }) {
             self.welcomed.borrow_mut().insert(conn);
         }
-        if self.queue(&outbox, reply, body) == Err(SendError::Full) {
+        if self.queue(&outbox, &reply.known_in(version), body) == Err(SendError::Full) {
             let (bytes, frames) = (outbox.queued_bytes(), outbox.queued_frames());
             tracing::warn!(conn = conn.0, bytes, frames, "closed a client that does not read its answers");
             outbox.abort();
         }
     }
 
-    /// Puts a reply into an outbox, whether or not logic knows the connection.
+    /// Puts a reply into an outbox, whether or not logic knows the connection. The client must know its kind and codes.
     pub(crate) fn queue(&self, outbox: &Outbox, reply: &ClientReply, body: Option<OutBody>) -> Result<(), SendError> {
         let body_bytes = body.as_ref().map_or(0, |body| body.length() as usize);
         outbox.try_send(body, |out| encode_client_reply(&mut self.encoder.borrow_mut(), reply, body_bytes, out))
@@ -59,7 +60,7 @@ impl Outboxes {
 
     /// `Effect::ClientClose`: the connection ends once all its replies are sent.
     pub(crate) fn close(&self, conn: ConnId) {
-        if let Some(outbox) = self.of(conn) {
+        if let Some((outbox, _)) = self.of(conn) {
             outbox.close();
         }
     }
@@ -84,7 +85,7 @@ impl Outboxes {
 
     /// The node stops: every connection ends once all its replies are sent.
     pub(crate) fn close_all(&self) {
-        let open: Vec<Outbox> = self.open.borrow().values().cloned().collect();
+        let open: Vec<Outbox> = self.open.borrow().values().map(|(outbox, _)| outbox.clone()).collect();
         open.iter().for_each(Outbox::close);
     }
 
@@ -92,7 +93,7 @@ impl Outboxes {
         self.open.borrow().len()
     }
 
-    fn of(&self, conn: ConnId) -> Option<Outbox> {
+    fn of(&self, conn: ConnId) -> Option<(Outbox, Version)> {
         self.open.borrow().get(&conn).cloned()
     }
 }

@@ -26,9 +26,10 @@ use proto::codec::{Encoder, decode_client_request, encode_kept};
 use proto::frame::{FrameLimits, Kept};
 use proto::grants::KeyId;
 use proto::ids::NodeId;
-use proto::limits::{PROTOCOL_VERSION_KEPT, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use proto::limits::{PROTOCOL_VERSION_KEPT, PROTOCOL_VERSION_MIN};
 use proto::links::is_outbox;
 use proto::tunnel::{has_name, name_of_node};
+use proto::versions::Version;
 
 use crate::asking;
 use crate::core::Core;
@@ -71,11 +72,16 @@ pub(crate) struct Passage {
 
 impl Passage {
     /// Connects to the home of `name` for `caller`. `None` if that is this node, or it cannot be reached.
-    pub(crate) async fn open(core: &Core, client: &RawStream, name: &str, caller: Caller) -> Option<Passage> {
+    pub(crate) async fn open(
+        core: &Core,
+        client: &RawStream,
+        name: &str,
+        (caller, version): (Caller, Version),
+    ) -> Option<Passage> {
         let home = home_elsewhere(&core.view(), core.me.node, name)?;
         let hello = ClientRequest::Hello {
             version_min: PROTOCOL_VERSION_MIN,
-            version_max: PROTOCOL_VERSION_MAX,
+            version_max: version.0, // The replies of the home reach the client unchanged.
             cluster: core.belonging.get().cluster,
             target: Target::Client(name.to_owned()),
             credentials: Voucher { node: core.me.node, caller }.encode(),

@@ -15,6 +15,7 @@ use link::{Bound, Keys, ListenError, mesh};
 
 use logic::seam::start::{Beginning, InitialMember, ShardConfig};
 use proto::ids::{Address, CoreId, NodeId};
+use proto::versions::Version;
 
 use crate::beginning;
 use crate::clock::Clock;
@@ -308,6 +309,7 @@ fn shard_config(config: &NodeConfig, core: u16, cores: u16) -> Result<ShardConfi
         reserve_bytes: config.reserve_bytes,
         upload_idle_us: config.upload_idle_seconds * 1_000_000,
         session_idle_ms: config.session_idle_seconds * 1_000,
+        version: Version::OWN,
         scrub_pass_us: config.scrub_seconds * 1_000_000,
         beginning: match (config.rejoin, config.join.is_empty()) {
             (true, _) => Beginning::Rejoins,

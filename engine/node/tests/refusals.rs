@@ -19,6 +19,7 @@ use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use proto::ids::{Address, ClusterId, CoreId, Incarnation, NodeId, RequestId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Bootstrap, Lane, LeaderRequest, PeerHello, PeerMessage, PeerWelcome};
+use proto::versions::{Span, Version};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -194,6 +195,7 @@ fn messages_of_a_newcomer_count_once_it_is_a_member_on_the_link_that_it_has() {
         client_address: "127.0.0.1:1".to_owned(),
         peer_address: "127.0.0.1:2".to_owned(),
         joins: true,
+        span: Span { floor: Version::OWN, runs: Version::OWN },
     };
     let mut say = |message: PeerMessage| {
         let mut bytes = Vec::new();

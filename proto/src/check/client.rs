@@ -10,7 +10,7 @@ use crate::frame::Kept;
 use crate::inboxes::{InboxStatus, WaitingImage};
 use crate::limits::{
     CORES_MAX, CREDENTIALS_BYTES_MAX, FRAME_BODY_BYTES_MAX, GRANTS_PAGE, HOLDERS_MAX, INBOXES_MAX, LINKS_MAX,
-    PROBE_BYTES_MAX, RECEIVERS_MAX, WAITING_PAGE,
+    NODES_MAX, PROBE_BYTES_MAX, RECEIVERS_MAX, WAITING_PAGE,
 };
 use crate::links::OUTBOXES;
 use crate::name::check_prefix;
@@ -209,6 +209,7 @@ impl NodeStatus {
         members(self.ring.members(), 0)?;
         length("cores", self.cores.len(), 0, CORES_MAX)?;
         self.cores.iter().try_for_each(|status| core("cores.core", status.core))?;
+        length("versions", self.versions.len(), 0, NODES_MAX)?;
         length("relays", self.relays.len(), 0, LINKS_MAX * OUTBOXES as usize)?;
         self.relays.iter().try_for_each(|relay| inner_name("relays.outbox", &relay.outbox))
     }

@@ -2,8 +2,8 @@
 
 use super::{
     CheckError, acknowledgements, address_text, at_least_one, cores, distinct, file_name, fingerprint, grant, holders,
-    image, inbox, inner_name, leaves, length, link_change, members, node, origin, range, seal, seat, settings, shard,
-    voters,
+    image, inbox, inner_name, later_version, leaves, length, link_change, members, node, origin, range, seal, seat,
+    settings, shard, voters,
 };
 use crate::limits::{HOLDERS_MAX, IMAGE_BYTES_MAX, LOST_MAX, PROBE_BYTES_MAX, READY_INBOXES_MAX};
 use crate::record::{Copies, Ready, Record, RecordBody};
@@ -59,6 +59,7 @@ impl RecordBody {
             RecordBody::Set(wanted) => settings(wanted),
             RecordBody::Grant(wanted) => grant(wanted),
             RecordBody::Revoke { .. } => Ok(()),
+            RecordBody::Enable { version } => later_version(*version),
             RecordBody::Seat(wanted) => seat(wanted),
             RecordBody::Voters { nodes } => {
                 at_least_one("nodes", nodes.len() as u64)?;

@@ -34,6 +34,8 @@ impl Head {
         distinct("down", self.down.iter().map(|&(id, _)| id))?;
         length("removed", self.removed.len(), 0, NODES_REMOVED_MAX)?;
         distinct("removed", self.removed.iter().map(|&(id, _)| id))?;
+        length("reports", self.reports.len(), 0, NODES_MAX)?;
+        distinct("reports", self.reports.iter().map(|&(id, _)| id))?;
         length("links", self.links.len(), 0, LINKS_MAX)?;
         self.links.iter().try_for_each(link)?;
         range("copies", u64::from(self.copies), 0, HOLDERS_MAX as u64)?;

@@ -18,6 +18,7 @@ use crate::limits::TEXT_BYTES_MAX;
 use crate::links::{Link, LinkAction, LinkChange, Origin};
 use crate::members::{ClusterChange, Leaving, Seat, Settings};
 use crate::ring::{Member, Ring};
+use crate::versions::Version;
 
 pub(super) type Names<'a> = Vector<'a, ForwardsUOffset<&'a str>>;
 pub(super) type NamesOffset = WIPOffset<Vector<'static, ForwardsUOffset<&'static str>>>;
@@ -377,6 +378,7 @@ pub(super) fn put_cluster_change(
         ClusterChange::Seat(seat) => wire::ClusterChangeArgs { seat: Some(put_seat(builder, seat)), ..args },
         ClusterChange::Grant(grant) => wire::ClusterChangeArgs { grant: Some(put_grant(builder, grant)), ..args },
         ClusterChange::Revoke(key) => wire::ClusterChangeArgs { revoke: Some(put_bytes(builder, &key.0)), ..args },
+        ClusterChange::Require(version) => wire::ClusterChangeArgs { require: version.0, ..args },
         ClusterChange::Leave(node, leaving) => {
             wire::ClusterChangeArgs { leave: node.0, leaving: *leaving as u8, ..args }
         }
@@ -385,15 +387,16 @@ pub(super) fn put_cluster_change(
 }
 
 pub(super) fn take_cluster_change(m: wire::ClusterChange<'_>) -> Result<ClusterChange, DecodeError> {
-    let key = match (m.grant(), m.revoke()) {
-        (None, None) => None,
-        (Some(grant), None) => Some(ClusterChange::Grant(take_grant(grant)?)),
-        (None, Some(key)) => Some(ClusterChange::Revoke(take_key(key)?)),
-        (Some(_), Some(_)) => return Err(DecodeError::Contradiction { field: "change" }),
+    let other = match (m.grant(), m.revoke(), m.require()) {
+        (None, None, 0) => None,
+        (Some(grant), None, 0) => Some(ClusterChange::Grant(take_grant(grant)?)),
+        (None, Some(key), 0) => Some(ClusterChange::Revoke(take_key(key)?)),
+        (None, None, version) => Some(ClusterChange::Require(Version(version))),
+        _ => return Err(DecodeError::Contradiction { field: "change" }),
     };
     match (m.gone(), m.settings(), m.seat(), m.leave()) {
-        (0, None, None, 0) if let Some(change) = key => Ok(change),
-        _ if key.is_some() => Err(DecodeError::Contradiction { field: "change" }),
+        (0, None, None, 0) if let Some(change) = other => Ok(change),
+        _ if other.is_some() => Err(DecodeError::Contradiction { field: "change" }),
         (0, Some(settings), None, 0) => Ok(ClusterChange::Set(take_settings(settings))),
         (0, None, Some(seat), 0) => Ok(ClusterChange::Seat(take_seat(seat))),
         (0, None, None, node) if node > 0 => Ok(ClusterChange::Leave(NodeId(node), take_leaving(m.leaving()))),

@@ -9,6 +9,7 @@ use crate::frame::{BodyHead, FrameHeader, Kind};
 use crate::generated::peer as wire;
 use crate::ids::{Address, Incarnation, LogIndex, NodeId, RequestId, Term};
 use crate::peer::{Bootstrap, PeerMessage, RaftEntry, RaftMessage};
+use crate::versions::{Span, Version};
 
 type Root = (Kind, WIPOffset<UnionWIPOffset>);
 
@@ -174,13 +175,22 @@ fn put_bootstrap(encoder: &mut Encoder, bootstrap: &Bootstrap) -> Root {
             let args = wire::BootstrapMintedArgs { cluster: Some(&(*cluster).into()), members };
             (Kind::PeerBootstrapMinted, wire::BootstrapMinted::create(b, &args).as_union_value())
         }
-        Bootstrap::Rejoin { node, nonce, replaces, cores, client_address, peer_address, joins } => {
+        Bootstrap::Rejoin { node, nonce, replaces, cores, client_address, peer_address, joins, span } => {
             let client_address = Some(b.create_string(client_address));
             let peer_address = Some(b.create_string(peer_address));
             let (nonce, replaces, cores, joins) = ((*nonce).into(), replaces.0, *cores, *joins);
             let nonce = Some(&nonce);
-            let args =
-                wire::BootstrapRejoinArgs { node: node.0, nonce, replaces, cores, client_address, peer_address, joins };
+            let args = wire::BootstrapRejoinArgs {
+                node: node.0,
+                nonce,
+                replaces,
+                cores,
+                client_address,
+                peer_address,
+                joins,
+                runs: span.runs.to_field(),
+                floor: span.floor.to_field(),
+            };
             (Kind::PeerBootstrapRejoin, wire::BootstrapRejoin::create(b, &args).as_union_value())
         }
         Bootstrap::Admitted { cluster, members, incarnation, nonce, term } => {
@@ -194,9 +204,9 @@ fn put_bootstrap(encoder: &mut Encoder, bootstrap: &Bootstrap) -> Root {
             };
             (Kind::PeerBootstrapAdmitted, wire::BootstrapAdmitted::create(b, &args).as_union_value())
         }
-        Bootstrap::Deferred { incarnation, text } => {
+        Bootstrap::Deferred { incarnation, text, enabled } => {
             let text = Some(put_text(b, text));
-            let args = wire::BootstrapDeferredArgs { incarnation: incarnation.0, text };
+            let args = wire::BootstrapDeferredArgs { incarnation: incarnation.0, text, enabled: enabled.to_field() };
             (Kind::PeerBootstrapDeferred, wire::BootstrapDeferred::create(b, &args).as_union_value())
         }
     }
@@ -277,6 +287,7 @@ fn take(header: &FrameHeader, meta: &[u8]) -> Result<PeerMessage, DecodeError> {
                 client_address: m.client_address().to_owned(),
                 peer_address: m.peer_address().to_owned(),
                 joins: m.joins(),
+                span: Span { floor: Version::from_field(m.floor()), runs: Version::from_field(m.runs()) },
             })
         }
         Kind::PeerBootstrapAdmitted => {
@@ -292,7 +303,7 @@ fn take(header: &FrameHeader, meta: &[u8]) -> Result<PeerMessage, DecodeError> {
         Kind::PeerBootstrapDeferred => {
             let m = root::<wire::BootstrapDeferred<'_>>(meta)?;
             let (incarnation, text) = (Incarnation(m.incarnation()), take_text(m.text()));
-            PeerMessage::Bootstrap(Bootstrap::Deferred { incarnation, text })
+            PeerMessage::Bootstrap(Bootstrap::Deferred { incarnation, text, enabled: Version::from_field(m.enabled()) })
         }
         Kind::PeerRaft => PeerMessage::Raft(take_raft(root::<wire::Raft<'_>>(meta)?)?),
         Kind::PeerBeat => {

@@ -14,6 +14,7 @@ use super::{DecodeError, Encoder, root};
 use crate::generated::record as wire;
 use crate::ids::{InboxId, Incarnation, NodeId, Sequence, SessionId};
 use crate::record::{Copies, Ready, Record, RecordBody};
+use crate::versions::Version;
 
 /// The file identifier of records that say who votes. All other records have none: at its place is the length of a table, or
 /// the distance to one, and neither is ever that large.
@@ -186,6 +187,10 @@ fn put(encoder: &mut Encoder, body: &RecordBody) -> (wire::RecordBody, WIPOffset
             let args = wire::ReleasedArgs { holder: Some(&copies.holder.into()), records };
             (wire::RecordBody::Released, wire::Released::create(b, &args).as_union_value())
         }
+        RecordBody::Enable { version } => (
+            wire::RecordBody::Enable,
+            wire::Enable::create(b, &wire::EnableArgs { version: version.0 }).as_union_value(),
+        ),
         RecordBody::Removed { node, incarnation } => {
             let args = wire::RemovedArgs { node: node.0, incarnation: incarnation.0 };
             (wire::RecordBody::Removed, wire::Removed::create(b, &args).as_union_value())
@@ -329,6 +334,9 @@ fn take(m: wire::Record<'_>) -> Result<RecordBody, DecodeError> {
         }
         wire::RecordBody::ChangeLink => {
             RecordBody::ChangeLink(take_link_change(m.body_as_change_link().ok_or(unknown)?.change())?)
+        }
+        wire::RecordBody::Enable => {
+            RecordBody::Enable { version: Version(m.body_as_enable().ok_or(unknown)?.version()) }
         }
         _ => return Err(unknown),
     };

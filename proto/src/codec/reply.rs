@@ -17,6 +17,7 @@ use crate::ids::{
     Address, CoreId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId, Sequence, SessionId, Term,
 };
 use crate::inboxes::{InboxDropped, InboxPage, WaitingPage};
+use crate::versions::Version;
 
 type Root = (Kind, WIPOffset<UnionWIPOffset>);
 
@@ -195,6 +196,8 @@ fn put_status(encoder: &mut Encoder, status: &NodeStatus) -> WIPOffset<wire::Nod
     let stored = status.stored.iter().map(|&(node, images)| wire::Stored::new(node.0, images));
     let counts = put_counts(b, &status.counts);
     let stored = (!status.stored.is_empty()).then(|| b.create_vector_from_iter(stored));
+    let versions = status.versions.iter().map(|&(node, version)| wire::MemberVersion::new(node.0, version.0));
+    let versions = (!status.versions.is_empty()).then(|| b.create_vector_from_iter(versions));
     let args = wire::NodeStatusArgs {
         node: status.node.0,
         incarnation: status.incarnation.0,
@@ -227,6 +230,10 @@ fn put_status(encoder: &mut Encoder, status: &NodeStatus) -> WIPOffset<wire::Nod
         few_copies: status.few_copies,
         stored,
         counts: Some(counts),
+        undecided: status.undecided,
+        version: status.version.to_field(),
+        enabled: status.enabled.to_field(),
+        versions,
     };
     wire::NodeStatus::create(b, &args)
 }
@@ -492,5 +499,9 @@ fn take_status(m: wire::NodeStatus<'_>) -> Result<NodeStatus, DecodeError> {
         few_copies: m.few_copies(),
         stored: m.stored().iter().flatten().map(|one| (NodeId(one.node()), one.images())).collect(),
         counts: m.counts().map_or_else(|| Ok(Counts::default()), take_counts)?,
+        undecided: m.undecided(),
+        version: Version::from_field(m.version()),
+        enabled: Version::from_field(m.enabled()),
+        versions: m.versions().iter().flatten().map(|one| (NodeId(one.node()), Version(one.version()))).collect(),
     })
 }

@@ -12,7 +12,8 @@ use super::{Builder, DecodeError, Encoder, root};
 use crate::error::Refusal;
 use crate::generated::snapshot as wire;
 use crate::ids::{InboxId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence, SessionId};
-use crate::snapshot::{Down, Head, ImageItem, InboxItem, Piece, SessionItem, UndeliveredItem};
+use crate::snapshot::{Down, Head, ImageItem, InboxItem, Piece, Reported, SessionItem, UndeliveredItem};
+use crate::versions::{Span, Version};
 
 /// Encodes `piece`. The bytes are in the memory of `encoder`, until it is used again.
 ///
@@ -60,6 +61,11 @@ fn put_head(b: &mut Builder, offsets: &mut Vec<u32>, head: &Head) -> WIPOffset<w
     let down = (!head.down.is_empty()).then(|| b.create_vector_from_iter(down));
     let removed = head.removed.iter().map(|&(node, incarnation)| wire::Removed::new(node.0, incarnation.0));
     let removed = (!head.removed.is_empty()).then(|| b.create_vector_from_iter(removed));
+    let reports = head
+        .reports
+        .iter()
+        .map(|&(node, Reported { time_ms, span })| wire::Reported::new(node.0, time_ms, span.runs.0, span.floor.0));
+    let reports = (!head.reports.is_empty()).then(|| b.create_vector_from_iter(reports));
     let args = wire::HeadArgs {
         cluster: Some(&head.cluster.into()),
         copies: head.copies,
@@ -74,6 +80,8 @@ fn put_head(b: &mut Builder, offsets: &mut Vec<u32>, head: &Head) -> WIPOffset<w
         removed,
         inbox_images_max: head.inbox_images_max,
         inbox_bytes_max: head.inbox_bytes_max,
+        enabled: head.enabled.to_field(),
+        reports,
     };
     wire::Head::create(b, &args)
 }
@@ -156,8 +164,15 @@ fn take_head(m: wire::Head<'_>) -> Result<Head, DecodeError> {
         voters: m.voters(),
         inbox_images_max: m.inbox_images_max(),
         inbox_bytes_max: m.inbox_bytes_max(),
+        enabled: Version::from_field(m.enabled()),
+        reports: m.reports().iter().flatten().map(take_reported).collect(),
         removed: m.removed().iter().flatten().map(|one| (NodeId(one.node()), Incarnation(one.incarnation()))).collect(),
     })
+}
+
+fn take_reported(m: &wire::Reported) -> (NodeId, Reported) {
+    let span = Span { floor: Version::from_field(m.floor()), runs: Version::from_field(m.runs()) };
+    (NodeId(m.node()), Reported { time_ms: m.time_ms(), span })
 }
 
 fn take_down(m: &wire::Down) -> (NodeId, Down) {

@@ -3654,6 +3654,135 @@ impl<'a> Stored {
 
 }
 
+/// `role`: 0 follower, 1 candidate, 2 leader.
+/// The version that a member runs.
+// struct MemberVersion, aligned to 8
+#[repr(transparent)]
+#[derive(Clone, Copy, PartialEq)]
+pub struct MemberVersion(pub [u8; 16]);
+impl Default for MemberVersion { 
+  fn default() -> Self { 
+    Self([0; 16])
+  }
+}
+impl ::core::fmt::Debug for MemberVersion {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    f.debug_struct("MemberVersion")
+      .field("node", &self.node())
+      .field("version", &self.version())
+      .finish()
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for MemberVersion {}
+impl<'a> ::flatbuffers::Follow<'a> for MemberVersion {
+  type Inner = &'a MemberVersion;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { <&'a MemberVersion>::follow(buf, loc) }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for &'a MemberVersion {
+  type Inner = &'a MemberVersion;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { ::flatbuffers::follow_cast_ref::<MemberVersion>(buf, loc) }
+  }
+}
+impl<'b> ::flatbuffers::Push for MemberVersion {
+    type Output = MemberVersion;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        let src = unsafe { ::core::slice::from_raw_parts(self as *const MemberVersion as *const u8, <Self as ::flatbuffers::Push>::size()) };
+        dst.copy_from_slice(src);
+    }
+    #[inline]
+    fn alignment() -> ::flatbuffers::PushAlignment {
+        ::flatbuffers::PushAlignment::new(8)
+    }
+}
+
+impl<'a> ::flatbuffers::Verifiable for MemberVersion {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.in_buffer::<Self>(pos)
+  }
+}
+
+impl<'a> MemberVersion {
+  #[allow(clippy::too_many_arguments)]
+  pub fn new(
+    node: u64,
+    version: u16,
+  ) -> Self {
+    let mut s = Self([0; 16]);
+    s.set_node(node);
+    s.set_version(version);
+    s
+  }
+
+  pub fn node(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[0..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_node(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[0..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn version(&self) -> u16 {
+    let mut mem = ::core::mem::MaybeUninit::<<u16 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[8..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u16 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_version(&mut self, x: u16) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[8..].as_mut_ptr(),
+        ::core::mem::size_of::<<u16 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+}
+
 pub enum WelcomeOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -5942,7 +6071,6 @@ impl ::core::fmt::Debug for RelayStatus<'_> {
 pub enum NodeStatusOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
-/// `role`: 0 follower, 1 candidate, 2 leader.
 pub struct NodeStatus<'a> {
   pub _tab: ::flatbuffers::Table<'a>,
 }
@@ -5983,6 +6111,10 @@ impl<'a> NodeStatus<'a> {
   pub const VT_FEW_COPIES: ::flatbuffers::VOffsetT = 52;
   pub const VT_STORED: ::flatbuffers::VOffsetT = 54;
   pub const VT_COUNTS: ::flatbuffers::VOffsetT = 56;
+  pub const VT_UNDECIDED: ::flatbuffers::VOffsetT = 58;
+  pub const VT_VERSION: ::flatbuffers::VOffsetT = 60;
+  pub const VT_ENABLED: ::flatbuffers::VOffsetT = 62;
+  pub const VT_VERSIONS: ::flatbuffers::VOffsetT = 64;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -5994,6 +6126,7 @@ impl<'a> NodeStatus<'a> {
     args: &'args NodeStatusArgs<'args>
   ) -> ::flatbuffers::WIPOffset<NodeStatus<'bldr>> {
     let mut builder = NodeStatusBuilder::new(_fbb);
+    builder.add_undecided(args.undecided);
     builder.add_few_copies(args.few_copies);
     builder.add_snapshot_bytes(args.snapshot_bytes);
     builder.add_snapshot_index(args.snapshot_index);
@@ -6008,6 +6141,7 @@ impl<'a> NodeStatus<'a> {
     builder.add_leader(args.leader);
     builder.add_term(args.term);
     builder.add_node(args.node);
+    if let Some(x) = args.versions { builder.add_versions(x); }
     if let Some(x) = args.counts { builder.add_counts(x); }
     if let Some(x) = args.stored { builder.add_stored(x); }
     if let Some(x) = args.gone { builder.add_gone(x); }
@@ -6017,6 +6151,8 @@ impl<'a> NodeStatus<'a> {
     if let Some(x) = args.ring { builder.add_ring(x); }
     if let Some(x) = args.cluster { builder.add_cluster(x); }
     builder.add_incarnation(args.incarnation);
+    builder.add_enabled(args.enabled);
+    builder.add_version(args.version);
     builder.add_log_rotten(args.log_rotten);
     builder.add_snapshot_under_way(args.snapshot_under_way);
     builder.add_healing(args.healing);
@@ -6214,6 +6350,34 @@ impl<'a> NodeStatus<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Counts>>(NodeStatus::VT_COUNTS, None)}
   }
+  #[inline]
+  pub fn undecided(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(NodeStatus::VT_UNDECIDED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn version(&self) -> u16 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(NodeStatus::VT_VERSION, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn enabled(&self) -> u16 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(NodeStatus::VT_ENABLED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn versions(&self) -> Option<::flatbuffers::Vector<'a, MemberVersion>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, MemberVersion>>>(NodeStatus::VT_VERSIONS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for NodeStatus<'_> {
@@ -6249,6 +6413,10 @@ impl ::flatbuffers::Verifiable for NodeStatus<'_> {
      .visit_field::<u64>("few_copies", Self::VT_FEW_COPIES, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Stored>>>("stored", Self::VT_STORED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Counts>>("counts", Self::VT_COUNTS, false)?
+     .visit_field::<u64>("undecided", Self::VT_UNDECIDED, false)?
+     .visit_field::<u16>("version", Self::VT_VERSION, false)?
+     .visit_field::<u16>("enabled", Self::VT_ENABLED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, MemberVersion>>>("versions", Self::VT_VERSIONS, false)?
      .finish();
     Ok(())
   }
@@ -6281,6 +6449,10 @@ pub struct NodeStatusArgs<'a> {
     pub few_copies: u64,
     pub stored: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Stored>>>,
     pub counts: Option<::flatbuffers::WIPOffset<Counts<'a>>>,
+    pub undecided: u64,
+    pub version: u16,
+    pub enabled: u16,
+    pub versions: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, MemberVersion>>>,
 }
 impl<'a> Default for NodeStatusArgs<'a> {
   #[inline]
@@ -6313,6 +6485,10 @@ impl<'a> Default for NodeStatusArgs<'a> {
       few_copies: 0,
       stored: None,
       counts: None,
+      undecided: 0,
+      version: 0,
+      enabled: 0,
+      versions: None,
     }
   }
 }
@@ -6431,6 +6607,22 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> NodeStatusBuilder<'a, 'b, A> 
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Counts>>(NodeStatus::VT_COUNTS, counts);
   }
   #[inline]
+  pub fn add_undecided(&mut self, undecided: u64) {
+    self.fbb_.push_slot::<u64>(NodeStatus::VT_UNDECIDED, undecided, 0);
+  }
+  #[inline]
+  pub fn add_version(&mut self, version: u16) {
+    self.fbb_.push_slot::<u16>(NodeStatus::VT_VERSION, version, 0);
+  }
+  #[inline]
+  pub fn add_enabled(&mut self, enabled: u16) {
+    self.fbb_.push_slot::<u16>(NodeStatus::VT_ENABLED, enabled, 0);
+  }
+  #[inline]
+  pub fn add_versions(&mut self, versions: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , MemberVersion>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(NodeStatus::VT_VERSIONS, versions);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> NodeStatusBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     NodeStatusBuilder {
@@ -6478,6 +6670,10 @@ impl ::core::fmt::Debug for NodeStatus<'_> {
       ds.field("few_copies", &self.few_copies());
       ds.field("stored", &self.stored());
       ds.field("counts", &self.counts());
+      ds.field("undecided", &self.undecided());
+      ds.field("version", &self.version());
+      ds.field("enabled", &self.enabled());
+      ds.field("versions", &self.versions());
       ds.finish()
   }
 }

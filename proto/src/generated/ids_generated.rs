@@ -2205,7 +2205,7 @@ pub enum ClusterChangeOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
 /// Either the id of a node that is gone, or settings, or a seat, or a node that leaves and how (`ring::Leaving`), or a grant, or the
-/// key of a grant that ends.
+/// key of a grant that ends, or a version that must be enabled.
 pub struct ClusterChange<'a> {
   pub _tab: ::flatbuffers::Table<'a>,
 }
@@ -2226,6 +2226,7 @@ impl<'a> ClusterChange<'a> {
   pub const VT_LEAVING: ::flatbuffers::VOffsetT = 12;
   pub const VT_GRANT: ::flatbuffers::VOffsetT = 14;
   pub const VT_REVOKE: ::flatbuffers::VOffsetT = 16;
+  pub const VT_REQUIRE: ::flatbuffers::VOffsetT = 18;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2243,6 +2244,7 @@ impl<'a> ClusterChange<'a> {
     if let Some(x) = args.grant { builder.add_grant(x); }
     if let Some(x) = args.seat { builder.add_seat(x); }
     if let Some(x) = args.settings { builder.add_settings(x); }
+    builder.add_require(args.require);
     builder.add_leaving(args.leaving);
     builder.finish()
   }
@@ -2297,6 +2299,13 @@ impl<'a> ClusterChange<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u8>>>(ClusterChange::VT_REVOKE, None)}
   }
+  #[inline]
+  pub fn require(&self) -> u16 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(ClusterChange::VT_REQUIRE, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for ClusterChange<'_> {
@@ -2312,6 +2321,7 @@ impl ::flatbuffers::Verifiable for ClusterChange<'_> {
      .visit_field::<u8>("leaving", Self::VT_LEAVING, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Grant>>("grant", Self::VT_GRANT, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u8>>>("revoke", Self::VT_REVOKE, false)?
+     .visit_field::<u16>("require", Self::VT_REQUIRE, false)?
      .finish();
     Ok(())
   }
@@ -2324,6 +2334,7 @@ pub struct ClusterChangeArgs<'a> {
     pub leaving: u8,
     pub grant: Option<::flatbuffers::WIPOffset<Grant<'a>>>,
     pub revoke: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u8>>>,
+    pub require: u16,
 }
 impl<'a> Default for ClusterChangeArgs<'a> {
   #[inline]
@@ -2336,6 +2347,7 @@ impl<'a> Default for ClusterChangeArgs<'a> {
       leaving: 0,
       grant: None,
       revoke: None,
+      require: 0,
     }
   }
 }
@@ -2374,6 +2386,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ClusterChangeBuilder<'a, 'b, 
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(ClusterChange::VT_REVOKE, revoke);
   }
   #[inline]
+  pub fn add_require(&mut self, require: u16) {
+    self.fbb_.push_slot::<u16>(ClusterChange::VT_REQUIRE, require, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ClusterChangeBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ClusterChangeBuilder {
@@ -2398,6 +2414,7 @@ impl ::core::fmt::Debug for ClusterChange<'_> {
       ds.field("leaving", &self.leaving());
       ds.field("grant", &self.grant());
       ds.field("revoke", &self.revoke());
+      ds.field("require", &self.require());
       ds.finish()
   }
 }

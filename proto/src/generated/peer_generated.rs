@@ -4934,6 +4934,8 @@ impl<'a> BootstrapRejoin<'a> {
   pub const VT_CLIENT_ADDRESS: ::flatbuffers::VOffsetT = 12;
   pub const VT_PEER_ADDRESS: ::flatbuffers::VOffsetT = 14;
   pub const VT_JOINS: ::flatbuffers::VOffsetT = 16;
+  pub const VT_RUNS: ::flatbuffers::VOffsetT = 18;
+  pub const VT_FLOOR: ::flatbuffers::VOffsetT = 20;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -4950,6 +4952,8 @@ impl<'a> BootstrapRejoin<'a> {
     if let Some(x) = args.client_address { builder.add_client_address(x); }
     builder.add_replaces(args.replaces);
     if let Some(x) = args.nonce { builder.add_nonce(x); }
+    builder.add_floor(args.floor);
+    builder.add_runs(args.runs);
     builder.add_cores(args.cores);
     builder.add_joins(args.joins);
     builder.finish()
@@ -5005,6 +5009,20 @@ impl<'a> BootstrapRejoin<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(BootstrapRejoin::VT_JOINS, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn runs(&self) -> u16 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(BootstrapRejoin::VT_RUNS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn floor(&self) -> u16 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(BootstrapRejoin::VT_FLOOR, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for BootstrapRejoin<'_> {
@@ -5020,6 +5038,8 @@ impl ::flatbuffers::Verifiable for BootstrapRejoin<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("client_address", Self::VT_CLIENT_ADDRESS, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("peer_address", Self::VT_PEER_ADDRESS, true)?
      .visit_field::<bool>("joins", Self::VT_JOINS, false)?
+     .visit_field::<u16>("runs", Self::VT_RUNS, false)?
+     .visit_field::<u16>("floor", Self::VT_FLOOR, false)?
      .finish();
     Ok(())
   }
@@ -5032,6 +5052,8 @@ pub struct BootstrapRejoinArgs<'a> {
     pub client_address: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub peer_address: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub joins: bool,
+    pub runs: u16,
+    pub floor: u16,
 }
 impl<'a> Default for BootstrapRejoinArgs<'a> {
   #[inline]
@@ -5044,6 +5066,8 @@ impl<'a> Default for BootstrapRejoinArgs<'a> {
       client_address: None, // required field
       peer_address: None, // required field
       joins: false,
+      runs: 0,
+      floor: 0,
     }
   }
 }
@@ -5082,6 +5106,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BootstrapRejoinBuilder<'a, 'b
     self.fbb_.push_slot::<bool>(BootstrapRejoin::VT_JOINS, joins, false);
   }
   #[inline]
+  pub fn add_runs(&mut self, runs: u16) {
+    self.fbb_.push_slot::<u16>(BootstrapRejoin::VT_RUNS, runs, 0);
+  }
+  #[inline]
+  pub fn add_floor(&mut self, floor: u16) {
+    self.fbb_.push_slot::<u16>(BootstrapRejoin::VT_FLOOR, floor, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BootstrapRejoinBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     BootstrapRejoinBuilder {
@@ -5109,6 +5141,8 @@ impl ::core::fmt::Debug for BootstrapRejoin<'_> {
       ds.field("client_address", &self.client_address());
       ds.field("peer_address", &self.peer_address());
       ds.field("joins", &self.joins());
+      ds.field("runs", &self.runs());
+      ds.field("floor", &self.floor());
       ds.finish()
   }
 }
@@ -5297,6 +5331,7 @@ impl<'a> ::flatbuffers::Follow<'a> for BootstrapDeferred<'a> {
 impl<'a> BootstrapDeferred<'a> {
   pub const VT_INCARNATION: ::flatbuffers::VOffsetT = 4;
   pub const VT_TEXT: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ENABLED: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -5310,6 +5345,7 @@ impl<'a> BootstrapDeferred<'a> {
     let mut builder = BootstrapDeferredBuilder::new(_fbb);
     if let Some(x) = args.text { builder.add_text(x); }
     builder.add_incarnation(args.incarnation);
+    builder.add_enabled(args.enabled);
     builder.finish()
   }
 
@@ -5328,6 +5364,13 @@ impl<'a> BootstrapDeferred<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(BootstrapDeferred::VT_TEXT, None).unwrap()}
   }
+  #[inline]
+  pub fn enabled(&self) -> u16 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(BootstrapDeferred::VT_ENABLED, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for BootstrapDeferred<'_> {
@@ -5338,6 +5381,7 @@ impl ::flatbuffers::Verifiable for BootstrapDeferred<'_> {
     v.visit_table(pos)?
      .visit_field::<u32>("incarnation", Self::VT_INCARNATION, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("text", Self::VT_TEXT, true)?
+     .visit_field::<u16>("enabled", Self::VT_ENABLED, false)?
      .finish();
     Ok(())
   }
@@ -5345,6 +5389,7 @@ impl ::flatbuffers::Verifiable for BootstrapDeferred<'_> {
 pub struct BootstrapDeferredArgs<'a> {
     pub incarnation: u32,
     pub text: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub enabled: u16,
 }
 impl<'a> Default for BootstrapDeferredArgs<'a> {
   #[inline]
@@ -5352,6 +5397,7 @@ impl<'a> Default for BootstrapDeferredArgs<'a> {
     BootstrapDeferredArgs {
       incarnation: 0,
       text: None, // required field
+      enabled: 0,
     }
   }
 }
@@ -5368,6 +5414,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BootstrapDeferredBuilder<'a, 
   #[inline]
   pub fn add_text(&mut self, text: ::flatbuffers::WIPOffset<&'b  str>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(BootstrapDeferred::VT_TEXT, text);
+  }
+  #[inline]
+  pub fn add_enabled(&mut self, enabled: u16) {
+    self.fbb_.push_slot::<u16>(BootstrapDeferred::VT_ENABLED, enabled, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BootstrapDeferredBuilder<'a, 'b, A> {
@@ -5390,6 +5440,7 @@ impl ::core::fmt::Debug for BootstrapDeferred<'_> {
     let mut ds = f.debug_struct("BootstrapDeferred");
       ds.field("incarnation", &self.incarnation());
       ds.field("text", &self.text());
+      ds.field("enabled", &self.enabled());
       ds.finish()
   }
 }

@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 24;
+pub const ENUM_MAX_RECORD_BODY: u8 = 25;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 25] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 26] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -41,6 +41,7 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 25] = [
   RecordBody::Released,
   RecordBody::Grant,
   RecordBody::Revoke,
+  RecordBody::Enable,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -73,9 +74,10 @@ impl RecordBody {
   pub const Released: Self = Self(22);
   pub const Grant: Self = Self(23);
   pub const Revoke: Self = Self(24);
+  pub const Enable: Self = Self(25);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 24;
+  pub const ENUM_MAX: u8 = 25;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -102,6 +104,7 @@ impl RecordBody {
     Self::Released,
     Self::Grant,
     Self::Revoke,
+    Self::Enable,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -131,6 +134,7 @@ impl RecordBody {
       Self::Released => Some("Released"),
       Self::Grant => Some("Grant"),
       Self::Revoke => Some("Revoke"),
+      Self::Enable => Some("Enable"),
       _ => None,
     }
   }
@@ -3035,6 +3039,102 @@ impl ::core::fmt::Debug for Released<'_> {
       ds.finish()
   }
 }
+pub enum EnableOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Enable<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Enable<'a> {
+  type Inner = Enable<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Enable<'a> {
+  pub const VT_VERSION: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Enable { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args EnableArgs
+  ) -> ::flatbuffers::WIPOffset<Enable<'bldr>> {
+    let mut builder = EnableBuilder::new(_fbb);
+    builder.add_version(args.version);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn version(&self) -> u16 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(Enable::VT_VERSION, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Enable<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u16>("version", Self::VT_VERSION, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct EnableArgs {
+    pub version: u16,
+}
+impl<'a> Default for EnableArgs {
+  #[inline]
+  fn default() -> Self {
+    EnableArgs {
+      version: 0,
+    }
+  }
+}
+
+pub struct EnableBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> EnableBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_version(&mut self, version: u16) {
+    self.fbb_.push_slot::<u16>(Enable::VT_VERSION, version, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> EnableBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    EnableBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Enable<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Enable<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Enable");
+      ds.field("version", &self.version());
+      ds.finish()
+  }
+}
 pub enum RecordOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -3438,6 +3538,20 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_enable(&self) -> Option<Enable<'a>> {
+    if self.body_type() == RecordBody::Enable {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Enable::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -3473,6 +3587,7 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::Released => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Released>>("RecordBody::Released", pos),
           RecordBody::Grant => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Grant>>("RecordBody::Grant", pos),
           RecordBody::Revoke => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Revoke>>("RecordBody::Revoke", pos),
+          RecordBody::Enable => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Enable>>("RecordBody::Enable", pos),
           _ => Ok(()),
         }
      })?
@@ -3705,6 +3820,13 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::Revoke => {
           if let Some(x) = self.body_as_revoke() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::Enable => {
+          if let Some(x) = self.body_as_enable() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

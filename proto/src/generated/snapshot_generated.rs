@@ -408,6 +408,198 @@ impl<'a> Removed {
 
 }
 
+/// What a member said last about its version, and when by log time.
+// struct Reported, aligned to 8
+#[repr(transparent)]
+#[derive(Clone, Copy, PartialEq)]
+pub struct Reported(pub [u8; 24]);
+impl Default for Reported { 
+  fn default() -> Self { 
+    Self([0; 24])
+  }
+}
+impl ::core::fmt::Debug for Reported {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    f.debug_struct("Reported")
+      .field("node", &self.node())
+      .field("time_ms", &self.time_ms())
+      .field("runs", &self.runs())
+      .field("floor", &self.floor())
+      .finish()
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for Reported {}
+impl<'a> ::flatbuffers::Follow<'a> for Reported {
+  type Inner = &'a Reported;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { <&'a Reported>::follow(buf, loc) }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for &'a Reported {
+  type Inner = &'a Reported;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { ::flatbuffers::follow_cast_ref::<Reported>(buf, loc) }
+  }
+}
+impl<'b> ::flatbuffers::Push for Reported {
+    type Output = Reported;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        let src = unsafe { ::core::slice::from_raw_parts(self as *const Reported as *const u8, <Self as ::flatbuffers::Push>::size()) };
+        dst.copy_from_slice(src);
+    }
+    #[inline]
+    fn alignment() -> ::flatbuffers::PushAlignment {
+        ::flatbuffers::PushAlignment::new(8)
+    }
+}
+
+impl<'a> ::flatbuffers::Verifiable for Reported {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.in_buffer::<Self>(pos)
+  }
+}
+
+impl<'a> Reported {
+  #[allow(clippy::too_many_arguments)]
+  pub fn new(
+    node: u64,
+    time_ms: u64,
+    runs: u16,
+    floor: u16,
+  ) -> Self {
+    let mut s = Self([0; 24]);
+    s.set_node(node);
+    s.set_time_ms(time_ms);
+    s.set_runs(runs);
+    s.set_floor(floor);
+    s
+  }
+
+  pub fn node(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[0..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_node(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[0..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn time_ms(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[8..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_time_ms(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[8..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn runs(&self) -> u16 {
+    let mut mem = ::core::mem::MaybeUninit::<<u16 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[16..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u16 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_runs(&mut self, x: u16) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[16..].as_mut_ptr(),
+        ::core::mem::size_of::<<u16 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn floor(&self) -> u16 {
+    let mut mem = ::core::mem::MaybeUninit::<<u16 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[18..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u16 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_floor(&mut self, x: u16) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[18..].as_mut_ptr(),
+        ::core::mem::size_of::<<u16 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+}
+
 pub enum HeadOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -437,6 +629,8 @@ impl<'a> Head<'a> {
   pub const VT_REMOVED: ::flatbuffers::VOffsetT = 24;
   pub const VT_INBOX_IMAGES_MAX: ::flatbuffers::VOffsetT = 26;
   pub const VT_INBOX_BYTES_MAX: ::flatbuffers::VOffsetT = 28;
+  pub const VT_ENABLED: ::flatbuffers::VOffsetT = 30;
+  pub const VT_REPORTS: ::flatbuffers::VOffsetT = 32;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -452,6 +646,7 @@ impl<'a> Head<'a> {
     builder.add_inbox_images_max(args.inbox_images_max);
     builder.add_log_time_ms(args.log_time_ms);
     builder.add_image_bytes_max(args.image_bytes_max);
+    if let Some(x) = args.reports { builder.add_reports(x); }
     if let Some(x) = args.removed { builder.add_removed(x); }
     builder.add_gone_s(args.gone_s);
     if let Some(x) = args.down { builder.add_down(x); }
@@ -459,6 +654,7 @@ impl<'a> Head<'a> {
     if let Some(x) = args.rejoined { builder.add_rejoined(x); }
     if let Some(x) = args.ring { builder.add_ring(x); }
     if let Some(x) = args.cluster { builder.add_cluster(x); }
+    builder.add_enabled(args.enabled);
     builder.add_voters(args.voters);
     builder.add_copies(args.copies);
     builder.finish()
@@ -556,6 +752,20 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Head::VT_INBOX_BYTES_MAX, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn enabled(&self) -> u16 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(Head::VT_ENABLED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn reports(&self) -> Option<::flatbuffers::Vector<'a, Reported>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, Reported>>>(Head::VT_REPORTS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -577,6 +787,8 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Removed>>>("removed", Self::VT_REMOVED, false)?
      .visit_field::<u64>("inbox_images_max", Self::VT_INBOX_IMAGES_MAX, false)?
      .visit_field::<u64>("inbox_bytes_max", Self::VT_INBOX_BYTES_MAX, false)?
+     .visit_field::<u16>("enabled", Self::VT_ENABLED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Reported>>>("reports", Self::VT_REPORTS, false)?
      .finish();
     Ok(())
   }
@@ -595,6 +807,8 @@ pub struct HeadArgs<'a> {
     pub removed: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Removed>>>,
     pub inbox_images_max: u64,
     pub inbox_bytes_max: u64,
+    pub enabled: u16,
+    pub reports: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Reported>>>,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -613,6 +827,8 @@ impl<'a> Default for HeadArgs<'a> {
       removed: None,
       inbox_images_max: 0,
       inbox_bytes_max: 0,
+      enabled: 0,
+      reports: None,
     }
   }
 }
@@ -675,6 +891,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Head::VT_INBOX_BYTES_MAX, inbox_bytes_max, 0);
   }
   #[inline]
+  pub fn add_enabled(&mut self, enabled: u16) {
+    self.fbb_.push_slot::<u16>(Head::VT_ENABLED, enabled, 0);
+  }
+  #[inline]
+  pub fn add_reports(&mut self, reports: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , Reported>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Head::VT_REPORTS, reports);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -707,6 +931,8 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("removed", &self.removed());
       ds.field("inbox_images_max", &self.inbox_images_max());
       ds.field("inbox_bytes_max", &self.inbox_bytes_max());
+      ds.field("enabled", &self.enabled());
+      ds.field("reports", &self.reports());
       ds.finish()
   }
 }

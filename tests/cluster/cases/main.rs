@@ -32,3 +32,4 @@ mod setup;
 mod snapshots;
 mod stalls;
 mod storage;
+mod versions;

@@ -287,7 +287,7 @@ impl Model {
                         | (Outcome::RingChanged, RecordBody::RingChange { .. })
                         | (Outcome::Copying(..), RecordBody::Copying(_))
                         | (Outcome::Copied(_), RecordBody::Copied(_) | RecordBody::Released(_))
-                        | (Outcome::Changed, RecordBody::Voters { .. })
+                        | (Outcome::Changed, RecordBody::Voters { .. } | RecordBody::Enable { .. })
                         | (Outcome::Changed | Outcome::Ignored, RecordBody::Leave { .. })
                         | (Outcome::Removed(_) | Outcome::Ignored, RecordBody::Removed { .. })
                         | (Outcome::Changed | Outcome::Ignored, RecordBody::Gone { .. })

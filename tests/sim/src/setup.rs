@@ -2,6 +2,7 @@
 
 use logic::seam::start::{Beginning, InitialMember, ShardConfig};
 use proto::ids::Address;
+use proto::versions::Version;
 
 use crate::world::Plan;
 
@@ -33,5 +34,6 @@ pub fn shard_config(plan: &Plan, address: Address, members: &[InitialMember], en
         session_idle_ms: plan.session_idle_ms,
         scrub_pass_us: SCRUB_PASS_US,
         beginning: Beginning::Forms,
+        version: Version::OWN,
     }
 }

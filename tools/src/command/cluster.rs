@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use client::Client;
+use client::{Client, Options, Routing};
 use proto::client::NodeStatus;
 use proto::ids::NodeId;
 use proto::members::{ClusterChange, Leaving, Seat, Settings};
 use proto::ring::Member;
+use proto::versions::Version;
 use serde_json::{Value, json};
 
 use crate::args::{
     ClusterCommand, ClusterDrainArguments, ClusterGoneArguments, ClusterListArguments, ClusterPlanArguments,
-    ClusterRemoveArguments, ClusterSetArguments, Nodes,
+    ClusterRemoveArguments, ClusterSetArguments, ClusterUpgradedArguments, Nodes,
 };
+use crate::command::status;
 use crate::connect::{self, Watch};
 use crate::exit::Failure;
 use crate::table::{Table, counted};
@@ -34,6 +36,7 @@ pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::Drain(arguments) => drain(arguments),
         ClusterCommand::Remove(arguments) => remove(arguments),
         ClusterCommand::Gone(arguments) => gone(arguments),
+        ClusterCommand::Upgraded(ClusterUpgradedArguments { nodes }) => upgraded(nodes),
     }
 }
 
@@ -207,6 +210,18 @@ fn drain(arguments: &ClusterDrainArguments) -> Result<(), Failure> {
         }
         thread::sleep(DRAIN_LOOK);
     }
+}
+
+fn upgraded(nodes: &Nodes) -> Result<(), Failure> {
+    let _watch = Watch::start(nodes, |text| note!("{text}"))?;
+    let options = connect::options(nodes)?;
+    // Older nodes do not know the request.
+    let options = Options { nodes: status::nodes_with(&options, Version::GATE)?, routing: Routing::Fixed, ..options };
+    Client::new(options)
+        .and_then(|mut client| client.change_cluster(ClusterChange::Require(Version::OWN)))
+        .map_err(|error| connect::failure(&error))?;
+    say!("version {} is enabled", Version::OWN);
+    Ok(())
 }
 
 fn gone(arguments: &ClusterGoneArguments) -> Result<(), Failure> {

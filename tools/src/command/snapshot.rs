@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use disk::log_files::SegmentMap;
 use logic::group::snapshot::{SnapshotHeader, load};
+use proto::ids::NodeId;
+use proto::versions::Version;
 use serde_json::{Value, json};
 
 use crate::args::SnapshotCommand;
@@ -67,6 +69,8 @@ struct Facts {
     sessions: u64,
     undelivered: u64,
     members: usize,
+    enabled: Version,
+    versions: Vec<(NodeId, Version)>,
 }
 
 impl Look {
@@ -93,7 +97,18 @@ fn facts(bytes: &[u8]) -> Result<Facts, String> {
     let (clients, sessions, undelivered) = state.counts();
     let members = state.ring().members().len();
     let cluster = header.cluster.to_string();
-    Ok(Facts { index: mark.index.0, term: mark.term.0, cluster, clients, sessions, undelivered, members })
+    let (enabled, versions) = (state.enabled(), state.versions());
+    Ok(Facts {
+        index: mark.index.0,
+        term: mark.term.0,
+        cluster,
+        clients,
+        sessions,
+        undelivered,
+        members,
+        enabled,
+        versions,
+    })
 }
 
 fn print(looks: &[Look]) -> io::Result<()> {
@@ -103,14 +118,21 @@ fn print(looks: &[Look]) -> io::Result<()> {
         match found {
             Ok(facts) => writeln!(
                 out,
-                "  whole; after record {} of term {}, cluster {}\n  {} clients, {} sessions, {} undelivered images, {} members",
+                "  whole; after record {} of term {}, cluster {}\n  {} clients, {} sessions, {} undelivered images, {} members\n  the cluster uses version {}; {}",
                 facts.index,
                 facts.term,
                 facts.cluster,
                 grouped(facts.clients),
                 grouped(facts.sessions),
                 grouped(facts.undelivered),
-                facts.members
+                facts.members,
+                facts.enabled,
+                facts
+                    .versions
+                    .iter()
+                    .map(|(node, version)| format!("{node} runs {version}"))
+                    .collect::<Vec<_>>()
+                    .join(", ")
             )?,
             Err(error) => writeln!(out, "  damaged: {error}")?,
         }
@@ -125,6 +147,8 @@ fn print_json(looks: &[Look]) -> io::Result<()> {
             let more = json!({
                 "index": facts.index, "term": facts.term, "cluster": facts.cluster, "clients": facts.clients,
                 "sessions": facts.sessions, "undelivered": facts.undelivered, "members": facts.members,
+                "enabled_version": facts.enabled.0,
+                "versions": Value::from_iter(facts.versions.iter().map(|(node, version)| json!({ "node": node.0, "version": version.0 }))),
             });
             value.as_object_mut().expect("made above").extend(more.as_object().expect("made above").clone());
         }

@@ -11,6 +11,7 @@ use proto::error::Refusal;
 use proto::ids::{ClusterId, NodeId};
 use proto::links::link_of;
 use proto::ring::Ring;
+use proto::versions::Version;
 use serde_json::{Value, json};
 
 use crate::args::StatusArguments;
@@ -83,6 +84,20 @@ pub fn trouble(options: &Options) -> Option<Failure> {
 /// How the images of each outbox get to their cluster, from all nodes that answer.
 pub fn relays(options: &Options) -> BTreeMap<String, RelayStatus> {
     look(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() }).relays()
+}
+
+/// The addresses of the nodes that answer and run at least this version. Fails if there is none.
+pub fn nodes_with(options: &Options, version: Version) -> Result<Vec<String>, Failure> {
+    let picture = look(&Options { deadline: Some(PATIENCE_MAX), ..options.clone() });
+    picture.verdict()?;
+    let newer = picture.nodes.values().filter(|(_, status)| status.version >= version);
+    let addresses: Vec<String> = newer.map(|(address, _)| address.clone()).collect();
+    if addresses.is_empty() {
+        let names: Vec<String> = picture.nodes.keys().map(NodeId::to_string).collect();
+        let text = format!("this needs version {version} on every node: upgrade {}", names.join(" "));
+        return Err(Failure::new(Cause::Refused, text));
+    }
+    Ok(addresses)
 }
 
 fn look(options: &Options) -> Picture {
@@ -182,6 +197,35 @@ impl Picture {
     /// The status of the node with the newest state.
     fn newest(&self) -> Option<&NodeStatus> {
         self.nodes.values().map(|(_, status)| status).max_by_key(|status| (status.term, status.applied))
+    }
+
+    /// The version whose records the cluster uses.
+    fn enabled(&self) -> Option<Version> {
+        self.nodes.values().map(|(_, status)| status.enabled).max()
+    }
+
+    /// The version that a node runs; of a silent one, what it reported last. Nodes of the first release do not know that.
+    fn version(&self, node: NodeId) -> Option<Version> {
+        if let Some((_, status)) = self.nodes.get(&node) {
+            return Some(status.version);
+        }
+        let knowing = self.nodes.values().map(|(_, status)| status).filter(|status| !status.versions.is_empty());
+        let versions = &knowing.max_by_key(|status| status.applied)?.versions;
+        versions.iter().find(|(other, _)| *other == node).map(|&(_, version)| version)
+    }
+
+    /// Says which version is enabled, and which each node runs.
+    fn versions(&self, enabled: Version) -> String {
+        let mut nodes: BTreeMap<Option<Version>, Vec<String>> = BTreeMap::new();
+        self.all().into_iter().for_each(|node| nodes.entry(self.version(node)).or_default().push(node.to_string()));
+        if nodes.keys().eq([&Some(enabled)]) {
+            return format!("version {enabled} on all nodes");
+        }
+        let each = nodes.into_iter().rev().map(|(version, nodes)| {
+            let version = version.map_or("unknown".to_owned(), |version| version.to_string());
+            format!("{version} on {}", nodes.join(" "))
+        });
+        format!("version {}; the cluster uses {enabled}", each.collect::<Vec<_>>().join(", "))
     }
 
     fn is_gone(&self, node: NodeId) -> bool {
@@ -294,6 +338,7 @@ impl Picture {
             "leader": self.leader().map(|leader| leader.0),
             "majority": self.has_majority(),
             "committed": newest.map(|status| status.committed.0),
+            "enabled_version": self.enabled().map(|version| version.0),
             "ring_epoch": self.ring.epoch().0,
             "clients": newest.map(|status| status.clients),
             "sessions": newest.map(|status| status.sessions),
@@ -317,6 +362,7 @@ impl Picture {
             "client": member.map(|member| member.client_address.clone()),
             "peer": member.map(|member| member.peer_address.clone()),
             "ring_share": self.share(node),
+            "version": self.version(node).map(|version| version.0),
             "answered": self.nodes.contains_key(&node),
         });
         let Some((address, status)) = self.nodes.get(&node) else { return value };
@@ -333,6 +379,7 @@ impl Picture {
             "committed": status.committed.0,
             "applied": status.applied.0,
             "undelivered": status.undelivered,
+            "intents": status.undecided,
             "log_segments": status.log_segments,
             "log_bytes": status.log_bytes,
             "snapshot_index": status.snapshot_index.0,
@@ -370,6 +417,7 @@ impl Picture {
                 counted(newest.sessions, "session"),
                 counted(newest.undelivered, "image")
             );
+            say!("{}", self.versions(self.enabled().unwrap_or_default()));
             if let Some((node, &until_ms)) = self.keys.iter().min_by_key(|(_, until_ms)| **until_ms) {
                 let days = until_ms.saturating_sub(now_ms()) / 86_400_000;
                 let remedy = if days < 30 { ": make new ones with `helio keys renew`" } else { "" };

@@ -16,6 +16,7 @@ use proto::members::ClusterChange;
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::record::RecordBody;
 use proto::ring::Member;
+use proto::versions::Version;
 
 use crate::group::consensus::{Desk, LogRoom, ProposeError, Request};
 use crate::group::full_there::FullThere;
@@ -44,6 +45,14 @@ struct Waiter {
     term: Term, // set when proposed
     origin: Option<(Address, RequestId)>,
     revokes: Option<Box<KeyId>>, // the key that the record revokes or forgets
+    change: Option<Change>,
+}
+
+/// Records that must not be under way together: a node that is being admitted has no report that could keep the gate closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Change {
+    Life,
+    Version,
 }
 
 /// The `Desk` for one request.
@@ -258,6 +267,7 @@ impl LeaderDesk<'_> {
             }
             ClusterChange::Grant(grant) => return self.change_key(asker, grant),
             ClusterChange::Revoke(key) => return self.change_key(asker, self.state.revocation(key, self.now.wall_ms)),
+            ClusterChange::Require(_) => RecordBody::Probe { payload: Vec::new() }, // The gate has let it pass.
             ClusterChange::Seat(seat) => RecordBody::Seat(seat),
             ClusterChange::Leave(node, leaving) => RecordBody::Leave { node, leaving },
         };
@@ -325,13 +335,35 @@ impl Admission {
     /// Adds a record to the batch of this turn.
     pub fn propose(&mut self, asker: Option<(Address, RequestId)>, body: RecordBody) {
         let revokes = revoked_by(&body).map(Box::new);
-        self.due.push((Waiter { term: Term(0), origin: asker, revokes }, body));
+        let change = match body {
+            RecordBody::RingChange { rejoin: Some(_), .. } => Some(Change::Life),
+            RecordBody::Enable { .. } => Some(Change::Version),
+            _ => None,
+        };
+        self.due.push((Waiter { term: Term(0), origin: asker, revokes, change }, body));
+    }
+
+    /// Proposes to enable a version, unless that is under way, or a node is being admitted.
+    pub fn enable(&mut self, version: Version) {
+        if self.waiters().all(|waiter| waiter.change.is_none()) {
+            tracing::info!(%version, "all nodes run this version: enabling it");
+            self.propose(None, RecordBody::Enable { version });
+        }
+    }
+
+    /// Whether a record that enables a version is not applied yet. Until it is, no node may be admitted.
+    pub fn is_enabling(&self) -> bool {
+        self.waiters().any(|waiter| waiter.change == Some(Change::Version))
+    }
+
+    /// Those of all records that are not applied yet.
+    fn waiters(&self) -> impl Iterator<Item = &Waiter> {
+        self.pending.values().chain(self.due.iter().map(|(waiter, _)| waiter))
     }
 
     /// The keys that are revoked or forgotten by records that are not applied yet.
     fn revoking(&self) -> BTreeSet<KeyId> {
-        let waiters = self.pending.values().chain(self.due.iter().map(|(waiter, _)| waiter));
-        waiters.filter_map(|waiter| waiter.revokes.as_deref().copied()).collect()
+        self.waiters().filter_map(|waiter| waiter.revokes.as_deref().copied()).collect()
     }
 
     /// Proposes to mark a node as down.
@@ -556,6 +588,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::EndSession { .. }
         | RecordBody::ExpireSessions { .. }
         | RecordBody::RingChange { .. }
+        | RecordBody::Enable { .. }
         | RecordBody::Genesis { .. } => true,
         RecordBody::Grant(grant) => grant.is_revoked(),
         _ => body.is_mark(),

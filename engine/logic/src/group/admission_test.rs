@@ -6,10 +6,11 @@ use proto::limits::GRANTS_MAX;
 use proto::members::ClusterChange;
 use proto::peer::{Intent, LeaderRequest};
 use proto::record::{Record, RecordBody};
+use proto::versions::Version;
 
 use super::{Admission, LeaderDesk};
 use crate::group::consensus::{Desk, LogRoom, Request};
-use crate::group::state::State;
+use crate::group::state::{Outcome, State};
 use crate::group::undecided::tests::cluster;
 use crate::seam::io::Now;
 
@@ -69,6 +70,21 @@ fn node_whose_log_lacks_entries_does_not_count_as_up() {
     };
     assert!(matches!(admit(back(false)).0[..], [RecordBody::RingChange { up: true, .. }]));
     assert_eq!(admit(back(true)).0, []);
+}
+
+#[test]
+fn no_version_is_enabled_while_a_node_is_being_admitted() {
+    let (client_address, peer_address) = (String::new(), String::new());
+    let (node, incarnation, rejoin) = (NodeId(20), Incarnation(1), Some(5));
+    let join = RecordBody::RingChange { node, incarnation, cores: 1, up: false, client_address, peer_address, rejoin };
+    let mut admission = Admission::default();
+    admission.propose(None, join);
+    admission.turn(&mut Vec::new(), LogRoom::Enough, |_| Ok((Term(1), LogIndex(9))));
+    admission.enable(Version::OWN);
+    assert!(!admission.is_enabling());
+    admission.on_applied(&mut Vec::new(), LogIndex(9), Term(1), &Outcome::RingChanged);
+    (0..2).for_each(|_| admission.enable(Version::OWN));
+    assert!(admission.is_enabling() && admission.due.len() == 1);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! itself, so the start reports the same in the same words.
 
 use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId};
+use proto::versions::Version;
 
 use crate::group::Group;
 use crate::group::consensus::Outlook;
@@ -91,5 +92,6 @@ pub(crate) fn config(node: NodeId, cores: u16) -> ShardConfig {
         session_idle_ms: 1,
         scrub_pass_us: 0,
         beginning: Beginning::Forms,
+        version: Version::OWN,
     }
 }

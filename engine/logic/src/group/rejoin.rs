@@ -17,6 +17,7 @@ use proto::codec::decode_record;
 use proto::ids::{ClusterId, Incarnation, LogIndex, NodeId, Term};
 use proto::peer::{self, PeerMessage};
 use proto::record::{Record, RecordBody};
+use proto::versions::Span;
 
 use crate::group::consensus::group_address;
 use crate::group::log::vote::{Healing, Vote};
@@ -45,7 +46,7 @@ impl Rejoining {
     }
 
     /// Asks every other member. The leader answers.
-    pub fn ask(&self, cx: &mut Context<'_>, config: &ShardConfig) {
+    pub fn ask(&self, cx: &mut Context<'_>, config: &ShardConfig, span: Span) {
         let Some(me) = config.members.iter().find(|member| member.node == cx.me.node) else { return };
         let question = peer::Bootstrap::Rejoin {
             node: cx.me.node,
@@ -55,6 +56,7 @@ impl Rejoining {
             client_address: me.client_address.clone(),
             peer_address: me.peer_address.clone(),
             joins: config.beginning == Beginning::Joins,
+            span,
         };
         let own = cx.me.node;
         for member in config.members.iter().filter(|member| member.node != own) {
@@ -70,7 +72,7 @@ impl Rejoining {
         message: peer::Bootstrap,
     ) -> Option<(Membership, Vote)> {
         match message {
-            peer::Bootstrap::Deferred { incarnation, text } => {
+            peer::Bootstrap::Deferred { incarnation, text, .. } => {
                 self.replaces = self.replaces.max(incarnation);
                 if !text.is_empty() && self.told != text {
                     tracing::warn!(leader = %from, "the cluster does not admit this node yet: {text}");

@@ -15,11 +15,13 @@ use proto::codec::encode_record;
 use proto::ids::{Address, CoreId, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, Term};
 use proto::limits::NODES_MAX;
 use proto::members::Leaving;
-use proto::peer::{self, LeaderRequest, PeerMessage};
+use proto::peer::{self, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::record::{Copies, Ready, Record, RecordBody};
 use proto::ring::Member;
+use proto::versions::{Span, Version};
 
 use super::copying::Copying;
+use super::gate::{Gate, text_of_outdated};
 use super::heard::Heard;
 use super::inboxes::{Asker, Receipts};
 use super::incoming::{Failed, Incoming};
@@ -40,7 +42,8 @@ use crate::group::subscriptions::Subscriptions;
 use crate::seam::context::Context;
 use crate::seam::io::{Claim, CoreNote, DiskError, Effect, Input, Now};
 use crate::seam::limits::{
-    CLAIMS_MAX, DOWN_US, FORMER_LOOKS_MAX, GREETING_US, MEMBERS_LOOK_US, PARTING_US, REQUEST_HOPS,
+    CLAIMS_MAX, DOWN_US, ENABLE_AFTER_REMOVAL_US, FORMER_LOOKS_MAX, GREETING_US, MEMBERS_LOOK_US, PARTING_US,
+    REQUEST_HOPS,
 };
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
@@ -66,6 +69,7 @@ pub(super) struct Running {
     pub(super) subscriptions: Subscriptions,
     pub(super) questions: Questions,
     pub(super) receipts: Receipts,
+    pub(super) gate: Gate,
     revoking: Revoking,
     snapshots: Snapshots,
     incoming: Option<Incoming>,
@@ -117,6 +121,7 @@ impl Running {
             subscriptions: Subscriptions::default(),
             questions: Questions::default(),
             receipts: Receipts::default(),
+            gate: Gate::new(Span { floor: identity.floor, runs: config.version }),
             snapshots,
             incoming: None,
             scrub: Scrub::new(config.scrub_pass_us, membership.cluster),
@@ -128,6 +133,9 @@ impl Running {
         if let Some(text) = running.replaced(identity.node) {
             let is_removed = text == TEXT_OF_REMOVED; // Then --rejoin is no remedy.
             return Err(if is_removed { StartError::new(text) } else { StartError::amnesia(text) });
+        }
+        if let Some(text) = running.outdated() {
+            return Err(StartError::new(text));
         }
         running.tell_recovered(config, out);
         Ok(running)
@@ -255,6 +263,10 @@ impl Running {
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, heard: &Heard) {
+        if self.gate.runs() < Version::GATE {
+            self.state.forget_reports();
+        }
+        self.gate.on_tick(cx, &self.state);
         // First deletes corrupt log entries that a snapshot covers: they are no reason to hand leadership over.
         self.snapshots.cover_rot(cx, &mut self.manager);
         self.scrub.on_tick(cx, &mut self.manager, &self.snapshots);
@@ -276,6 +288,7 @@ impl Running {
         }
         self.end_former_lives();
         self.look_at_members(cx);
+        self.open_gate(cx.now);
         for (node, _) in self.parting.extract_if(.., |(_, until_us)| cx.now.mono_us >= *until_us) {
             if self.state.is_removed(node) {
                 self.manager.remove_member(node);
@@ -301,6 +314,11 @@ impl Running {
     }
 
     fn on_request(&mut self, cx: &mut Context<'_>, request: Request) {
+        // Before it is passed on: an older node could not read it, or would drop a part of it.
+        if let Some((refusal, text)) = self.gate.refusal(&self.state, request.body.needs(), cx.now) {
+            let body = LeaderAnswer::Refused { refusal, text };
+            return cx.send(request.origin, PeerMessage::Answer { request: request.request, body });
+        }
         let (admission, state) = (&mut self.admission, &self.state);
         let mut desk = LeaderDesk { admission, state, now: cx.now, out: cx.out };
         self.manager.on_request(cx.now, request, &mut desk);
@@ -364,8 +382,11 @@ impl Running {
         let (time_ms, wall_ms) = (self.log_time_ms(cx.now), cx.now.wall_ms);
         let manager = &mut self.manager;
         let room = manager.log_room();
-        let mut shown = Vec::new();
+        let (enabled, mut shown) = (self.state.enabled(), Vec::new());
         self.admission.turn(cx.out, room, |bodies| {
+            for body in bodies.iter().filter(|body| !matches!(body, RecordBody::Enable { .. })) {
+                assert!(body.needs() <= enabled, "{body:?} is proposed while version {enabled} is enabled");
+            }
             if Mutant::DeliverBeforeReady.is_planted() {
                 shown.clone_from(&bodies);
             }
@@ -480,6 +501,7 @@ impl Running {
             }
             self.end_if_replaced(cx);
         }
+        self.end_if_outdated(cx);
         matches!(outcome, Outcome::Founded | Outcome::RingChanged | Outcome::Changed | Outcome::Removed(_))
     }
 
@@ -574,6 +596,18 @@ impl Running {
         };
         record.into_iter().for_each(|record| self.admission.propose(None, record));
         self.manager.retire(step == Step::Retire);
+    }
+
+    /// Enables a newer version once no member can run an older one.
+    fn open_gate(&mut self, now: Now) {
+        let has_parted =
+            |&(_, until_us): &(NodeId, u64)| until_us + ENABLE_AFTER_REMOVAL_US <= now.mono_us + PARTING_US;
+        if self.manager.is_serving()
+            && let Some(version) = self.gate.openable(&self.state)
+            && self.parting.iter().all(has_parted)
+        {
+            self.admission.enable(version);
+        }
     }
 
     /// Removes holders from records that do not need them: their lives are over, or their nodes leave.
@@ -674,6 +708,7 @@ impl Running {
             self.tell_difference(cx, &before);
         }
         self.end_if_replaced(cx);
+        self.end_if_outdated(cx);
         self.subscriptions.on_anew(&self.state, cx.out);
         self.snapshots.keep(cx, &mut self.manager, Kept { mark, bytes, read_us: 0 });
         cx.send(source, PeerMessage::HealAsk { nonce: 0, last: mark.index });
@@ -744,7 +779,8 @@ impl Running {
 
     /// As leader: admits a node, for the first time or again (`peer::Bootstrap::Rejoin`), or says why not yet.
     pub fn on_rejoin(&mut self, cx: &mut Context<'_>, from: Address, question: peer::Bootstrap, heard: &Heard) {
-        let peer::Bootstrap::Rejoin { node, nonce, replaces, cores, client_address, peer_address, joins } = question
+        let peer::Bootstrap::Rejoin { node, nonce, replaces, cores, client_address, peer_address, joins, span } =
+            question
         else {
             return;
         };
@@ -759,6 +795,13 @@ impl Running {
         if member.is_none_or(|member| !member.up && !joins) {
             // For the answer.
             cx.out.push(Effect::PeerAddress { node, address: peer_address.clone() });
+        }
+        let enabled = self.state.enabled();
+        let deferred = |text| PeerMessage::Bootstrap(peer::Bootstrap::Deferred { incarnation: known, text, enabled });
+        if span.floor < enabled && !Mutant::AdmitOlder.is_planted() {
+            // A node that is new enough raises its floor, and asks again.
+            let text = if span.runs < enabled { text_of_outdated(span.runs, enabled) } else { String::new() };
+            return cx.send(from, deferred(text));
         }
         let is_early = Mutant::RejoinBeforeCommit.is_planted();
         if self.state.rejoined_with(node) == Some(nonce) || is_early {
@@ -785,7 +828,7 @@ impl Running {
                 )
             }
             _ => {
-                if replaces == known && self.admission.may_change_ring(node, cx.now) {
+                if replaces == known && !self.admission.is_enabling() && self.admission.may_change_ring(node, cx.now) {
                     tracing::info!(%node, life = %next, "admitting a node with a new data directory");
                     self.admission.begin_life(node, next);
                     let (incarnation, up, rejoin) = (next, false, Some(nonce));
@@ -796,7 +839,7 @@ impl Running {
                 String::new()
             }
         };
-        cx.send(from, PeerMessage::Bootstrap(peer::Bootstrap::Deferred { incarnation: known, text }));
+        cx.send(from, deferred(text));
     }
 
     /// Whether a message was sent in a former life of its node, as far as this node's log shows. A vote or an
@@ -822,7 +865,7 @@ impl Running {
             Some(member) => (member.incarnation, "another data directory has replaced this one".to_owned()),
             None => (Incarnation(self.state.life_of(to).0 + 1), TEXT_OF_REMOVED.to_owned()),
         };
-        let told = peer::Bootstrap::Deferred { incarnation, text };
+        let told = peer::Bootstrap::Deferred { incarnation, text, enabled: self.state.enabled() };
         cx.send(group_address(to), PeerMessage::Bootstrap(told));
     }
 
@@ -836,6 +879,18 @@ impl Running {
             Some(text) => cx.out.push(Effect::Fatal { text }),
             None => {}
         }
+    }
+
+    fn end_if_outdated(&self, cx: &mut Context<'_>) {
+        if let Some(text) = self.outdated().filter(|_| !self.is_removed) {
+            cx.out.push(Effect::Fatal { text });
+        }
+    }
+
+    /// Why this node must stop, if it cannot apply what follows. Its floor prevents that, unless the directory is from a backup.
+    fn outdated(&self) -> Option<String> {
+        let (own, enabled) = (self.gate.runs(), self.state.enabled());
+        (own < enabled).then(|| text_of_outdated(own, enabled))
     }
 
     /// Why this node must stop, if another directory has replaced its own.
@@ -887,6 +942,7 @@ impl Running {
         let is_known = known.ring.epoch() == self.state.ring().epoch()
             && (known.leader, known.contact, known.log_growth_bytes) == (leader, contact, log_growth_bytes)
             && (known.copies, known.image_bytes_max) == (self.state.copies(), self.state.image_bytes_max())
+            && known.enabled == self.state.enabled()
             && Arc::ptr_eq(&known.links, self.state.links())
             && Arc::ptr_eq(&known.grants, self.state.grants())
             && Arc::ptr_eq(&known.revoking, self.revoking.keys());
@@ -896,6 +952,7 @@ impl Running {
             ring: self.state.ring().clone(),
             copies: self.state.copies(),
             image_bytes_max: self.state.image_bytes_max(),
+            enabled: self.state.enabled(),
             leader,
             contact,
             log_growth_bytes,
@@ -939,6 +996,10 @@ impl Running {
             gone: self.state.down().filter(|(_, down)| down.is_gone).map(|(node, _)| node).collect(),
             few_copies: self.state.few_copies(),
             stored: self.state.stored(),
+            undecided: self.load(Load::default()).undecided,
+            version: self.gate.runs(),
+            enabled: self.state.enabled(),
+            versions: self.state.versions(),
             ..NodeStatus::default()
         }
     }

@@ -18,6 +18,7 @@ mod lives;
 mod memory;
 mod rebuild;
 mod sessions;
+mod versions;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -30,7 +31,8 @@ use proto::inboxes::InboxDropped;
 use proto::links::{Link, OUTBOXES, is_remote, link_of};
 use proto::record::{Copies, Record, RecordBody};
 use proto::ring::{Member, Ring};
-use proto::snapshot::Down;
+use proto::snapshot::{Down, Reported};
+use proto::versions::Version;
 
 pub use self::copies::Wanting;
 use self::copies::{HolderSets, Holders};
@@ -119,7 +121,7 @@ pub enum Outcome {
     RingChanged,
     /// A node is no member any more.
     Removed(NodeId),
-    /// Links, settings or seats have changed.
+    /// Links, settings, seats or the enabled version have changed.
     Changed,
     /// The images that the core gets, and others that are not getting them any more.
     Copying(Vec<LogIndex>, Vec<Freed>),
@@ -156,6 +158,8 @@ pub struct State {
     rejoined: BTreeMap<NodeId, u128>,       // nodes that rejoined, with the nonce of their data directory
     links: Arc<Vec<Link>>,                  // by name
     grants: Arc<Grants>,
+    enabled: Version,
+    reports: BTreeMap<NodeId, Reported>, // may differ between nodes; see `versions`
     clients: BTreeMap<Arc<str>, InboxId>,
     inboxes: BTreeMap<InboxId, Inbox>,
     sessions: BTreeMap<SessionId, Session>,
@@ -191,7 +195,8 @@ impl State {
                 self.expire_sessions(*idle_since_ms);
                 Outcome::Nothing
             }
-            RecordBody::Probe { .. } => Outcome::Nothing,
+            RecordBody::Probe { payload } => self.note_report(payload),
+            RecordBody::Enable { version } => self.enable(*version),
             RecordBody::Lost(lost) => self.lose(index, lost),
             RecordBody::Dropped { inbox, upto, unregister } => self.drop_images(*inbox, *upto, *unregister),
             RecordBody::Refused { image, low_water, fingerprint, refusal, .. } => {

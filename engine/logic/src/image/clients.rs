@@ -9,6 +9,7 @@ use proto::grants::Grant;
 use proto::ids::{ClusterId, CoreId, InboxSeq, RequestId, RingEpoch, SessionId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
 use proto::peer::{LeaderAnswer, LeaderRequest};
+use proto::versions::Report;
 
 use crate::image::rights::{fault, grant_of, key_of, shown_inbox, trim_status};
 use crate::image::shares::{Payer, Shares};
@@ -215,6 +216,10 @@ impl Clients {
 
     /// A request for the leader.
     pub fn ask(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId, body: LeaderRequest) {
+        if matches!(&body, LeaderRequest::Probe { payload } if Report::decode(payload).is_some()) {
+            let text = "only nodes may commit this payload, which reports a version; probe with other bytes";
+            return fail(cx, conn, request, Refusal::BadRequest, text);
+        }
         if !cx.requests.has_room() {
             return fail(cx, conn, request, Refusal::Busy, "too many requests wait for the leader; try again");
         }

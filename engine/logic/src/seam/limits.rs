@@ -188,6 +188,14 @@ pub const PASSED_BYTES_MAX: usize = 1 << 20;
 
 const _: () = assert!(2 * BEAT_TICKS_OF_MANY <= OBSERVER_SILENT_TICKS as u64);
 const _: () = assert!(2 * FOLLOW_BEATS as u64 * BEAT_TICKS_OF_MANY <= CHILD_SILENT_TICKS as u64);
+/// A member repeats its version at this interval until it is enabled. A report that the log lacks is repeated twice as often.
+pub const VERSION_REPORT_MS: u64 = 2_000;
+/// In a large cluster the interval is this much for each member, which bounds the records of all together.
+pub const VERSION_REPORT_MEMBER_MS: u64 = 100;
+/// A member that is up and has not reported for this many intervals runs an older program again.
+pub const VERSION_REPORTS_MISSED: u64 = 3;
+/// No version is enabled for this long after a node was removed. An older one should read that before a record that it cannot read.
+pub const ENABLE_AFTER_REMOVAL_US: u64 = 3_000_000;
 /// A removed node may follow the log for this long, to learn that it was removed.
 pub const PARTING_US: u64 = 60_000_000;
 /// Time between two greetings of an empty node, and between two requests to serve again.

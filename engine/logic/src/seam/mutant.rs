@@ -145,6 +145,12 @@ mutants! {
     RejoinBeforeCommit = "rejoin-before-commit",
     /// A node that rejoins keeps its incarnation: records that name its former life count for the new one (P1).
     RejoinKeepsLife = "rejoin-keeps-life",
+    /// A version is enabled although a member that is down has not reported it: that member cannot read the log (P4).
+    EnableWhileDown = "enable-while-down",
+    /// A version is enabled when all members run it, although an older program could still start with their directories (P4).
+    EnableAboveFloor = "enable-above-floor",
+    /// A node is admitted although it runs a version below the enabled one (P4).
+    AdmitOlder = "admit-older",
     /// An image that came over a link is sent to further clusters.
     ForwardArrivals = "forward-arrivals",
     /// The session of a link expires like any other: after a long outage, images arrive twice (P2).

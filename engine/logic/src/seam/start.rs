@@ -1,6 +1,7 @@
 //! What a shard is told once, when its process starts: the configuration, and what was found on disk.
 
 use proto::ids::{Address, LogIndex, NodeId};
+use proto::versions::Version;
 
 use crate::seam::io::{FileId, Room, SegmentId};
 
@@ -45,6 +46,8 @@ pub struct ShardConfig {
     pub scrub_pass_us: u64,
     /// How this node gets a cluster if it has none.
     pub beginning: Beginning,
+    /// The version of the program: `Version::OWN`. Only the simulator runs others.
+    pub version: Version,
 }
 
 /// How a node without a cluster gets one.

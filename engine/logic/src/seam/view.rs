@@ -7,6 +7,7 @@ use proto::grants::{Grant, KeyId};
 use proto::ids::{ClusterId, Incarnation, NodeId};
 use proto::links::Link;
 use proto::ring::Ring;
+use proto::versions::Version;
 
 /// What each key allows.
 pub type Grants = BTreeMap<KeyId, Arc<Grant>>;
@@ -24,6 +25,8 @@ pub struct View {
     pub copies: u8,
     /// Largest image.
     pub image_bytes_max: u64,
+    /// The version whose records the cluster uses.
+    pub enabled: Version,
     /// The current leader; node 0 if none is known.
     pub leader: NodeId,
     /// Whether this node heard from a leader within `DOWN_US`. If not, it serves no receivers and takes no uploads as

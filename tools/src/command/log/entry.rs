@@ -7,6 +7,7 @@ use proto::ids::{InboxId, InboxSeq};
 use proto::links::LinkChange;
 use proto::members::{Seat, Settings};
 use proto::record::{Copies, Record, RecordBody};
+use proto::versions::{Report, Span};
 use serde_json::{Value, json};
 
 use crate::command::keys::{self, rights};
@@ -66,6 +67,10 @@ pub enum Kind {
     Released,
     /// A node was removed.
     Removed,
+    /// A node reported its version.
+    Version,
+    /// The records of a newer version may be used from then on.
+    Enable,
     /// The first entry of a term: no record.
     #[value(alias = "term")]
     Empty,
@@ -102,7 +107,9 @@ impl<'a> Entry<'a> {
                 RecordBody::Acked { .. } => Kind::Acked,
                 RecordBody::RingChange { .. } => Kind::RingChange,
                 RecordBody::ExpireSessions { .. } => Kind::ExpireSessions,
+                RecordBody::Probe { ref payload } if Report::decode(payload).is_some() => Kind::Version,
                 RecordBody::Probe { .. } => Kind::Probe,
+                RecordBody::Enable { .. } => Kind::Enable,
                 RecordBody::Lost(_) => Kind::Lost,
                 RecordBody::Dropped { .. } => Kind::Dropped,
                 RecordBody::Refused { .. } => Kind::Refused,
@@ -151,6 +158,8 @@ impl<'a> Entry<'a> {
             Some(Kind::Leave) => "leave",
             Some(Kind::Released) => "released",
             Some(Kind::Removed) => "removed",
+            Some(Kind::Version) => "version",
+            Some(Kind::Enable) => "enable",
             Some(Kind::Empty) => "term",
             Some(Kind::Seal) => "seal",
             None => "unknown",
@@ -229,7 +238,13 @@ impl<'a> Entry<'a> {
                 format!("ring: {node} {incarnation}{begins} {}", if *up { "up" } else { "down" })
             }
             RecordBody::ExpireSessions { idle_since_ms } => format!("expire sessions idle since {idle_since_ms} ms"),
-            RecordBody::Probe { payload } => format!("probe of {} bytes", payload.len()),
+            RecordBody::Probe { payload } => match Report::decode(payload) {
+                Some(Report { node, incarnation, span: Span { floor, runs } }) => {
+                    format!("{node} {incarnation} runs version {runs}, and none below {floor}")
+                }
+                None => format!("probe of {} bytes", payload.len()),
+            },
+            RecordBody::Enable { version } => format!("version {version} is enabled"),
             RecordBody::Lost(copies) => format!("{} lost the bytes of {}", copies.holder.address, records(copies)),
             RecordBody::Copying(copies) => format!("{} gets the bytes of {}", copies.holder.address, records(copies)),
             RecordBody::Copied(copies) => format!("{} has the bytes of {}", copies.holder.address, records(copies)),
@@ -308,7 +323,13 @@ impl<'a> Entry<'a> {
                 "peer": peer_address, "rejoin": rejoin.map(|nonce| format!("{nonce:032x}")),
             }),
             RecordBody::ExpireSessions { idle_since_ms } => json!({ "idle_since_ms": idle_since_ms }),
-            RecordBody::Probe { payload } => json!({ "payload_bytes": payload.len() }),
+            RecordBody::Probe { payload } => match Report::decode(payload) {
+                Some(Report { node, incarnation, span }) => json!({
+                    "node": node.0, "incarnation": incarnation.0, "version": span.runs.0, "floor": span.floor.0,
+                }),
+                None => json!({ "payload_bytes": payload.len() }),
+            },
+            RecordBody::Enable { version } => json!({ "version": version.0 }),
             RecordBody::Lost(Copies { holder, records })
             | RecordBody::Copying(Copies { holder, records })
             | RecordBody::Released(Copies { holder, records })

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! 0    8   magic "HELIOIDY"
-//! 8    2   format version
+//! 8    2   format version: 2, or 3 if there is a floor
 //! 10   2   cores
 //! 12   4   length of the whole file
 //! 16   8   node
 //! 24   16  nonce of the data directory, drawn once
 //! 40   1   state: 0 empty, 1 member
-//! 41   3   zero
+//! 41   1   zero
+//! 42   2   floor: the oldest version of the program that may use the directory; zero for the first release
 //! state member:
 //! 44   4   incarnation
 //! 48   16  cluster
@@ -22,9 +23,12 @@
 
 use proto::ids::{ClusterId, Incarnation, NodeId};
 use proto::limits::{CORES_MAX, NODES_MAX};
+use proto::versions::Version;
 
 const MAGIC: &[u8; 8] = b"HELIOIDY";
 const VERSION: u16 = 2;
+/// The first release knows no floor, but it refuses this format.
+const VERSION_WITH_FLOOR: u16 = 3;
 const STATE_EMPTY: u8 = 0;
 const STATE_MEMBER: u8 = 1;
 const HEADER_BYTES: usize = 44;
@@ -44,6 +48,8 @@ pub struct Identity {
     pub nonce: u128,
     /// Whether it belongs to a cluster.
     pub state: IdentityState,
+    /// The oldest version of the program that may use the directory.
+    pub floor: Version,
 }
 
 /// Whether a node belongs to a cluster.
@@ -96,7 +102,7 @@ pub enum IdentityError {
     Magic,
     /// The file has another format version.
     #[error(
-        "the identity file has format version {found}, this program supports {VERSION}: use the program that made it"
+        "the identity file has format version {found}, this program supports {VERSION} and {VERSION_WITH_FLOOR}: use the program that made it"
     )]
     Version {
         /// Version in the file.
@@ -131,7 +137,7 @@ impl Identity {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(256);
         bytes.extend_from_slice(MAGIC);
-        bytes.extend_from_slice(&VERSION.to_le_bytes());
+        bytes.extend_from_slice(&format_for(self.floor).to_le_bytes());
         bytes.extend_from_slice(&self.cores.to_le_bytes());
         bytes.extend_from_slice(&0u32.to_le_bytes());
         bytes.extend_from_slice(&self.node.0.to_le_bytes());
@@ -143,6 +149,7 @@ impl Identity {
                 membership.encode(&mut bytes);
             }
         }
+        bytes[42..44].copy_from_slice(&self.floor.to_field().to_le_bytes());
         let length = (bytes.len() + CRC_BYTES) as u32;
         bytes[12..16].copy_from_slice(&length.to_le_bytes());
         let crc = crc32fast::hash(&bytes);
@@ -162,7 +169,7 @@ impl Identity {
         }
         let mut fields = Fields { bytes, at: 8 };
         let (version, cores, length) = (fields.u16()?, fields.u16()?, u64::from(fields.u32()?));
-        if version != VERSION {
+        if ![VERSION, VERSION_WITH_FLOOR].contains(&version) {
             return Err(IdentityError::Version { found: version });
         }
         if length != found || bytes.len() < HEADER_BYTES + CRC_BYTES {
@@ -175,7 +182,12 @@ impl Identity {
             return Err(IdentityError::Checksum { expected, found: stored });
         }
         fields.bytes = content;
-        let (node, nonce, state) = (NodeId(fields.u64()?), fields.u128()?, fields.u32()?);
+        let (node, nonce, state) = (NodeId(fields.u64()?), fields.u128()?, fields.u16()?);
+        let field = fields.u16()?;
+        let floor = Version::from_field(field);
+        if (format_for(floor), floor.to_field()) != (version, field) {
+            return Err(IdentityError::Value { at: 42 });
+        }
         if node.0 == 0 || cores == 0 || usize::from(cores) > CORES_MAX {
             return Err(IdentityError::Value { at: 10 });
         }
@@ -187,8 +199,12 @@ impl Identity {
         if fields.at != content.len() {
             return Err(fields.wrong());
         }
-        Ok(Identity { node, cores, nonce, state })
+        Ok(Identity { node, cores, nonce, state, floor })
     }
+}
+
+fn format_for(floor: Version) -> u16 {
+    if floor == Version::FIRST { VERSION } else { VERSION_WITH_FLOOR }
 }
 
 impl Membership {
@@ -273,7 +289,7 @@ mod tests {
     use super::*;
 
     fn empty() -> Identity {
-        Identity { node: NodeId(2), cores: 4, nonce: 0xfeed_beef, state: IdentityState::Empty }
+        Identity { node: NodeId(2), cores: 4, nonce: 0xfeed_beef, state: IdentityState::Empty, floor: Version::FIRST }
     }
 
     fn member() -> Identity {
@@ -291,9 +307,17 @@ mod tests {
 
     #[test]
     fn identity_survives_encoding_and_decoding() {
-        for identity in [empty(), member()] {
+        for identity in
+            [empty(), member(), Identity { floor: Version(8), ..empty() }, Identity { floor: Version(9), ..member() }]
+        {
             assert_eq!(Identity::decode(&identity.encode()), Ok(identity));
         }
+    }
+
+    #[test]
+    fn only_a_floor_changes_the_format_that_the_first_release_reads() {
+        let format = |floor| Identity { floor: Version(floor), ..member() }.encode()[8..10].to_vec();
+        assert_eq!([7, 8, 9].map(format), [[2, 0], [3, 0], [3, 0]]);
     }
 
     #[test]

@@ -21,7 +21,7 @@ impl State {
                 return (copies > nodes).then_some(text);
             }
             ClusterChange::Grant(grant) => return self.fault_of_grant(grant),
-            ClusterChange::Revoke(_) => return None,
+            ClusterChange::Revoke(_) | ClusterChange::Require(_) => return None,
             ClusterChange::Gone(node) | ClusterChange::Seat(Seat { node, .. }) | ClusterChange::Leave(node, _) => *node,
         };
         let Some(member) = self.ring.member(node) else { return Some(format!("this cluster has no node {node}")) };
@@ -162,6 +162,7 @@ impl State {
         self.ring = self.ring.without(RingEpoch(index.0), node);
         self.down.remove(&node);
         self.rejoined.remove(&node);
+        self.reports.remove(&node);
         self.removed.insert(node, incarnation);
         Outcome::Removed(node)
     }

@@ -116,6 +116,8 @@ impl State {
             inbox_images_max: self.inbox_images_max,
             inbox_bytes_max: self.inbox_bytes_max,
             removed: self.removed.iter().map(|(&node, &life)| (node, life)).collect(),
+            enabled: self.enabled,
+            reports: self.reports.iter().map(|(&node, &reported)| (node, reported)).collect(),
         };
         self.frozen = Some(Box::new(Frozen {
             upto: self.applied,
@@ -131,9 +133,9 @@ impl State {
         }));
     }
 
-    /// A checksum of everything that a snapshot has now. Nodes that applied the same records have the same.
+    /// A checksum of everything that a snapshot has now, except reports of versions. Nodes that applied the same records have the same.
     pub fn digest(&self) -> u64 {
-        let mut copy = State { frozen: None, ..self.clone() };
+        let mut copy = State { frozen: None, reports: BTreeMap::new(), ..self.clone() };
         copy.freeze();
         let (mut encoder, mut bytes) = (Encoder::new(), Vec::new());
         while let Some(piece) = copy.take_piece() {

@@ -25,6 +25,11 @@ impl State {
             if !Mutant::RejoinKeepsLife.is_planted() {
                 member.incarnation = *incarnation;
             }
+            if rejoin.is_some() {
+                self.reports.remove(node);
+            } else if *up && !member.up {
+                self.doubt_report(*node);
+            }
             member.cores = *cores;
             member.up = *up;
             let since_ms = self.log_time_ms;

@@ -98,6 +98,8 @@ impl Rebuild {
             removed,
             inbox_images_max,
             inbox_bytes_max,
+            enabled,
+            reports,
         } = head;
         let (voters, removed) = (voters.max(VOTERS_MIN), removed.into_iter().collect());
         let (rejoined, links) = (rejoined.into_iter().collect(), Arc::new(links));
@@ -123,6 +125,8 @@ impl Rebuild {
             removed,
             inbox_images_max,
             inbox_bytes_max,
+            enabled,
+            reports: reports.into_iter().collect(),
             ..before
         };
     }
@@ -244,11 +248,13 @@ pub(super) fn picture(state: &State) -> String {
         sessions,
         readies,
         log_time_ms,
+        enabled,
+        reports,
         applied,
         ..
     } = state;
     format!(
         "{cluster:?} {copies} {image_bytes_max} {ring:?} {rejoined:?} {links:?} {grants:?} {down:?} {gone_s} {voters} {removed:?} {inbox_images_max} {inbox_bytes_max} {clients:?} {inboxes:?} {sessions:?} {readies:?} \
-         {log_time_ms} {applied:?}"
+         {enabled} {reports:?} {log_time_ms} {applied:?}"
     )
 }

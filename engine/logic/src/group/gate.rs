@@ -1,0 +1,143 @@
+//! The version gate: new records are used only when no member can run an older program any more.
+//! `engine/notes/029-versions.md` explains why that is safe.
+//!
+//! ```text
+//! each member:  reports the version that it runs          a probe, which every version commits
+//! each member:  all are up and run it: raises its floor   identity file durable; older programs refuse the directory
+//! each member:  reports its floor
+//! leader:       every member has that floor: Enable       from here on, requests that need the version are admitted
+//! ```
+
+use proto::error::Refusal;
+use proto::ids::NodeId;
+use proto::peer::{LeaderRequest, PeerMessage};
+use proto::ring::Member;
+use proto::versions::{Report, Span, Version};
+
+use crate::group::consensus::group_address;
+use crate::group::state::State;
+use crate::seam::context::Context;
+use crate::seam::io::Now;
+use crate::seam::limits::{REQUEST_HOPS, VERSION_REPORT_MS};
+use crate::seam::mutant::Mutant;
+
+/// Nodes that a refusal names.
+const NODES_SHOWN: usize = 20;
+
+/// A member's part in the gate.
+#[derive(Debug)]
+pub(super) struct Gate {
+    own: Span,                 // its floor is durable
+    reported_us: Option<u64>,  // when `own` was reported last
+    led_since_us: Option<u64>, // since when this node has had a leader without a break
+}
+
+impl Gate {
+    pub fn new(own: Span) -> Gate {
+        Gate { own, reported_us: None, led_since_us: None }
+    }
+
+    /// The version of this program.
+    pub fn runs(&self) -> Version {
+        self.own.runs
+    }
+
+    /// A higher floor is durable.
+    pub fn on_floor(&mut self, floor: Version) {
+        (self.own.floor, self.reported_us) = (floor, None);
+    }
+
+    /// Reports this node's versions when that is due. The report is repeated, since other nodes may have lost it.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
+        let (now_us, incarnation) = (cx.now.mono_us, cx.view.incarnation);
+        self.led_since_us = cx.view.contact.then(|| self.led_since_us.unwrap_or(now_us));
+        let me = state.ring().member(cx.me.node).filter(|me| me.incarnation == incarnation);
+        let Some(me) = me.filter(|me| me.up && cx.view.contact) else { return };
+        let interval_ms = match state.span_of(me) {
+            known if known.runs != self.own.runs || known.floor < self.own.floor => VERSION_REPORT_MS / 2,
+            _ if state.enabled() < self.own.runs => state.report_interval_ms(),
+            _ => return,
+        };
+        if self.own.runs < Version::GATE || self.reported_us.is_some_and(|us| now_us < us + interval_ms * 1000) {
+            return;
+        }
+        self.reported_us = Some(now_us);
+        let body = LeaderRequest::Probe { payload: Report { node: me.node, incarnation, span: self.own }.encode() };
+        let (origin, request) = (cx.me, cx.requests.number());
+        cx.send(group_address(cx.view.leader), PeerMessage::Request { origin, request, hops: REQUEST_HOPS, body });
+    }
+
+    /// The floor that this node should have. A member that is down may come back with an older program, so until it is up, the
+    /// others keep that choice, too.
+    pub fn floor_due(&self, state: &State) -> Version {
+        if self.own.floor == self.own.runs {
+            return self.own.floor;
+        }
+        let sure = |member: &Member| match state.span_of(member) {
+            span if member.up => span.runs,
+            span => span.floor,
+        };
+        lowest(state, sure).clamp(self.own.floor, self.own.runs)
+    }
+
+    /// As leader: the version that may be enabled now, if it is not yet.
+    pub fn openable(&self, state: &State) -> Option<Version> {
+        let floor = |member: &Member| match state.span_of(member) {
+            _ if !member.up && Mutant::EnableWhileDown.is_planted() => self.own.runs,
+            span if Mutant::EnableAboveFloor.is_planted() => span.runs,
+            span => span.floor,
+        };
+        let is_newer = |version: &Version| *version > state.enabled();
+        Some(self.own.runs).filter(is_newer).map(|own| own.min(lowest(state, floor))).filter(is_newer)
+    }
+
+    /// Why a request that needs this version is refused; `None` if the version is enabled.
+    pub fn refusal(&self, state: &State, needs: Version, now: Now) -> Option<(Refusal, String)> {
+        if needs <= state.enabled() {
+            return None;
+        }
+        let (mut older, mut down) = (Vec::new(), Vec::new());
+        for member in state.ring().members() {
+            match state.span_of(member) {
+                span if span.runs < needs => older.push(member.node),
+                span if span.floor < needs && !member.up => down.push(member.node),
+                _ => {}
+            }
+        }
+        let steps = [("upgrade", older), ("start", down)].into_iter().filter(|(_, nodes)| !nodes.is_empty());
+        let steps: Vec<String> = steps.map(|(verb, nodes)| format!("{verb} {}", names(&nodes))).collect();
+        // Until every member had time to report, one that has not may run any version.
+        let is_sure = self.led_since_us.is_some_and(|us| now.mono_us >= us + 2 * state.report_interval_ms() * 1000);
+        let text = format!("this needs version {needs} on every node");
+        Some(match steps.is_empty() {
+            true => (Refusal::Busy, format!("{text}, and the cluster is enabling it; try again")),
+            false if !is_sure => (Refusal::Busy, format!("{text}, and not all have reported theirs yet; try again")),
+            false => (
+                Refusal::VersionUnsupported,
+                format!("{text}: {}; `helio status` shows the versions", steps.join(", and ")),
+            ),
+        })
+    }
+}
+
+/// Why a program of version `own` must not take part where `needed` is in use.
+pub(super) fn text_of_outdated(own: Version, needed: Version) -> String {
+    format!("this node runs version {own}, but its cluster has moved on to version {needed}: upgrade the program")
+}
+
+/// The lowest version among the members.
+fn lowest(state: &State, of: impl Fn(&Member) -> Version) -> Version {
+    state.ring().members().iter().map(|member| of(member)).min().unwrap_or_default()
+}
+
+fn names(nodes: &[NodeId]) -> String {
+    let shown: Vec<String> = nodes.iter().take(NODES_SHOWN).map(NodeId::to_string).collect();
+    match nodes.len() - shown.len() {
+        0 => shown.join(" "),
+        more => format!("{} and {more} more", shown.join(" ")),
+    }
+}
+
+#[cfg(test)]
+#[path = "gate_test.rs"]
+mod tests;

@@ -1,0 +1,94 @@
+use proto::error::Refusal;
+use proto::ids::{ClusterId, Incarnation, LogIndex, NodeId};
+use proto::record::{Record, RecordBody};
+use proto::ring::Member;
+use proto::versions::{Report, Span, Version};
+
+use super::Gate;
+use crate::group::state::{Rebuild, State};
+use crate::seam::io::Now;
+
+fn report(node: u64, floor: u16, runs: u16) -> RecordBody {
+    let span = Span { floor: Version(floor), runs: Version(runs) };
+    RecordBody::Probe { payload: Report { node: NodeId(node), incarnation: Incarnation(1), span }.encode() }
+}
+
+fn ring(node: u64, life: u32, up: bool) -> RecordBody {
+    let (client_address, peer_address) = (String::new(), String::new());
+    let (node, incarnation, rejoin) = (NodeId(node), Incarnation(life), (life > 1).then_some(5));
+    RecordBody::RingChange { node, incarnation, cores: 1, up, client_address, peer_address, rejoin }
+}
+
+/// Three members, of which the first two have the floor 8, and then these records, one each second.
+fn state_after(records: &[RecordBody]) -> State {
+    let members = (1..=3).map(NodeId).map(Member::new).collect();
+    let genesis = RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000 };
+    let mut state = State::default();
+    for (index, body) in (1..).zip([genesis, report(1, 8, 8), report(2, 8, 8)].iter().chain(records)) {
+        state.apply(LogIndex(index), &Record { time_ms: index * 1000, behind_s: 0, body: body.clone() });
+    }
+    state
+}
+
+/// What a node of version 8 makes of the records: its floor, whether it would enable 8, and its answer to a request that needs 8.
+fn check(records: &[RecordBody], expected: (u16, bool, &str)) {
+    let state = state_after(records);
+    let gate = Gate { led_since_us: Some(0), ..Gate::new(Span { floor: Version(7), runs: Version(8) }) };
+    let answer = match gate.refusal(&state, Version(8), Now { mono_us: 60_000_000, wall_ms: 0 }) {
+        None => "admitted".to_owned(),
+        Some((Refusal::Busy, _)) => "later".to_owned(),
+        Some((_, text)) => {
+            text.replace("this needs version 8 on every node: ", "").replace("; `helio status` shows the versions", "")
+        }
+    };
+    assert_eq!((gate.floor_due(&state).0, gate.openable(&state).is_some(), &*answer), expected, "{records:?}");
+}
+
+#[test]
+fn gate_opens_when_every_member_has_the_floor() {
+    check(&[], (7, false, "upgrade n3"));
+    check(&[report(3, 7, 8)], (8, false, "later"));
+    check(&[report(3, 8, 8)], (8, true, "later"));
+    check(&[report(3, 8, 9)], (8, true, "later"));
+    check(&[report(3, 8, 8), RecordBody::Enable { version: Version(8) }], (8, false, "admitted"));
+}
+
+#[test]
+fn member_that_is_down_counts_with_what_it_reported() {
+    check(&[ring(3, 1, false)], (7, false, "upgrade n3"));
+    check(&[report(3, 7, 8), ring(3, 1, false)], (7, false, "start n3"));
+    check(&[report(3, 8, 8), ring(3, 1, false)], (8, true, "later"));
+}
+
+#[test]
+fn member_that_went_back_to_the_older_program_is_named_again() {
+    check(&[report(3, 7, 8), ring(3, 1, false), ring(3, 1, true)], (7, false, "upgrade n3"));
+    let unnoticed: Vec<_> = [report(3, 7, 8)].into_iter().chain(vec![report(1, 8, 8); 11]).collect();
+    check(&unnoticed, (7, false, "upgrade n3"));
+}
+
+#[test]
+fn floor_holds_for_one_life() {
+    check(&[report(3, 8, 8), report(3, 7, 8)], (8, true, "later"));
+    check(&[report(3, 8, 8), ring(3, 2, true), report(3, 8, 8)], (7, false, "upgrade n3"));
+}
+
+#[test]
+fn node_that_has_just_started_blames_nobody() {
+    let gate = Gate { led_since_us: Some(0), ..Gate::new(Span::default()) };
+    let refusal = gate.refusal(&state_after(&[]), Version(8), Now { mono_us: 1_000_000, wall_ms: 0 });
+    assert_eq!(refusal.map(|(refusal, _)| refusal), Some(Refusal::Busy));
+}
+
+#[test]
+fn snapshot_keeps_the_versions() {
+    let mut state = state_after(&[RecordBody::Enable { version: Version(8) }, report(3, 8, 9)]);
+    let mut rebuild = Rebuild::new(state.applied());
+    state.freeze();
+    while let Some(piece) = state.take_piece() {
+        rebuild.add(piece).expect("a piece of a state");
+    }
+    let state = rebuild.finish().expect("all pieces");
+    let versions: Vec<u16> = state.versions().iter().map(|(_, version)| version.0).collect();
+    assert_eq!((state.enabled(), versions), (Version(8), vec![8, 8, 9]));
+}

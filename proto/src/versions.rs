@@ -1,0 +1,172 @@
+//! Versions of the program: what members report, and which version each record and request needs.
+//!
+//! Whatever older nodes cannot read, or would read differently, names its version in a `needs` function below. That includes a
+//! new field, which they would drop without a word. See `engine/notes/029-versions.md`.
+
+use std::fmt;
+
+use crate::error::Refusal;
+use crate::ids::{Incarnation, NodeId};
+use crate::limits::PROTOCOL_VERSION_MAX;
+use crate::members::ClusterChange;
+use crate::peer::LeaderRequest;
+use crate::record::RecordBody;
+
+/// A version of the program, named by the newest protocol that it speaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Version(pub u16);
+
+impl Version {
+    /// The first release. It says nothing about versions.
+    pub const FIRST: Version = Version(7);
+    /// The first one that reports its version, and knows `RecordBody::Enable`.
+    pub const GATE: Version = Version(8);
+    /// This program.
+    pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
+
+    /// The version in a field. `FIRST` leaves the field out.
+    pub fn from_field(number: u16) -> Version {
+        Version(number).max(Version::FIRST)
+    }
+
+    /// The inverse of `from_field`.
+    pub fn to_field(self) -> u16 {
+        if self == Version::FIRST { 0 } else { self.0 }
+    }
+}
+
+impl Default for Version {
+    fn default() -> Version {
+        Version::FIRST
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl RecordBody {
+    /// The oldest version that applies this record correctly. No leader proposes it before that version is enabled.
+    pub fn needs(&self) -> Version {
+        match self {
+            RecordBody::Enable { version } => *version,
+            RecordBody::Refused { refusal, .. } => refusal.needs(),
+            RecordBody::Genesis { .. }
+            | RecordBody::Register { .. }
+            | RecordBody::OpenSession { .. }
+            | RecordBody::Ready(_)
+            | RecordBody::Acked { .. }
+            | RecordBody::RingChange { .. }
+            | RecordBody::ExpireSessions { .. }
+            | RecordBody::Probe { .. }
+            | RecordBody::Lost(_)
+            | RecordBody::Dropped { .. }
+            | RecordBody::EndSession { .. }
+            | RecordBody::ChangeLink(_)
+            | RecordBody::Copying(_)
+            | RecordBody::Copied(_)
+            | RecordBody::Gone { .. }
+            | RecordBody::Set(_)
+            | RecordBody::Seat(_)
+            | RecordBody::Voters { .. }
+            | RecordBody::Leave { .. }
+            | RecordBody::Released(_)
+            | RecordBody::Grant(_)
+            | RecordBody::Revoke { .. }
+            | RecordBody::Removed { .. } => Version::FIRST,
+        }
+    }
+}
+
+impl LeaderRequest {
+    /// The version that the cluster must have enabled. Until then the request is refused at the node where it arises.
+    pub fn needs(&self) -> Version {
+        match self {
+            LeaderRequest::ChangeCluster(change) => change.needs(),
+            LeaderRequest::Withdraw { refusal, .. } => refusal.needs(),
+            LeaderRequest::Register { .. }
+            | LeaderRequest::OpenSession { .. }
+            | LeaderRequest::EndSession { .. }
+            | LeaderRequest::Intent(_)
+            | LeaderRequest::Ack { .. }
+            | LeaderRequest::Probe { .. }
+            | LeaderRequest::Return { .. }
+            | LeaderRequest::Lost(_)
+            | LeaderRequest::Drop(_)
+            | LeaderRequest::ChangeLink(_)
+            | LeaderRequest::Copied(_) => Version::FIRST,
+        }
+    }
+}
+
+impl ClusterChange {
+    fn needs(&self) -> Version {
+        match self {
+            ClusterChange::Require(version) => *version,
+            ClusterChange::Gone(_)
+            | ClusterChange::Set(_)
+            | ClusterChange::Seat(_)
+            | ClusterChange::Leave(..)
+            | ClusterChange::Grant(_)
+            | ClusterChange::Revoke(_) => Version::FIRST,
+        }
+    }
+}
+
+impl Refusal {
+    fn needs(self) -> Version {
+        self.added().map_or(Version::FIRST, |(version, _)| version)
+    }
+}
+
+/// Which versions a node is between: floor <= runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Span {
+    /// The oldest version that starts with its data directory. It never falls.
+    pub floor: Version,
+    /// The version of its process.
+    pub runs: Version,
+}
+
+/// What a member says about its version. It is the payload of a probe, which a leader of any version commits, and which nodes of
+/// the first release ignore. All numbers are little-endian; later versions may append to it.
+///
+/// ```text
+/// 0  magic "HELIOVER"     8  node     16  incarnation     20  floor     22  runs
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The member.
+    pub node: NodeId,
+    /// Its life.
+    pub incarnation: Incarnation,
+    /// What it says.
+    pub span: Span,
+}
+
+const REPORT_MAGIC: &[u8] = b"HELIOVER";
+
+impl Report {
+    /// The payload of its probe.
+    pub fn encode(&self) -> Vec<u8> {
+        let (node, incarnation) = (self.node.0.to_le_bytes(), self.incarnation.0.to_le_bytes());
+        let (floor, runs) = (self.span.floor.0.to_le_bytes(), self.span.runs.0.to_le_bytes());
+        [REPORT_MAGIC, &node, &incarnation, &floor, &runs].concat()
+    }
+
+    /// The report in the payload of a probe, if it is one.
+    pub fn decode(payload: &[u8]) -> Option<Report> {
+        let (node, rest) = payload.strip_prefix(REPORT_MAGIC)?.split_first_chunk()?;
+        let (incarnation, rest) = rest.split_first_chunk()?;
+        let (floor, rest) = rest.split_first_chunk()?;
+        let [floor, runs] = [floor, rest.first_chunk()?].map(|bytes| Version(u16::from_le_bytes(*bytes)));
+        let (node, incarnation) = (NodeId(u64::from_le_bytes(*node)), Incarnation(u32::from_le_bytes(*incarnation)));
+        (Version::FIRST..=runs).contains(&floor).then_some(Report { node, incarnation, span: Span { floor, runs } })
+    }
+}
+
+#[cfg(test)]
+#[path = "versions_test.rs"]
+mod tests;

@@ -1,0 +1,77 @@
+//! The version gate, as operators and clients see it.
+
+use std::fs;
+
+use client::{Client, ClientError, Routing};
+use cluster::{Cluster, Problem, Setup};
+use proto::error::Refusal;
+use proto::ids::{Incarnation, NodeId};
+use proto::members::ClusterChange;
+use proto::versions::{Report, Span, Version};
+use serde_json::{Value, json};
+
+use crate::setup::{HELIO, PATIENCE, cluster, helio};
+
+fn client(cluster: &Cluster) -> Client {
+    Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap()
+}
+
+fn wait_enabled(cluster: &mut Cluster, number: u64) {
+    let is_enabled = |cluster: &mut Cluster| match cluster.status(number)?.enabled {
+        Version::OWN => Ok(()),
+        other => Err(Problem(format!("version {other}"))),
+    };
+    cluster.wait_for("the version is enabled", PATIENCE, is_enabled).unwrap();
+}
+
+/// The format version and the floor in a node's identity file.
+fn floor_of(cluster: &Cluster, number: u64) -> (u8, u8) {
+    let bytes = fs::read(cluster.data_path(number).join("identity")).unwrap();
+    (bytes[8], bytes[42])
+}
+
+#[test]
+fn new_cluster_enables_its_version_and_shows_it() {
+    let mut cluster = cluster();
+    let nodes = cluster.client_addresses().join(",");
+    assert_eq!(helio(&nodes, &["cluster", "upgraded"]).ok().stdout.trim(), "version 8 is enabled");
+    (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
+    assert_eq!([1, 2, 3].map(|number| floor_of(&cluster, number)), [(3, 8); 3]);
+    assert!(helio(&nodes, &["status"]).ok().stdout.contains("version 8 on all nodes"));
+
+    cluster.stop(3).unwrap();
+    let status: Value = serde_json::from_str(&helio(&nodes, &["status", "--json"]).ok().stdout).unwrap();
+    let of_nodes =
+        |field: &str| Value::from_iter(status["nodes"].as_array().unwrap().iter().map(|node| node[field].clone()));
+    assert_eq!((&status["enabled_version"], of_nodes("version")), (&json!(8), json!([8, 8, 8])));
+    assert_eq!(of_nodes("intents"), json!([0, 0, null]));
+
+    let data = cluster.data_path(3);
+    let log = helio(&nodes, &["log", "dump", data.to_str().unwrap()]).ok().stdout;
+    for part in ["n3 i1 runs version 8, and none below 8", "version 8 is enabled"] {
+        assert!(log.contains(part), "{part}: {log}");
+    }
+}
+
+#[test]
+fn request_that_needs_a_later_version_names_the_nodes_to_upgrade() {
+    let cluster = cluster();
+    let later = Version(Version::OWN.0 + 1);
+    let error = client(&cluster).change_cluster(ClusterChange::Require(later)).unwrap_err();
+    assert!(matches!(error, ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }), "{error:?}");
+    assert!(error.to_string().contains("this needs version 9 on every node: upgrade n1 n2 n3"), "{error}");
+
+    // No client can speak for a node.
+    let report = Report { node: NodeId(1), incarnation: Incarnation(1), span: Span { floor: later, runs: later } };
+    let error = client(&cluster).probe(&report.encode()).unwrap_err();
+    assert!(matches!(error, ClientError::Refused { refusal: Refusal::BadRequest, .. }), "{error:?}");
+}
+
+#[test]
+fn node_that_joins_later_gets_the_floor() {
+    let mut cluster = Cluster::start(Setup { spare: 1, ..Setup::new(HELIO) }).unwrap();
+    (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
+    cluster.join_node(4).unwrap();
+    wait_enabled(&mut cluster, 4);
+    assert_eq!(floor_of(&cluster, 4), (3, 8));
+}
