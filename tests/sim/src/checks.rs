@@ -14,6 +14,7 @@
 //! - Votes and acknowledgements of entries are sent only after what they promise is on disk.
 //! - No node gets a message that a correct peer would not send.
 //! - Each life of a node has one data directory.
+//! - No record needs a version that is not enabled, and no older program can use the directory of a member once one is.
 //! - All bounds hold.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +34,7 @@ use proto::limits::CHUNK_BYTES_MAX;
 use proto::members::Leaving;
 use proto::peer::{LeaderAnswer, LeaderRequest, RaftMessage};
 use proto::record::{Copies, Ready, RecordBody};
+use proto::versions::Version;
 
 use crate::setup::CACHE_BYTES;
 use crate::world::Disks;
@@ -149,6 +151,11 @@ impl Checks {
         self.state.ring().members().iter().map(|member| member.node).collect()
     }
 
+    /// The version that the committed records enable.
+    pub fn enabled(&self) -> Version {
+        self.state.enabled()
+    }
+
     /// Copies of each image.
     pub fn copies(&self) -> u8 {
         self.state.copies()
@@ -225,6 +232,10 @@ impl Checks {
         let was_holder = |lost: &Copies| lost.records.iter().any(|&index| is_whole(index, &lost.holder));
         let gives_up = matches!(&record.body, RecordBody::Lost(lost) if was_holder(lost));
         let outcome = self.state.apply(LogIndex(index), &record);
+        assert!(record.body.needs() <= self.state.enabled(), "record {index} needs a version that is not enabled");
+        if matches!(record.body, RecordBody::Enable { .. } | RecordBody::RingChange { rejoin: Some(_), .. }) {
+            self.check_floors(index, disks);
+        }
         let copies = usize::from(self.state.copies());
         self.copies_min = self.copies_min.min(copies);
         if let Outcome::Copied(freed) | Outcome::Copying(_, freed) = &outcome {
@@ -268,6 +279,22 @@ impl Checks {
             }
             RecordBody::Voters { .. } => self.elected += 1,
             _ => {}
+        }
+    }
+
+    /// No directory with which a member takes part, or is about to, has a floor below the enabled version.
+    fn check_floors(&mut self, index: u64, disks: &Disks<'_>) {
+        let enabled = self.state.enabled();
+        for member in self.state.ring().members() {
+            let node = member.node;
+            let Some(identity) = disks.identity(node) else { continue };
+            let is_its =
+                identity.incarnation() == member.incarnation || self.state.rejoined_with(node) == Some(identity.nonce);
+            self.made += 1;
+            assert!(
+                !is_its || identity.floor >= enabled,
+                "version {enabled} is enabled at record {index}, but an older program can use the directory of {node}"
+            );
         }
     }
 

@@ -33,4 +33,5 @@ pub mod size;
 mod snapshots;
 mod trace;
 mod user;
+mod versions;
 pub mod world;

@@ -46,6 +46,7 @@ pub fn focus(mutant: Mutant) -> Mask {
             &[Fault::Emptied]
         }
         Mutant::RejoinBeforeCommit => &[Fault::Emptied, Fault::Isolate],
+        Mutant::AdmitOlder => &[Fault::Join],
         Mutant::DropIdleCopy => &[Fault::Clog],
         Mutant::MarkAheadOfAck => &[Fault::PowerAll],
         Mutant::CopiedBeforeSync => &[Fault::GivenUp, Fault::SlowDisk],
@@ -71,14 +72,18 @@ fn is_of_links(mutant: Mutant) -> bool {
 pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
     (from..from + seeds_max).enumerate().find_map(|(count, seed)| {
         let limits = Limits { mutant, focus: focus(mutant), links: is_of_links(mutant), ..Limits::FULL };
+        // A schedule expects that every node which joins is admitted.
+        let scheduled = Limits { versions: false, ..limits };
         let failure = match mutant {
-            Mutant::ScrubForgetsRot => try_with(seed, limits, |run| run.log_of_leader_rots()).err()?,
-            Mutant::VotersOfFoundation => try_with(61 + 64 * seed, limits, |run| run.founder_starts_alone()).err()?,
+            Mutant::ScrubForgetsRot => try_with(seed, scheduled, |run| run.log_of_leader_rots()).err()?,
+            Mutant::VotersOfFoundation => {
+                try_with(61 + 64 * seed, scheduled, |run| run.founder_starts_alone()).err()?
+            }
             Mutant::ReleaseUnjudged | Mutant::RemoveWhileNamed | Mutant::RemovedLifeAgain => {
-                try_with(3 + 4 * seed, limits, |run| run.nodes_are_replaced_while_images_wait()).err()?
+                try_with(3 + 4 * seed, scheduled, |run| run.nodes_are_replaced_while_images_wait()).err()?
             }
             Mutant::LastHolderRemoved => {
-                try_with(3 + 4 * seed, limits, |run| run.only_holder_dies_while_it_leaves()).err()?
+                try_with(3 + 4 * seed, scheduled, |run| run.only_holder_dies_while_it_leaves()).err()?
             }
             _ => try_run(seed, limits).err()?,
         };

@@ -10,6 +10,7 @@ use logic::seam::limits::{DISK_HANGS_US, TICK_US};
 use logic::seam::start::{Beginning, ShardConfig, ShardStart};
 use logic::shard::Shard;
 use proto::ids::{Address, CoreId, LogIndex, NodeId};
+use proto::versions::Version;
 
 use crate::clock::Clock;
 use crate::credit::Dues;
@@ -74,6 +75,8 @@ pub(crate) struct Node {
     pub process: Option<Vec<Core>>,
     /// The number of its current or last process.
     pub start: u64,
+    /// The program of that process.
+    pub version: Version,
     pub clock: Clock,
     /// Paused until this time.
     pub stopped_until_us: u64,
@@ -118,6 +121,7 @@ impl Node {
             group: GroupDisk::default(),
             process: None,
             start: 0,
+            version: Version::OWN,
             clock: Clock::new(0),
             stopped_until_us: 0,
             durable: BTreeMap::new(),
@@ -187,10 +191,17 @@ impl World {
 
     /// Why a node would refuse to start, if it would.
     pub fn refusal_of(&self, id: NodeId) -> Option<String> {
+        self.refusal_as(id, Version::OWN)
+    }
+
+    /// The same for the program of that version.
+    pub(crate) fn refusal_as(&self, id: NodeId, version: Version) -> Option<String> {
         let group = &self.nodes[&id].group;
         let start = ShardStart { files: Vec::new(), room: room(FS_FREE_BYTES), group: Some(group.start()) };
         let config = shard_config(&self.plan, Address { node: id, core: CoreId(0) }, &self.members_for(id), [0; 4]);
-        Shard::new(config, start, Now::default(), &mut Vec::new()).err().map(|error| error.text)
+        Shard::new(ShardConfig { version, ..config }, start, Now::default(), &mut Vec::new())
+            .err()
+            .map(|error| error.text)
     }
 
     /// The state of consensus at a node, if it runs.
@@ -220,7 +231,9 @@ impl World {
         let node = self.nodes.get_mut(&id).expect("a known node");
         assert!(node.process.is_none());
         node.start += 1;
-        let start = node.start;
+        node.version = self.programs.draw(node);
+        let (start, version) = (node.start, node.version);
+        self.older_starts += u64::from(version < Version::OWN);
         let mut process = Vec::new();
         let mut effects = Vec::new();
         let now = node.clock.now(self.now_us);
@@ -232,7 +245,7 @@ impl World {
                 Lives { joined: true, .. } => Beginning::Joins,
                 _ => Beginning::Forms,
             };
-            let config = ShardConfig { beginning, ..shard_config(&self.plan, address, &members, entropy) };
+            let config = ShardConfig { beginning, version, ..shard_config(&self.plan, address, &members, entropy) };
             let files = node.cores[usize::from(core)].start();
             let group = (core == 0).then(|| node.group.start());
             let shard_start = ShardStart { files, room: room(node.room()), group };
@@ -268,7 +281,7 @@ impl World {
         (node.heals, node.has_new_rot) = (heals, false);
         node.process = Some(process);
         node.group.rounds.resize(logic::group::log::ROUNDS_BYTES as usize, 0);
-        self.trace.add(self.now_us, || format!("{id} starts"));
+        self.trace.add(self.now_us, || format!("{id} starts with version {version}"));
         self.new_links(id);
         self.start_effects(id, start, effects);
         true

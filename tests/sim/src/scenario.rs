@@ -50,6 +50,8 @@ pub struct Limits {
     pub trace_lines: usize,
     /// Several clusters that send to each other.
     pub links: bool,
+    /// Some seeds have nodes of mixed versions.
+    pub versions: bool,
 }
 
 impl Limits {
@@ -61,6 +63,7 @@ impl Limits {
         mutant: Mutant::None,
         trace_lines: 0,
         links: false,
+        versions: true,
     };
 }
 
@@ -95,6 +98,8 @@ pub struct Done {
     pub removed: u64,
     /// How often other nodes voted from then on.
     pub elected: u64,
+    /// Starts with an older program.
+    pub older_starts: u64,
     /// Snapshots made or installed.
     pub snapshots: u64,
     /// How often a node installed a snapshot of another node.
@@ -122,6 +127,7 @@ impl Done {
         self.rejoined += done.rejoined;
         self.removed += done.removed;
         self.elected += done.elected;
+        self.older_starts += done.older_starts;
         self.snapshots += done.snapshots;
         self.caught_up += done.caught_up;
         self.simulated_us += done.simulated_us;
@@ -495,6 +501,7 @@ impl Run {
             rejoined: self.world.rejoined,
             removed: self.world.removed,
             elected: self.world.checks.elected,
+            older_starts: self.world.older_starts,
             snapshots: self.world.snapshots,
             caught_up: self.world.caught_up,
             simulated_us: self.world.now_us,
@@ -519,12 +526,14 @@ impl Run {
         self.world.rates = Rates::default();
         self.world.heal_network();
         self.world.heal_nodes();
+        self.world.upgrade(false);
         self.endings.retain(|(_, ending)| matches!(ending, Ending::HangUp(_) | Ending::Rejoin(_) | Ending::ComeBack));
         let now_us = self.world.now_us;
         self.restarts.values_mut().for_each(|at_us| *at_us = now_us);
     }
 
-    /// With everything acknowledged, no upload, request or byte may be left after the idle time.
+    /// With everything acknowledged, no upload, request or byte may be left after the idle time. The last older
+    /// nodes are upgraded meanwhile, and then today's version must be enabled.
     fn check_nothing_is_held(&mut self) {
         let deadline_us = self.world.now_us + CLEAN_SECONDS * 1_000_000;
         let conn = self.rude.end_sessions(&mut self.world);
@@ -535,12 +544,16 @@ impl Run {
             let strangers = self.world.strangers();
             let credit = self.world.held_credit();
             if left.is_empty() && strangers.is_empty() && credit.is_empty() && self.is_settled() {
-                return;
+                self.world.upgrade(true);
+                if self.world.is_upgraded() {
+                    return;
+                }
             }
             self.empty_inbox_of_the_rude();
             if self.world.now_us >= deadline_us {
                 panic!(
-                    "never released: {left:?}, credit: {credit:?}, no members: {strangers:?}\n{}",
+                    "never released: {left:?}, credit: {credit:?}, no members: {strangers:?}, version {}\n{}",
+                    self.world.checks.enabled(),
                     self.world.describe()
                 );
             }
@@ -802,6 +815,7 @@ pub fn plan(seed: u64, limits: Limits) -> Plan {
         nodes,
         cores: 1 + (seed / 4 % 3) as u16,
         is_busy: seed.is_multiple_of(2),
+        is_mixed: limits.versions && !limits.links && seed % 7 < 3,
         segment_bytes: SEGMENT_BYTES[usize::from(!seed.is_multiple_of(3))],
         upload_idle_us: if seed % 5 == 2 { 1_000_000 } else { 60_000_000 },
         trace_lines: limits.trace_lines,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use logic::group::consensus::Dropped;
+use logic::group::membership::identity::Identity;
 use logic::image::store::slot::Slot;
 use logic::seam::io::{Body, BodyRef, BufId, ConnId, Effect, Input, Room};
 use logic::seam::limits::TICK_US;
@@ -21,6 +22,7 @@ use crate::node::{Buffer, Done, Node};
 use crate::random::Random;
 use crate::snapshots::SnapshotPart;
 use crate::trace::Trace;
+use crate::versions::Programs;
 
 /// Maximum events and inputs within a millisecond.
 const STEPS_MAX: u64 = 100_000;
@@ -135,6 +137,11 @@ impl Disks<'_> {
         all.any(|voters| voters.iter().filter(has).count() * 2 > voters.len())
     }
 
+    /// The identity in the directory of a node.
+    pub fn identity(&self, node: NodeId) -> Option<Identity> {
+        self.nodes.get(&node)?.identity()
+    }
+
     /// Whether a core has all bytes of an image.
     pub fn has(&self, at: Address, image: ImageId, fingerprint: Fingerprint) -> bool {
         self.nodes[&at.node].cores[usize::from(at.core.0)].has(ObjectId { image, fingerprint })
@@ -172,6 +179,8 @@ pub struct Plan {
     pub cores: u16,
     /// Whether cores often take several inputs before their turn.
     pub is_busy: bool,
+    /// Whether nodes start with the first release now and then.
+    pub is_mixed: bool,
     /// How long the bytes of an abandoned upload are kept, in microseconds.
     pub upload_idle_us: u64,
     /// Bytes of a log segment.
@@ -201,6 +210,7 @@ pub struct World {
     /// How slow and long the lines are.
     pub lines: Lines,
     pub(crate) network: Network,
+    pub(crate) programs: Programs,
     pub(crate) credit: Credit,
     pub(crate) events: BTreeMap<(u64, u64), Event>,
     next_event: u64,
@@ -217,6 +227,8 @@ pub struct World {
     pub rejoined: u64,
     /// Nodes that were removed and ended.
     pub removed: u64,
+    /// Starts with an older program.
+    pub older_starts: u64,
     /// Rounds of several sectors that a power cut interrupted.
     pub torn_rounds: u64,
     /// Snapshots made or installed.
@@ -239,6 +251,7 @@ impl World {
             nodes: BTreeMap::new(),
             lines: Lines::default(),
             network: Network::default(),
+            programs: Programs::new(&plan),
             credit: Credit::default(),
             events: BTreeMap::new(),
             next_event: 0,
@@ -250,6 +263,7 @@ impl World {
             damaged: 0,
             rejoined: 0,
             removed: 0,
+            older_starts: 0,
             torn_rounds: 0,
             snapshots: 0,
             caught_up: 0,

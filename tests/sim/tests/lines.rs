@@ -11,7 +11,7 @@ const SATELLITE: Line = Line { delay_us: 300_000, bytes_per_second: 16_000 };
 
 /// Three nodes that have run on these lines for a while.
 fn run_on(seed: u64, nodes: Line, clients: Line) -> Run {
-    let mut run = Run::new(sim::world::Plan { nodes: 3, ..plan(seed, Limits::FULL) });
+    let mut run = Run::new(sim::world::Plan { nodes: 3, is_mixed: false, ..plan(seed, Limits::FULL) });
     (run.world.lines.nodes, run.world.lines.clients) = (nodes, clients);
     run.pass(5_000_000);
     run

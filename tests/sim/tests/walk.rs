@@ -11,6 +11,7 @@ fn healthy(seed: u64, nodes: u64) -> Run {
         nodes,
         cores: 2,
         is_busy: seed.is_multiple_of(2),
+        is_mixed: false,
         upload_idle_us: 60_000_000,
         session_idle_ms: 7 * 24 * 3_600_000,
         trace_lines: 0,

@@ -1,0 +1,122 @@
+//! Clusters of mixed versions: which program a node runs at each start, and an operator who finishes the upgrade.
+//!
+//! A node of the first release is today's logic with `Version::FIRST`: it reports nothing, leaves the reports of others out of its
+//! snapshots, and refuses a directory with a floor.
+
+use logic::group::membership::identity::Identity;
+use proto::client::ClientRequest;
+use proto::error::Refusal;
+use proto::ids::{NodeId, RequestId};
+use proto::members::ClusterChange;
+use proto::versions::Version;
+
+use crate::faults::Fault;
+use crate::node::Node;
+use crate::random::Random;
+use crate::scenario::Run;
+use crate::user::ask_once;
+use crate::world::{Plan, World};
+
+/// Of 100 first starts of a node, and of 100 later ones, so many are with the older program.
+const OLDER_PERCENT: (u64, u64) = (40, 20);
+
+/// Chooses the program for each start.
+#[derive(Debug)]
+pub(crate) struct Programs {
+    random: Option<Random>, // none: only today's
+    next: Option<Version>,  // for the next start, whatever is drawn
+}
+
+impl Programs {
+    pub fn new(plan: &Plan) -> Programs {
+        Programs { random: plan.is_mixed.then(|| Random::new(plan.seed ^ 0x0001_de57)), next: None }
+    }
+
+    /// The program for this start of a node.
+    pub fn draw(&mut self, node: &Node) -> Version {
+        let percent = if node.start <= 1 { OLDER_PERCENT.0 } else { OLDER_PERCENT.1 };
+        let is_older = self.random.as_mut().is_some_and(|random| random.chance(percent));
+        let drawn = self.next.take().unwrap_or(if is_older { Version::FIRST } else { Version::OWN });
+        // The operator reads why the older one is refused, and starts the newer one.
+        drawn.max(node.identity().map_or(Version::FIRST, |identity| identity.floor))
+    }
+}
+
+impl Node {
+    /// The identity on its disk.
+    pub(crate) fn identity(&self) -> Option<Identity> {
+        Identity::decode(self.group.identity.as_ref()?).ok()
+    }
+}
+
+impl World {
+    /// From now on every start is with today's program. Older nodes that wait to be admitted are ended, and with `is_all` the others.
+    pub(crate) fn upgrade(&mut self, is_all: bool) {
+        self.programs.random = None;
+        for id in self.nodes() {
+            if self.nodes[&id].version < Version::OWN && (is_all || self.standing(id).is_none()) {
+                self.crash(id, Fault::End);
+            }
+        }
+    }
+
+    /// Whether all nodes that can run do, and the cluster has enabled their version if it can.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        let is_back = |id: NodeId| self.is_up(id) || self.is_lost(id) || self.is_removed(id);
+        let can_report = |id: NodeId| self.standing(id).is_some();
+        let is_due = self.checks.enabled() < Version::OWN && self.checks.members().into_iter().all(can_report);
+        self.nodes().into_iter().all(is_back) && !is_due
+    }
+}
+
+impl Run {
+    /// Starts a node again with this program. Its directory must allow that.
+    fn run_as(&mut self, id: NodeId, version: Version) {
+        self.world.crash(id, Fault::End);
+        self.world.programs.next = Some(version);
+        self.restarts.remove(&id);
+        assert!(self.world.start(id));
+        assert_eq!(self.world.nodes[&id].version, version, "{id} cannot go back");
+        self.submit(4);
+        self.pass(8_000_000);
+    }
+
+    /// Asks for today's version, until the answer is final.
+    fn require(&mut self) -> Result<(), Refusal> {
+        let request =
+            ClientRequest::ChangeCluster { request: RequestId(1), change: ClusterChange::Require(Version::OWN) };
+        let mut answers = (0..1000).map(|_| ask_once(&mut self.world, request.clone()));
+        let last = answers.find_map(|answer| match answer {
+            Ok(_) => Some(Ok(())),
+            Err(refusal) => refusal.filter(|refusal| !refusal.is_transient()).map(Err),
+        });
+        last.expect("a healthy cluster decides")
+    }
+
+    /// One node after the other is upgraded, and one goes back meanwhile. The last one is down for long. `false` if the seed did
+    /// not draw a cluster whose third node is older.
+    pub fn upgrade_with_second_thoughts(&mut self) -> bool {
+        let [first, second, third] = [1, 2, 3].map(NodeId);
+        if self.world.nodes[&third].version == Version::OWN {
+            return false;
+        }
+        self.run_as(first, Version::OWN);
+        self.run_as(second, Version::OWN);
+        self.run_as(first, Version::FIRST);
+        self.run_as(third, Version::OWN);
+        self.run_as(third, Version::FIRST);
+        self.run_as(first, Version::OWN);
+        self.world.crash(third, Fault::End);
+        self.restarts.insert(third, u64::MAX);
+        self.pass(20_000_000);
+        assert_eq!(self.require(), Err(Refusal::VersionUnsupported));
+        self.run_as(third, Version::OWN);
+        assert_eq!((self.require(), self.world.checks.enabled()), (Ok(()), Version::OWN));
+        for id in [first, second, third] {
+            let refusal = self.world.refusal_as(id, Version::FIRST).unwrap_or_default();
+            assert!(refusal.contains("upgrade the program"), "{id}: {refusal}");
+        }
+        self.settle();
+        true
+    }
+}

@@ -1,0 +1,20 @@
+//! Clusters of mixed versions.
+
+use sim::mutants::{Mutant, SEEDS_MAX, hunt};
+use sim::scenario::{Limits, Run, plan};
+use sim::world::Plan;
+
+#[test]
+fn nodes_may_go_back_until_all_run_the_newer_version_and_none_afterwards() {
+    let world = |seed| Run::new(Plan { nodes: 3, is_mixed: true, ..plan(seed, Limits::FULL) });
+    let upgraded = (1..=16).filter(|&seed| world(seed).upgrade_with_second_thoughts()).count();
+    assert!(upgraded >= 3, "only {upgraded} seeds drew an older node");
+}
+
+#[test]
+fn gate_that_opens_too_early_or_lets_older_nodes_in_is_caught_for_that_reason() {
+    for mutant in [Mutant::EnableWhileDown, Mutant::EnableAboveFloor, Mutant::AdmitOlder] {
+        let caught = hunt(mutant, 1, SEEDS_MAX).unwrap_or_else(|| panic!("{mutant:?} is not caught"));
+        assert!(caught.failure.text.contains("an older program can use"), "{mutant:?}: {caught:?}");
+    }
+}
