@@ -108,6 +108,7 @@ impl Case {
         setup.parent = Some(self.folder.clone());
         setup.interrupt = self.interrupt.clone();
         setup.others.clone_from(&self.others);
+        setup.stays_mixed = true;
         setup
     }
 

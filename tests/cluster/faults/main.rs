@@ -8,7 +8,7 @@
 //!
 //! As root everything runs. For an ordinary user, faults that need root are reported as "not run" with the reason. `--seed`
 //! repeats the choices of a run (not the timing of the machine), `--only PART` runs one part, `--keep` keeps the files. With
-//! `--other PROGRAM` one node of each cluster is of another version. Exit code 0 only if nothing was lost, doubled, changed, reordered or given up.
+//! `--other PROGRAM` each cluster has nodes of two versions. Exit code 0 only if nothing was lost, doubled, changed, reordered or given up.
 //!
 //! Without any of these arguments nothing is run, so that `cargo test --workspace` stays short.
 
@@ -65,6 +65,7 @@ struct Arguments {
     #[arg(long, value_enum)]
     only: Vec<PartName>,
     /// Node 1 of each cluster runs this program `helio`, of another version, at every other start. Given twice, node 2 runs the second one.
+    /// The last node always runs the first one, so that the cluster stays mixed.
     #[arg(long, value_name = "PROGRAM")]
     other: Vec<PathBuf>,
     /// Keeps the files of the run, and says where.

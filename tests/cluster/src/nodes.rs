@@ -39,8 +39,10 @@ pub struct Setup {
     /// The executable whose subcommand `node` runs a node.
     pub program: PathBuf,
     /// The executables of the first nodes, if they are others: a cluster of two versions. These nodes change between the
-    /// two versions at each start, so that each reads what the other wrote.
+    /// two versions at each start, so that each reads what the other wrote, until the cluster leaves the older one.
     pub others: Vec<PathBuf>,
+    /// Whether the last founder always runs the first of `others`. Then the cluster cannot leave that version.
+    pub stays_mixed: bool,
     /// How many nodes form it.
     pub nodes: u64,
     /// Numbers for further nodes, which may join later.
@@ -84,6 +86,7 @@ impl Setup {
         Setup {
             program: program.into(),
             others: Vec::new(),
+            stays_mixed: false,
             nodes: 3,
             spare: 0,
             settings: settings.map(str::to_owned).to_vec(),
@@ -209,8 +212,11 @@ impl Cluster {
     /// The command that starts node `number`; it reads the configuration that `prepare` wrote.
     pub fn command(&self, number: u64) -> Command {
         let prefix = self.place(number).map_or(&[][..], |place| &place.prefix[..]);
-        let other = self.setup.others.get(slot(number)).filter(|_| !self.upgraded.contains(&number));
-        let node = other.unwrap_or(&self.setup.program);
+        let other = match self.setup.others.get(slot(number)) {
+            Some(other) => Some(other).filter(|_| !self.upgraded.contains(&number)),
+            None => self.setup.others.first().filter(|_| self.setup.stays_mixed && number == self.setup.nodes),
+        };
+        let node = other.filter(|_| !self.has_floor()).unwrap_or(&self.setup.program);
         let mut command = match prefix {
             [] => Command::new(node),
             [program, arguments @ ..] => {
@@ -228,6 +234,13 @@ impl Cluster {
             command.args(["--join", &self.address(other).client]);
         }
         command
+    }
+
+    /// Whether the directory of some node refuses the first release, by the format version of its identity file.
+    pub fn has_floor(&self) -> bool {
+        let mut identities = (1..=self.setup.nodes + self.setup.spare)
+            .filter_map(|number| fs::read(self.data_path(number).join("identity")).ok());
+        identities.any(|bytes| bytes.get(8..10) == Some(&[3, 0]))
     }
 
     /// A node's configuration file.
