@@ -15,6 +15,8 @@ use crate::exit::{Cause, Failure};
 pub fn run(arguments: NodeArguments) -> Result<(), Failure> {
     let exit_with_parent = arguments.exit_with_parent;
     let config = configuration(arguments).map_err(|error| failure(&error))?;
+    // A directory of format 1 is refused first: no other remedy would help, and the checks of the machine write into it.
+    super::data_dir_at(&config.data)?;
     let stop = StopHandle::new();
     for signal in [SIGINT, SIGTERM] {
         // A second signal while the node is still stopping ends it at once.
