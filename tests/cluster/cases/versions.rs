@@ -1,9 +1,11 @@
 //! The version gate, as operators and clients see it.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 
 use client::{Client, ClientError, Routing};
 use cluster::{Cluster, Problem, Setup};
+use logic::group::membership::identity::Identity;
 use proto::error::Refusal;
 use proto::ids::{Incarnation, NodeId};
 use proto::members::ClusterChange;
@@ -74,4 +76,31 @@ fn node_that_joins_later_gets_the_floor() {
     cluster.join_node(4).unwrap();
     wait_enabled(&mut cluster, 4);
     assert_eq!(floor_of(&cluster, 4), (3, 8));
+}
+
+#[test]
+fn node_without_room_for_its_floor_keeps_running_and_raises_it_later() {
+    let mut cluster = cluster();
+    wait_enabled(&mut cluster, 3);
+    cluster.stop(3).unwrap();
+    let path = cluster.data_path(3).join("identity");
+    let identity = Identity::decode(&fs::read(&path).unwrap()).unwrap();
+    fs::write(&path, Identity { floor: Version::FIRST, ..identity }.encode()).unwrap();
+    symlink("/dev/full", path.with_extension("new")).unwrap();
+
+    cluster.start_node(3).unwrap();
+    let has_tried = |cluster: &mut Cluster| match cluster.log_tail(3, 20) {
+        text if text.contains("cannot note a newer version") => Ok(()),
+        text => Err(Problem(text)),
+    };
+    cluster.wait_for("the node has tried", PATIENCE, has_tried).unwrap();
+    cluster.wait_ready(PATIENCE).unwrap();
+    assert_eq!(floor_of(&cluster, 3), (2, 0));
+
+    fs::remove_file(path.with_extension("new")).unwrap();
+    let has_floor = |cluster: &mut Cluster| match floor_of(cluster, 3) {
+        (3, 8) => Ok(()),
+        other => Err(Problem(format!("{other:?}"))),
+    };
+    cluster.wait_for("the floor is raised", PATIENCE, has_floor).unwrap();
 }
