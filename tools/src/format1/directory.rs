@@ -131,6 +131,7 @@ pub fn open(path: &Path) -> Result<Option<File>, Error> {
 pub fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     if let Some(file) = open(path)? {
+        bytes.reserve_exact(file.metadata().map_or(0, |found| found.len().min(bytes_max)) as usize);
         unless_lost(file.take(bytes_max).read_to_end(&mut bytes), path)?;
     }
     Ok(bytes)
