@@ -1,0 +1,24 @@
+//! The frozen programs for `bench`. Only tests of its own package know where it is.
+
+#![allow(clippy::unwrap_used)]
+
+mod script;
+
+fn check(steps: &str) {
+    script::Site::new(env!("CARGO_BIN_EXE_bench")).run(steps);
+}
+
+#[test]
+fn every_flag_is_understood() {
+    check(include_str!("238621f/bench_flags.steps"));
+}
+
+#[test]
+fn commands_measure() {
+    check(include_str!("238621f/bench.steps"));
+}
+
+#[test]
+fn links_are_measured() {
+    check(include_str!("238621f/bench_links.steps"));
+}

@@ -1,0 +1,122 @@
+//! What worked with a release keeps working, and what it stored opens. README.md explains the files.
+
+#![allow(clippy::unwrap_used)]
+
+mod script;
+
+// Frozen code follows neither later lints nor later formatting.
+#[allow(warnings, unused, unused_qualifications, irrefutable_let_patterns, clippy::all)]
+#[rustfmt::skip]
+#[path = "."]
+mod frozen {
+    #[path = "3dc9b88/intents.rs"]
+    pub mod intents;
+    #[path = "238621f/library.rs"]
+    pub mod library;
+    #[path = "238621f/signatures.rs"]
+    mod signatures;
+}
+
+use std::fs;
+use std::path::Path;
+
+use script::Site;
+
+const COMPAT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/compat");
+
+fn site() -> Site {
+    Site::new(env!("CARGO_BIN_EXE_helio"))
+}
+
+fn unpacked() -> Site {
+    let mut site = site();
+    site.run(include_str!("238621f/unpack.steps"));
+    site
+}
+
+#[test]
+fn every_flag_is_understood() {
+    site().run(include_str!("238621f/flags.steps"));
+}
+
+#[test]
+fn commands_send_and_receive() {
+    site().run(include_str!("238621f/commands.steps"));
+}
+
+#[test]
+fn commands_manage_nodes_keys_and_links() {
+    site().run(include_str!("238621f/cluster.steps"));
+}
+
+#[test]
+fn commands_without_a_cluster_work() {
+    site().run(include_str!("238621f/tools.steps"));
+}
+
+#[test]
+fn every_key_of_the_configuration_is_understood() {
+    site().run(include_str!("238621f/config.steps"));
+}
+
+#[test]
+fn every_route_answers() {
+    site().run(include_str!("238621f/http.steps"));
+}
+
+#[test]
+fn rust_program_works() {
+    frozen::library::run(site()).unwrap();
+}
+
+#[test]
+fn status_counts_undecided_images() {
+    frozen::intents::run(site());
+}
+
+#[test]
+fn stored_cluster_delivers_every_image() {
+    unpacked().run(include_str!("238621f/stored.steps"));
+}
+
+#[test]
+fn stored_files_are_whole_until_they_are_damaged() {
+    unpacked().run(include_str!("238621f/inspect.steps"));
+}
+
+#[test]
+fn stored_sealed_image_opens_with_the_stored_key() {
+    let mut site = unpacked();
+    let keys = seal::Keys::parse(&fs::read_to_string(site.path("config/heliograph/vault.seal-key")).unwrap()).unwrap();
+    let mut picture = Vec::new();
+    let name = seal::open(&keys, &include_bytes!("238621f/stored/sealed.tar.age")[..], &mut picture).unwrap().unwrap();
+    fs::create_dir(site.path("opened")).unwrap();
+    fs::write(site.path(&format!("opened/000000000001-{name}")), picture).unwrap();
+    site.run("$ sh check opened sealed-1.png");
+}
+
+/// The lines that `sha256sum` prints for all files in `folder`.
+fn checksums(folder: &Path) -> Vec<String> {
+    let lines = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).flat_map(|path| {
+        if path.is_dir() {
+            return checksums(&path);
+        }
+        let sum = ring::digest::digest(&ring::digest::SHA256, &fs::read(&path).unwrap());
+        let sum: String = sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        vec![format!("{sum}  {}", path.strip_prefix(COMPAT).unwrap().display())]
+    });
+    lines.collect()
+}
+
+#[test]
+fn frozen_files_are_unchanged() {
+    let found = ["238621f", "3dc9b88"].map(|release| checksums(&Path::new(COMPAT).join(release))).concat();
+    let listed: Vec<String> = include_str!("SHA256SUMS").lines().map(str::to_owned).collect();
+    let odd = found.iter().chain(&listed).filter(|line| !found.contains(line) || !listed.contains(line));
+    let odd: Vec<&String> = odd.collect();
+    assert!(
+        odd.is_empty(),
+        "Frozen files were changed, added or removed: {odd:#?}\nThey stand for programs and data that users have, and \
+         are never edited to follow a change. Restore them, and mend the product."
+    );
+}
