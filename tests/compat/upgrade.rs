@@ -1,0 +1,227 @@
+//! The released program beside today's build, with every image checked. `tests/compat/upgrade` builds it and runs this.
+//!
+//! All load comes from the released `helio send` and `helio inbox`, and the released program makes the keys.
+
+#![allow(clippy::unwrap_used)]
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+use std::{env, fs, thread};
+
+use cluster::ledger::{Findings, bytes_of};
+use cluster::nodes::READY_PATIENCE;
+use cluster::{Cluster, Ledger, Problem, Process, Received, Setup, problem};
+use proto::ids::InboxSeq;
+use serde_json::Value;
+
+const TODAY: &str = env!("CARGO_BIN_EXE_helio");
+/// Each has a sender of its own. The last one gets sealed images.
+const RECEIVERS: [&str; 3] = ["gallery", "archive", "vault"];
+/// The lengths of the images of one `helio send`, in turn.
+const LENGTHS: [usize; 8] = [100, 4_000, 70_000, 1_200_000, 1, 20_000, 9_000, 300];
+const BATCH_IMAGES: u64 = 16;
+/// Of each sender.
+const BATCHES_MAX: u64 = 500;
+/// Batches of all senders that must be accepted between two changes of the cluster.
+const BATCHES_BETWEEN: u64 = 6;
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The released program, as a client of one cluster.
+struct Released {
+    program: PathBuf,
+    folder: PathBuf,
+    nodes: String,
+    batches: AtomicU64,
+    is_ending: AtomicBool,
+}
+
+fn main() -> ExitCode {
+    let Some(program) = env::args().skip_while(|word| word != "--released").nth(1) else {
+        eprintln!("the upgrade needs the released program: run tests/compat/upgrade");
+        return ExitCode::SUCCESS;
+    };
+    let program = Path::new(&program);
+    let outcomes = [
+        ("released clients, today's nodes", trial(program, false, restart_each)),
+        ("rolling upgrade", trial(program, true, upgrade_each)),
+    ];
+    let mut code = ExitCode::SUCCESS;
+    for (name, outcome) in outcomes {
+        let wrong = outcome.map_or_else(Some, |found| {
+            let Findings { received, lost, twice, out_of_order, wrong_bytes, .. } = found;
+            println!(
+                "{name}: {received} images, lost {lost}, duplicates {twice}, out of order {out_of_order}, \
+                 wrong bytes {wrong_bytes}"
+            );
+            found.first.map(Problem)
+        });
+        if let Some(wrong) = wrong {
+            println!("FAILED: {name}: {wrong}");
+            code = ExitCode::FAILURE;
+        }
+    }
+    code
+}
+
+/// Kills each of today's nodes in turn.
+fn restart_each(cluster: &mut Cluster, released: &Released) -> Result<(), Problem> {
+    for number in cluster.numbers() {
+        cluster.kill(number)?;
+        released.wait_for_load(cluster)?;
+        cluster.start_node(number)?;
+        cluster.wait_ready(READY_PATIENCE)?;
+    }
+    released.ask(&["status", "--json"]).map(drop)
+}
+
+/// Upgrades as the guide says, the leader second: so the release leads a new node, and hands over in a mixed cluster.
+fn upgrade_each(cluster: &mut Cluster, released: &Released) -> Result<(), Problem> {
+    let leader = cluster.wait_ready(READY_PATIENCE)?.0;
+    let mut numbers = cluster.numbers();
+    numbers.sort_by_key(|number| *number != leader);
+    numbers.swap(0, 1);
+    for number in numbers {
+        if check_upgraded(released).is_ok() {
+            return Err(Problem(format!("the cluster counts as upgraded before node {number} is")));
+        }
+        let ended = cluster.stop(number)?;
+        if !ended.success() {
+            return Err(Problem(format!("node {number} ended with {ended}")));
+        }
+        released.wait_for_load(cluster)?;
+        cluster.start_node(number)?;
+        cluster.wait_ready(READY_PATIENCE)?;
+        released.wait_for_load(cluster)?;
+        released.ask(&["status", "--json"])?;
+    }
+    cluster.wait_for("the cluster uses today's version", PATIENCE, |_| check_upgraded(released))
+}
+
+/// Asks today's program whether the version gate is open.
+fn check_upgraded(released: &Released) -> Result<(), Problem> {
+    output_of(released.command_of(Path::new(TODAY), &["cluster", "upgraded"])).map(drop)
+}
+
+/// What a command prints. It must succeed.
+fn output_of(mut command: Command) -> Result<String, Problem> {
+    let output = command.output().map_err(problem(command.get_program().display()))?;
+    if !output.status.success() {
+        let (words, said) = (command.get_args().collect::<Vec<_>>(), String::from_utf8_lossy(&output.stderr));
+        return Err(Problem(format!("{words:?} ended with {}: {said}", output.status)));
+    }
+    Ok(String::from_utf8(output.stdout).unwrap())
+}
+
+/// Runs `change` on a cluster under load, and counts what went wrong.
+fn trial(
+    program: &Path,
+    begins_released: bool,
+    change: fn(&mut Cluster, &Released) -> Result<(), Problem>,
+) -> Result<Findings, Problem> {
+    let folder = tempfile::tempdir().unwrap();
+    let mut setup = Setup::new(TODAY);
+    setup.others = vec![program.to_owned(); if begins_released { 3 } else { 0 }];
+    setup.keys = Some(folder.path().join("heliograph-keys"));
+    let mut cluster = Cluster::prepare(setup)?;
+    let released = &Released {
+        program: program.to_owned(),
+        folder: folder.path().to_owned(),
+        nodes: cluster.client_addresses().join(","),
+        batches: AtomicU64::new(0),
+        is_ending: AtomicBool::new(false),
+    };
+    released.ask(&["keys", "init", "--nodes", "3"])?;
+    cluster.start_all()?;
+    cluster.wait_ready(READY_PATIENCE)?;
+    released.ask(&["register", "gallery", "archive"])?;
+    released.ask(&["register", "vault", "--seal"])?;
+
+    // `archive` receives only at the end, so that images wait through all changes.
+    let mut followers = [released.follow("gallery"), released.follow("vault")];
+    let ledgers = thread::scope(|scope| {
+        let senders = RECEIVERS.map(|receiver| scope.spawn(move || released.send_to(receiver)));
+        let changed = released.wait_for_load(&mut cluster).and_then(|()| change(&mut cluster, released));
+        let changed = changed.and_then(|()| released.wait_for_load(&mut cluster));
+        released.is_ending.store(true, Ordering::Relaxed);
+        let ledgers: Result<Vec<Ledger>, Problem> = senders.into_iter().map(|sender| sender.join().unwrap()).collect();
+        ledgers.and_then(|ledgers| changed.map(|()| ledgers))
+    })?;
+    for follower in &mut followers {
+        if let Some(ended) = follower.ended().unwrap() {
+            return Err(Problem(format!("a receiver gave up with {ended}")));
+        }
+        follower.terminate().unwrap();
+        follower.wait(PATIENCE).unwrap();
+    }
+    let mut found = Findings::default();
+    for (receiver, ledger) in RECEIVERS.into_iter().zip(ledgers) {
+        found.add(ledger.judge(receiver, &released.receive_rest(receiver)?));
+    }
+    cluster.check_alive().map(|()| found)
+}
+
+impl Released {
+    fn command_of(&self, program: &Path, arguments: &[&str]) -> Command {
+        let mut command = cluster::command(program.to_str().unwrap());
+        command.args(arguments).current_dir(&self.folder).env("XDG_CONFIG_HOME", &self.folder);
+        command.env("HELIO_NODES", &self.nodes).env("HELIO_KEY", "heliograph-keys/admin.pem");
+        command
+    }
+
+    fn ask(&self, arguments: &[&str]) -> Result<String, Problem> {
+        output_of(self.command_of(&self.program, arguments))
+    }
+
+    /// Sends batches until the end. All images of a batch are in flight together, and must keep their order.
+    fn send_to(&self, receiver: &str) -> Result<Ledger, Problem> {
+        let (mut ledger, folder) = (Ledger::new(), self.folder.join(format!("for-{receiver}")));
+        for batch in (0..BATCHES_MAX).take_while(|_| !self.is_ending.load(Ordering::Relaxed)) {
+            fs::create_dir(&folder).unwrap();
+            for number in batch * BATCH_IMAGES..(batch + 1) * BATCH_IMAGES {
+                let (name, bytes) = (format!("{number:06}.png"), bytes_of(number, LENGTHS[number as usize % 8]));
+                fs::write(folder.join(&name), &*bytes).unwrap();
+                // Noted as accepted before the next one begins, which makes the ledger demand this order.
+                let entry = ledger.begin(&name, &[receiver.to_owned()], bytes);
+                ledger.accepted(entry);
+            }
+            self.ask(&["send", folder.to_str().unwrap(), "--to", receiver])?;
+            fs::remove_dir_all(&folder).unwrap();
+            self.batches.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(ledger)
+    }
+
+    fn wait_for_load(&self, cluster: &mut Cluster) -> Result<(), Problem> {
+        let enough = self.batches.load(Ordering::Relaxed) + BATCHES_BETWEEN;
+        cluster.wait_for("more images are accepted", PATIENCE, |_| match self.batches.load(Ordering::Relaxed) {
+            batches if batches >= enough => Ok(()),
+            batches => Err(Problem(format!("{batches} of {enough} batches are"))),
+        })
+    }
+
+    fn follow(&self, receiver: &str) -> Process {
+        let lines = fs::File::create(self.folder.join(format!("{receiver}.json"))).unwrap();
+        let arguments = ["inbox", receiver, "--out", receiver, "--json", "--follow"];
+        Process::spawn(self.command_of(&self.program, &arguments).stdout(lines)).unwrap()
+    }
+
+    /// Empties the inbox, and returns all that ever came from it.
+    fn receive_rest(&self, receiver: &str) -> Result<Vec<Received>, Problem> {
+        let followed = fs::read_to_string(self.folder.join(format!("{receiver}.json"))).unwrap_or_default();
+        let lines = followed + &self.ask(&["inbox", receiver, "--out", receiver, "--json"])?;
+        let images = lines.lines().map(|line| {
+            let image: Value = line.parse().unwrap();
+            let text = |field: &str| image[field].as_str().unwrap();
+            Received {
+                seq: InboxSeq(image["seq"].as_u64().unwrap()),
+                image: text("image").parse().unwrap(),
+                name: text("name").to_owned(),
+                bytes: fs::read(self.folder.join(text("path"))).unwrap(),
+                at: Instant::now(),
+            }
+        });
+        Ok(images.collect())
+    }
+}
