@@ -142,6 +142,7 @@ def upgrade(own: Machine, nodes: list[Machine], package: str, work: str) -> None
         shutil.copy(f"{work}/heliograph_NEW.deb", node.home)
         follow(node, "apt install ./heliograph_NEW.deb", "; systemctl is-active heliograph")
         assert node.run(process) != before, "the node was not restarted"
+    follow(own, "helio cluster upgraded")
     own.run("touch enough")
     errors = sending.communicate()[1]
     assert sending.returncode == 0, errors
