@@ -212,3 +212,10 @@ fn the_service_starts_a_node_again_and_again_unless_its_configuration_is_wrong()
         assert_eq!(last_codes.split(' ').any(|code| code == ran.code.to_string()), is_last, "{lines}: {ran:?}");
     }
 }
+
+#[test]
+fn rights_with_commas_are_refused_with_the_remedy() {
+    for option in ["--send-to", "--send-as", "--receive"] {
+        helio("", &["keys", "client", "camera", option, "gallery,archive"]).fails(2, "repeat the option");
+    }
+}

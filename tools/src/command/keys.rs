@@ -6,8 +6,9 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use client::{Client, Credentials, Options};
+use proto::client::ClientRequest;
 use proto::grants::{Grant, KeyId};
-use proto::ids::NodeId;
+use proto::ids::{NodeId, RequestId};
 use proto::members::ClusterChange;
 use proto::name::check_name;
 use ring::digest::{SHA256, digest};
@@ -129,7 +130,6 @@ fn administrator(nodes: &crate::args::Nodes) -> Result<(Options, Credentials), F
 fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
     let KeysClientArguments { name, send_as, send_to, receive, link, admin, days, out, nodes } = arguments;
     check_name(name).map_err(|reason| Failure::new(Cause::Usage, format!("{name:?} is not a valid name: {reason}")))?;
-    let (options, own) = administrator(nodes)?;
     let mut token = [0; 32];
     getrandom::fill(&mut token)
         .map_err(|error| Failure::new(Cause::Machine, format!("the system provides no random numbers: {error}")))?;
@@ -149,8 +149,16 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
         administer: *admin,
         until_ms: days.map_or(0, |days| now_ms() + u64::from(days) * 86_400_000),
     };
+    let change = ClusterChange::Grant(grant.clone());
+    ClientRequest::ChangeCluster { request: RequestId(1), change: change.clone() }.check().map_err(|error| {
+        Failure::new(
+            Cause::Usage,
+            format!("{error}. A pattern is one name, perhaps with *: repeat the option for more"),
+        )
+    })?;
+    let (options, own) = administrator(nodes)?;
     let mut administrator = Client::new(options.clone()).map_err(|error| connect::failure(&error))?;
-    administrator.change_cluster(ClusterChange::Grant(grant.clone())).map_err(|error| connect::failure(&error))?;
+    administrator.change_cluster(change).map_err(|error| connect::failure(&error))?;
     let path = out.clone().unwrap_or_else(|| format!("{name}.pem").into());
     write_secret(&path, &client_file(name, &token, own.authorities())).map_err(failed)?;
     say!("{}: the key of {name}, who {}", path.display(), rights(&grant));
