@@ -299,7 +299,7 @@ fn refusal_words(refusal: Refusal) -> (&'static str, &'static str) {
         Refusal::Withdrawn => ("the image was given up before it was accepted", "send it as a new image"),
         Refusal::LinkInvalid => ("the link cannot be changed like that", "see `helio link list`"),
         Refusal::NotPermitted => ("not permitted", "ask an administrator for a key that allows it"),
-        Refusal::NotWaiting => ("no such image waits", "look what does in the list of the inbox"),
+        Refusal::NotWaiting => ("no such image waits", "list the inbox to see which images do"),
         Refusal::WrongSeal => ("not sealed for its receivers", "send it again, with a client that seals images"),
         Refusal::NotMember => ("not a member of the cluster", "check the node's address"),
     }
