@@ -51,6 +51,8 @@ fn image_sent_by_http_is_seen_and_acknowledged_at_every_node() {
 
     let left = ask(&doors[2], "POST /v1/inboxes/gallery/ack", &[], br#"{"upto": 1}"#).json();
     assert_eq!(left, json!({ "received_upto": 1, "waiting": 1 }));
+    // A list waits until its node has applied the acknowledgement.
+    assert_eq!(ask(&doors[0], "GET /v1/inboxes/gallery", &[], b"").json()["received_upto"], 1);
     ask(&doors[0], &href, &[], b"").fails(404, "/v1/inboxes/gallery");
     // The command line receives what is left.
     let out = cluster.folder().join("out");

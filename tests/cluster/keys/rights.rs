@@ -126,7 +126,8 @@ fn http(ground: &Ground) -> Result<usize, Problem> {
                 ("Upload-Length", "9"),
                 ("Upload-Metadata", "from c2Nhbm5lcg==,to c2VjcmV0"),
             ];
-            let headers = [&[("Authorization", bearer.as_str())], &upload[..]].concat();
+            let upload = if line.ends_with("uploads") { &upload[..] } else { &[] };
+            let headers = [&[("Authorization", bearer.as_str())], upload].concat();
             let body = if line.ends_with("ack") { &br#"{"upto": 0}"#[..] } else { &[] };
             let answer = cluster::http::ask(door.address(), line, &headers, body)?;
             let said = String::from_utf8_lossy(&answer.body);
