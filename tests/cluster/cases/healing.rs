@@ -19,7 +19,9 @@ fn rot(cluster: &Cluster, number: u64, thousandths: usize) {
     segments.sort();
     let used = |path: &std::path::PathBuf| fs::read(path).unwrap().iter().rposition(|&byte| byte != 0).unwrap_or(0);
     let (path, end) = segments.iter().map(|path| (path, used(path))).rfind(|&(_, end)| end > 4096).unwrap();
-    let at = 4096 + (end - 4096) * thousandths / 1000;
+    let aim = 4096 + (end - 4096) * thousandths / 1000;
+    // A zero may be the padding after an entry, which nobody reads.
+    let at = aim + fs::read(path).unwrap()[aim..].iter().position(|&byte| byte != 0).unwrap();
     let file = OpenOptions::new().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, at as u64).unwrap();
