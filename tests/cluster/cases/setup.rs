@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use client::{Client, MemorySource, PendingImage, Receipt, SendError, Sender};
 use cluster::{Cluster, Ledger, Problem, Setup};
+use proto::versions::Version;
 
 /// The executable under test.
 pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
@@ -19,14 +20,26 @@ pub fn is_full() -> bool {
 
 /// A cluster of three, ready.
 pub fn cluster() -> Cluster {
-    Cluster::start(Setup::new(HELIO)).unwrap()
+    cluster_with(&[])
 }
 
 /// A cluster of three with further lines in each node's configuration, ready.
 pub fn cluster_with(settings: &[&str]) -> Cluster {
     let mut setup = Setup::new(HELIO);
     setup.settings.extend(settings.iter().map(|line| (*line).to_owned()));
-    Cluster::start(setup).unwrap()
+    let mut cluster = Cluster::start(setup).unwrap();
+    // Until then the nodes write reports of their versions, so the log of an idle cluster grows.
+    cluster.numbers().into_iter().for_each(|number| wait_enabled(&mut cluster, number));
+    cluster
+}
+
+/// Waits until a node knows that this build's version is enabled.
+pub fn wait_enabled(cluster: &mut Cluster, number: u64) {
+    let is_enabled = |cluster: &mut Cluster| match cluster.status(number)?.enabled {
+        Version::OWN => Ok(()),
+        other => Err(Problem(format!("version {other} is enabled"))),
+    };
+    cluster.wait_for("the version is enabled", PATIENCE, is_enabled).unwrap();
 }
 
 /// Registers the names.

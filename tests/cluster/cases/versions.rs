@@ -12,18 +12,10 @@ use proto::members::ClusterChange;
 use proto::versions::{Report, Span, Version};
 use serde_json::{Value, json};
 
-use crate::setup::{HELIO, PATIENCE, cluster, helio};
+use crate::setup::{HELIO, PATIENCE, cluster, helio, wait_enabled};
 
 fn client(cluster: &Cluster) -> Client {
     Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap()
-}
-
-fn wait_enabled(cluster: &mut Cluster, number: u64) {
-    let is_enabled = |cluster: &mut Cluster| match cluster.status(number)?.enabled {
-        Version::OWN => Ok(()),
-        other => Err(Problem(format!("version {other}"))),
-    };
-    cluster.wait_for("the version is enabled", PATIENCE, is_enabled).unwrap();
 }
 
 /// The format version and the floor in a node's identity file.
@@ -81,7 +73,6 @@ fn node_that_joins_later_gets_the_floor() {
 #[test]
 fn node_without_room_for_its_floor_keeps_running_and_raises_it_later() {
     let mut cluster = cluster();
-    wait_enabled(&mut cluster, 3);
     cluster.stop(3).unwrap();
     let path = cluster.data_path(3).join("identity");
     let identity = Identity::decode(&fs::read(&path).unwrap()).unwrap();
