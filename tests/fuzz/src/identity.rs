@@ -8,9 +8,9 @@
 //! byte is detected; memory in proportion to the file.
 
 use logic::group::membership::identity::{Identity, IdentityState, MemberIdentity, Membership};
-use proto::versions::Version;
 use proto::ids::{ClusterId, Incarnation, NodeId};
 use proto::limits::NODES_MAX;
+use proto::versions::Version;
 
 use crate::memory;
 use crate::script::Script;
