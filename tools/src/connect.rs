@@ -6,12 +6,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use clap::Args;
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use client::session::SessionFailure;
 use client::{ClientError, KeySource, Options, SendError};
 use proto::error::Refusal;
 use proto::ids::ClusterId;
 
-use crate::args::Nodes;
 use crate::command::status;
 use crate::exit::{Cause, Failure};
 
@@ -21,6 +22,23 @@ const QUIET: Duration = Duration::from_millis(300);
 const QUIET_AGAIN: Duration = Duration::from_secs(2);
 /// Time until the next check after a problem was reported.
 const TOLD_AGAIN: Duration = Duration::from_secs(10);
+
+/// How to reach a cluster.
+#[derive(Args, Debug, Clone)]
+pub struct Nodes {
+    /// Client addresses of nodes. One is enough; more of them help if that one is down.
+    #[arg(long, env = "HELIO_NODES", value_delimiter = ',', default_value = node::config::CLIENT_ADDRESS_DEFAULT, value_name = "HOST:PORT,...")]
+    pub nodes: Vec<String>,
+    /// Your key file, if the cluster asks for one [default: ~/.config/heliograph/key.pem, if it exists]
+    #[arg(long, env = "HELIO_KEY", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]
+    pub key: Option<PathBuf>,
+    /// Connect only to the cluster with this id (32 hex digits, from `helio status`).
+    #[arg(long, value_name = "ID")]
+    pub cluster: Option<String>,
+    /// Give up after this long without progress.
+    #[arg(long, default_value_t = 30, value_name = "SECONDS")]
+    pub timeout: u64,
+}
 
 /// Whether bytes have moved on a slow line since the last call.
 type Line = Box<dyn FnMut() -> bool + Send>;

@@ -20,7 +20,6 @@ macro_rules! note {
     };
 }
 
-mod args;
 mod authority;
 mod command;
 mod connect;
@@ -29,18 +28,92 @@ mod format1;
 mod logging;
 mod moment;
 mod table;
+mod units;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, Parser, Subcommand};
 
-use crate::args::{Arguments, Command};
-use crate::exit::Failure;
+use crate::exit::{EXIT_CODES, Failure};
 use crate::logging::Logging;
 
 /// Default log filters: a node logs what it does, the other commands only what goes wrong.
 const NODE_LOG: &str = "info";
 const COMMAND_LOG: &str = "warn";
+
+const EXAMPLES: &str = "\
+Try it:
+  helio demo
+
+Examples (run the node in one terminal, and the rest in another):
+  helio node --id 1 --data d1
+  helio register gallery
+  helio send cat.png --to gallery
+  helio inbox gallery --out pictures
+`helio node --help` has an example for three nodes.
+";
+
+/// Heliograph sends images: give one to any node, and the named receiver gets it, even if any single machine fails.
+#[derive(Parser, Debug)]
+#[command(name = "helio", version, max_term_width = 110, after_help = format!("{EXAMPLES}\n{EXIT_CODES}"))]
+struct Arguments {
+    /// What to log, e.g. `info`, `debug`, `node=debug,raft=info`. Logs go to standard error.
+    #[arg(long, global = true, env = "RUST_LOG", value_name = "FILTER", hide_env_values = true)]
+    log: Option<String>,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand, Debug)]
+enum Command {
+    /// Run a node until SIGTERM or SIGINT
+    Node(Box<command::node::NodeArguments>),
+    /// Serve programs that speak HTTP, on a machine without a node
+    Gateway(command::gateway::GatewayArguments),
+    /// Register names, so that they can receive images
+    Register(command::register::RegisterArguments),
+    /// List the registered names, and how many images wait for each
+    List(command::list::ListArguments),
+    /// Make keys, so that only those who have one can use a cluster
+    #[command(subcommand)]
+    Keys(command::keys::KeysCommand),
+    /// Send images to other clusters
+    #[command(subcommand)]
+    Link(command::link::LinkCommand),
+    /// Change settings while the cluster runs, or give up a node
+    #[command(subcommand)]
+    Cluster(command::cluster::ClusterCommand),
+    /// Remove names and their inboxes
+    Unregister(command::drop::UnregisterArguments),
+    /// Send images
+    Send(command::send::SendArguments),
+    /// Receive images
+    Inbox(command::inbox::InboxArguments),
+    /// Look at images that wait for a receiver, without taking them
+    Peek(command::peek::PeekArguments),
+    /// Delete images that nobody will receive
+    Drop(command::drop::DropArguments),
+    /// Show the state of the cluster and its nodes
+    Status(command::status::StatusArguments),
+    /// Inspect the log files of a node, running or not, or repair them
+    #[command(subcommand)]
+    Log(command::log::LogCommand),
+    /// Inspect the snapshots of a node
+    #[command(subcommand)]
+    Snapshot(command::snapshot::SnapshotCommand),
+    /// Show the history of an image from the data directories of nodes, running or not
+    Trace(command::trace::TraceArguments),
+    /// Move names and waiting images from a stopped cluster of format 1 to a running one
+    Migrate(command::migrate::MigrateArguments),
+    /// Check whether this machine can run a node, and say what to change if not
+    Doctor(command::doctor::DoctorArguments),
+    /// Run a demo: start three nodes on this machine, kill one of them, and compare every byte
+    Demo(command::demo::DemoArguments),
+    /// Print a script that completes commands and flags in a shell
+    Completions(command::completions::CompletionsArguments),
+    /// Write the manual pages
+    Manual(command::manual::ManualArguments),
+}
 
 fn main() -> ExitCode {
     disk::memory::keep_huge_pages();
@@ -77,7 +150,36 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Migrate(arguments) => command::migrate::run(&arguments),
         Command::Doctor(arguments) => command::doctor::run(&arguments),
         Command::Demo(arguments) => command::demo::run(&arguments, log),
-        Command::Completions(arguments) => command::completions::run(&arguments),
-        Command::Manual(arguments) => command::manual::run(&arguments),
+        Command::Completions(arguments) => command::completions::run(&arguments, Arguments::command()),
+        Command::Manual(arguments) => command::manual::run(&arguments, Arguments::command()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn program_of_the_readme_is_the_example_that_is_compiled() {
+        let readme = include_str!("../../README.md");
+        let shown = readme.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
+        assert!(include_str!("../../net/client/examples/first_picture.rs").ends_with(shown));
+    }
+
+    #[test]
+    fn the_command_line_is_consistent_and_every_command_has_an_example() {
+        let mut command = Arguments::command();
+        command.clone().debug_assert();
+        command.build();
+        let mut left = vec![command];
+        while let Some(mut command) = left.pop() {
+            let commands = command.get_subcommands().filter(|command| command.get_name() != "help").cloned();
+            left.extend(commands);
+            let help = command.render_long_help().to_string();
+            let is_group = command.has_subcommands() && command.get_name() != "helio";
+            assert!(is_group || help.contains("Example"), "{}: no example:\n{help}", command.get_name());
+        }
     }
 }

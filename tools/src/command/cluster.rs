@@ -1,5 +1,7 @@
 //! `helio cluster`: changes a running cluster.
 
+mod arguments;
+
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -12,12 +14,13 @@ use proto::ring::Member;
 use proto::versions::Version;
 use serde_json::{Value, json};
 
-use crate::args::{
-    ClusterCommand, ClusterDrainArguments, ClusterGoneArguments, ClusterListArguments, ClusterPlanArguments,
-    ClusterRemoveArguments, ClusterSetArguments, ClusterUpgradedArguments, Nodes,
+pub use self::arguments::ClusterCommand;
+use self::arguments::{
+    ClusterDrainArguments, ClusterGoneArguments, ClusterListArguments, ClusterPlanArguments, ClusterRemoveArguments,
+    ClusterSetArguments, ClusterUpgradedArguments,
 };
 use crate::command::status;
-use crate::connect::{self, Watch};
+use crate::connect::{self, Nodes, Watch};
 use crate::exit::Failure;
 use crate::table::{Table, counted};
 

@@ -4,6 +4,7 @@
 //! One receiver (`gallery`) is connected all the time. The other (`archive`) connects only after the killed node is
 //! back, so its images wait on disk until then. Both get every image.
 
+mod arguments;
 mod images;
 mod live;
 mod pair;
@@ -18,7 +19,7 @@ use cluster::{Cluster, Ledger, Problem, Received, Setup};
 use serde_json::json;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
-use crate::args::DemoArguments;
+pub use self::arguments::DemoArguments;
 use crate::command::{gateway, node_names};
 use crate::exit::{Cause, Failure};
 use crate::table::{Table, counted, grouped};

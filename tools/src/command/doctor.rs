@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::thread::available_parallelism;
 
+use clap::Args;
 use disk::machine::{self, Finding, Severity};
 use disk::{DataDir, DataDirView, DirError, descriptors};
 use node::NodeConfig;
@@ -13,7 +14,6 @@ use node::config::RESERVE_BYTES_DEFAULT;
 use serde_json::json;
 
 use super::gateway;
-use crate::args::DoctorArguments;
 use crate::exit::{Cause, Failure};
 use crate::table::{counted, grouped};
 
@@ -21,6 +21,29 @@ use crate::table::{counted, grouped};
 const PACKAGE_CONFIG: &str = "/etc/heliograph/node.toml";
 /// The package's service makes this folder when it starts.
 const PACKAGE_STATE: &str = "/var/lib/heliograph";
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Exit code 0 if a node can run, 7 if not.
+
+Example:
+  helio doctor --data /var/lib/heliograph
+  helio doctor --config /etc/heliograph/node.toml")]
+pub struct DoctorArguments {
+    /// The node's configuration file: its data directory, key file, addresses and cores are checked [default:
+    /// /etc/heliograph/node.toml, if it exists and --data is not given]
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// The data directory that a node would use. Without it, only the machine is checked, and the disk of this folder.
+    #[arg(long, value_name = "DIR")]
+    pub data: Option<PathBuf>,
+    /// Cores that a node would use [default: half of the CPUs, at most 4]
+    #[arg(long, value_name = "N")]
+    pub cores: Option<u16>,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// Prints every finding; fails if a node could not start.
 pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {

@@ -2,16 +2,68 @@
 
 use std::io::IsTerminal;
 
+use clap::Args;
 use client::Client;
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
 use serde_json::json;
 
-use crate::args::{DropArguments, UnregisterArguments};
-use crate::connect::{self, Watch};
+use crate::connect::{self, Nodes, Watch};
 use crate::exit::{Cause, Failure};
 use crate::table::counted;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+If images wait for a name, the command fails without --yes. With --yes it deletes them; other receivers of the same images \
+still get them. A connected receiver is told that its name is gone.
+
+An image with a receiver that is not registered is refused for all of its receivers. A name may be registered again. It then \
+has a new, empty inbox, where nothing arrives that was accepted before.
+
+Examples:
+  helio unregister gallery
+  helio unregister old-camera-1 old-camera-2 --yes")]
+pub struct UnregisterArguments {
+    /// Names to remove.
+    #[arg(required = true, value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Delete the images that wait for them.
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print one JSON object for each name.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Deletes the images that wait for NAME at places up to and including PLACE, as if NAME had received them. `helio list` shows \
+the places. Other receivers still get these images; their bytes are freed when nobody waits for them any more. Later images \
+stay, and so does the name. Without --yes nothing is deleted: the command says how many images it would delete, and ends with \
+exit code 3.
+
+Example:
+  helio drop gallery 1216 --yes
+  helio link drop @east/3 17 --yes")]
+pub struct DropArguments {
+    /// The receiver.
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// The last place to delete.
+    #[arg(value_name = "PLACE", value_parser = clap::value_parser!(u64).range(1..))]
+    pub place: u64,
+    /// Delete them.
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// Deletes the images of one inbox up to a place.
 pub fn run(arguments: &DropArguments) -> Result<(), Failure> {

@@ -8,14 +8,14 @@ use std::thread;
 use std::time::Duration;
 
 use ::gateway::{Certificates, Gateway, Plain, Running, Settings, serve_with};
+use clap::Args;
 use client::{KeySource, Options};
 use disk::descriptors;
 use node::NodeConfig;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 use super::{metrics, status};
-use crate::args::GatewayArguments;
-use crate::connect;
+use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 
 /// Ports that are tried if the user names none.
@@ -27,6 +27,45 @@ const LOOK: Duration = Duration::from_millis(100);
 const DESCRIPTORS_ALONE: u64 = 3;
 /// The same beside a node, which needs most of them itself and ends if it gets none for its log.
 const DESCRIPTORS_BESIDE: u64 = 16;
+
+/// What `helio node` and `helio gateway` need for HTTPS.
+#[derive(Args, Debug)]
+pub struct HttpsArguments {
+    /// PEM file with the certificate for HTTPS and its chain. It is read again every second [default: the certificate in a node's key file]
+    #[arg(long, value_name = "FILE")]
+    pub https_cert: Option<PathBuf>,
+    /// PEM file with its private key [default: the file of --https-cert]
+    #[arg(long, value_name = "FILE")]
+    pub https_key: Option<PathBuf>,
+    /// Refuse plain HTTP from this machine, too. Probes are still answered.
+    #[arg(long)]
+    pub https_only: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Every node does the same by itself. GUIDE.md, section HTTP, lists the requests.
+
+Other machines must use HTTPS. For that the gateway needs a client's key, and a certificate: your own, or one from `helio keys gateway`.
+
+Examples:
+  helio gateway --nodes 10.0.0.1:7400,10.0.0.2:7400 --http 127.0.0.1:8080
+  helio gateway --key door.pem --http 10.0.0.9:7480 --https-cert gateway-10.0.0.9.pem")]
+pub struct GatewayArguments {
+    /// Where to listen [default: the first free port of 127.0.0.1 from 7480 to 7499]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub http: Option<String>,
+    /// Host names under which browsers may use it, beside addresses
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub http_names: Vec<String>,
+    #[command(flatten)]
+    pub https: HttpsArguments,
+    /// Let other machines use plain HTTP, and connect although the cluster has no keys.
+    #[arg(long)]
+    pub insecure: bool,
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
 
 /// What the user says about a gateway's port.
 #[derive(Default)]

@@ -1,18 +1,19 @@
 //! `helio inbox`: images become files under safe names; each is acknowledged once it is synced.
 
 use std::io::IsTerminal;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use clap::Args;
 use client::file_name::safe_name;
 use client::{ClientError, DirectoryInbox, StoredFile};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::json;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
-use crate::args::InboxArguments;
-use crate::connect::{self, Watch};
+use crate::connect::{self, Nodes, Watch};
 use crate::exit::{Cause, Failure};
 use crate::table::counted;
 
@@ -26,6 +27,46 @@ const FLUSH_PATIENCE: Duration = Duration::from_secs(15);
 /// How long the cluster may be out of reach before the command says so, and then until it says so again.
 const TROUBLE_AFTER: Duration = Duration::from_secs(3);
 const TROUBLE_AGAIN: Duration = Duration::from_secs(60);
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Each image becomes a file, named after its place in the inbox and a safe form of its own name (000000000001-cat.png). It is \
+acknowledged once the file is synced; then the cluster frees its copies. Without --follow the command ends when the inbox is \
+empty. It fails (exit code 4) after --timeout without progress, unless the cluster confirms that the inbox is empty.
+
+A name has one receiver at a time: a new one ends the one before.
+
+The file .heliograph-inbox in DIR records what was received, and from which cluster. With it, a later run stores no image \
+twice and refuses to mix two receivers. Keep it as long as you receive images there. Other files in DIR are ignored and \
+never replaced. The image that is arriving is in .heliograph-partial.
+
+Example:
+  helio inbox gallery --out pictures --follow")]
+pub struct InboxArguments {
+    /// The receiver.
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// Keep receiving until interrupted.
+    #[arg(long)]
+    pub follow: bool,
+    /// Directory for the files; created if missing.
+    #[arg(long, default_value = ".", value_name = "DIR")]
+    pub out: PathBuf,
+    /// Without --follow: end when the inbox has been empty for this long.
+    #[arg(long, default_value_t = 0.25, value_name = "SECONDS")]
+    pub wait: f64,
+    /// File with the private keys for sealed images [default: ~/.config/heliograph/NAME.seal-key, if it exists]
+    #[arg(long, value_name = "FILE")]
+    pub seal_key: Option<PathBuf>,
+    /// Store sealed images that cannot be opened as they are. Otherwise the command ends with code 18, and they stay in the inbox.
+    #[arg(long)]
+    pub keep_sealed: bool,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print one JSON object for each image.
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// Receives until the inbox is empty, or until interrupted.
 pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {

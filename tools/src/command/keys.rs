@@ -1,5 +1,6 @@
 //! `helio keys`: who may use a cluster.
 
+mod arguments;
 mod twin;
 
 use std::path::Path;
@@ -14,13 +15,14 @@ use proto::name::check_name;
 use ring::digest::{SHA256, digest};
 use serde_json::json;
 
-use self::twin::twin_of;
-use crate::args::{
-    AuthorityStep, KeysClientArguments, KeysCommand, KeysGatewayArguments, KeysInitArguments, KeysListArguments,
-    KeysNodeArguments, KeysRenewArguments, KeysRevokeArguments,
+pub use self::arguments::KeysCommand;
+use self::arguments::{
+    AuthorityStep, KeysClientArguments, KeysGatewayArguments, KeysInitArguments, KeysListArguments, KeysNodeArguments,
+    KeysRenewArguments, KeysRevokeArguments,
 };
+use self::twin::twin_of;
 use crate::authority::{Folder, KeysError, client_file, write_secret};
-use crate::connect;
+use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::moment;
 use crate::table::Table;
@@ -115,7 +117,7 @@ fn key_id(secret: &[u8]) -> KeyId {
 }
 
 /// The options of an administrator, and its own key.
-fn administrator(nodes: &crate::args::Nodes) -> Result<(Options, Credentials), Failure> {
+fn administrator(nodes: &Nodes) -> Result<(Options, Credentials), Failure> {
     let options = connect::options(nodes)?;
     let Some(key) = &options.key else {
         let text =

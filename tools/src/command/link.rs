@@ -1,9 +1,11 @@
 //! `helio link`: the clusters to which this one sends images.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use clap::{Args, Subcommand};
 use client::{Client, ClientError, find_link, warn_if_public};
 use proto::client::RelayStatus;
 use proto::error::Refusal;
@@ -12,15 +14,91 @@ use proto::inboxes::InboxStatus;
 use proto::links::{Link, LinkAction, is_outbox, link_of};
 use serde_json::json;
 
-use crate::args::{LinkAddArguments, LinkCommand, LinkListArguments, LinkNameArguments, Nodes};
+use crate::command::drop::{self, DropArguments};
 use crate::command::list::age;
-use crate::command::{drop, status};
-use crate::connect::{self, Watch};
+use crate::command::status;
+use crate::connect::{self, Nodes, Watch};
 use crate::exit::{Cause, Failure};
 use crate::table::{Table, counted, grouped};
 
 /// While images wait, their rate is measured for so long.
 const RATE_TIME: Duration = Duration::from_secs(1);
+
+#[derive(Subcommand, Debug)]
+pub enum LinkCommand {
+    /// Link a cluster, or note that its addresses changed
+    Add(LinkAddArguments),
+    /// List the links, what waits for each, and what the other cluster answers
+    List(LinkListArguments),
+    /// Delete images that the other cluster will never accept
+    Drop(DropArguments),
+    /// Accept no new images for a cluster; those that wait are still sent
+    Remove(LinkNameArguments),
+    /// Link a cluster again after one of the two was formed anew or restored from an old copy
+    Reset(LinkAddArguments),
+    /// Forget a cluster that sent images to this one and is gone
+    Forget(LinkNameArguments),
+}
+
+/// `helio link add` and `helio link reset`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Images for `gallery@east` wait in this cluster until `east` has accepted them, for days if need be. `east` delivers them to its \
+own clients only, and never sends them on.
+
+`add` for a link that exists notes new addresses. `reset` is needed if `helio link list` says so. After it, images that `east` had \
+accepted without this cluster knowing arrive twice.
+
+Example, for a cluster that has a node at 10.1.0.1:
+  helio link add east 10.1.0.1:7400
+  helio register gallery@east
+  helio send cat.png --to gallery@east")]
+pub struct LinkAddArguments {
+    /// What this cluster calls the other one; at most 32 characters.
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// Where clients reach any node of the other cluster. The nodes of this one must reach it, too.
+    #[arg(value_name = "HOST:PORT")]
+    pub address: String,
+    /// The key file that the other cluster made for this one with `helio keys client NAME --link`, if it has keys.
+    #[arg(long, value_name = "FILE")]
+    pub access: Option<PathBuf>,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Images for another cluster wait in 16 outboxes; the sender's name decides in which. The columns:
+  places  places of the first and the last image that waits, for `helio link drop`
+  sent    images that the other cluster accepted since the node that sends them started
+  answer  what the other cluster says, or why it cannot be reached
+
+Example:
+  helio link list")]
+pub struct LinkListArguments {
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print one JSON object for each link.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// `helio link remove` and `helio link forget`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  helio link remove east")]
+pub struct LinkNameArguments {
+    /// The link. `forget` also takes the id of a cluster, 32 hex digits.
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
 
 /// Runs the subcommand.
 pub fn run(command: &LinkCommand) -> Result<(), Failure> {

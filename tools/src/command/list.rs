@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use clap::Args;
 use client::Client;
 use proto::grants::matches;
 use proto::ids::LogIndex;
@@ -10,8 +11,7 @@ use proto::inboxes::{InboxPage, InboxStatus};
 use proto::name::check_prefix;
 use serde_json::json;
 
-use crate::args::ListArguments;
-use crate::connect::{self, Watch};
+use crate::connect::{self, Nodes, Watch};
 use crate::exit::{Cause, Failure};
 use crate::table::{Table, counted, grouped};
 
@@ -19,6 +19,31 @@ use crate::table::{Table, counted, grouped};
 const ROWS_MAX: usize = 10_000;
 /// Pause before asking a node again that has not applied everything committed before the command began.
 const LAG_WAIT: Duration = Duration::from_millis(10);
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+One line for each name:
+  waiting  images that were accepted and not yet received; an image for several receivers counts for each
+  places   places of the first and the last of them in the inbox, as in the file names of `helio inbox`
+  oldest   how long ago the first of them was accepted
+
+Any node answers. If it cannot reach a leader, the list may be out of date. Then a line on standard error says so, and the \
+exit code is 4.
+
+Examples:
+  helio list
+  helio list 'camera-*'
+  helio list --json | jq -r 'select(.images > 1000) | .name'")]
+pub struct ListArguments {
+    /// Only names that match this pattern; * stands for any characters.
+    #[arg(value_name = "PATTERN", default_value = "*")]
+    pub pattern: String,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print one JSON object for each name.
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// Asks page by page, and prints.
 pub fn run(arguments: &ListArguments) -> Result<(), Failure> {

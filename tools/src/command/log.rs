@@ -1,5 +1,6 @@
 //! `helio log`: shows the contents of log segments. Reads them in place with the reader that recovery uses.
 
+mod arguments;
 pub mod entry;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -9,28 +10,28 @@ mod follow;
 mod live_segment;
 pub mod names;
 mod print;
+mod repair;
 pub mod segments;
 mod stat;
+mod verify;
 
 use std::io::{self, BufWriter, ErrorKind, Write};
 
 use logic::group::log::EntryKind;
 use logic::group::log::layout::{ENTRY_ALIGN_BYTES, SEGMENT_HEADER_BYTES};
 
-pub use self::entry::Kind;
-
+use self::arguments::DumpArguments;
+pub use self::arguments::LogCommand;
 use self::filter::Filter;
-pub use self::filter::IndexRange;
 use self::print::Printer;
 use self::segments::{Segment, segments};
-use crate::args::{DumpArguments, LogCommand};
 use crate::exit::{Cause, Failure};
 
 /// Dump, stat, verify or repair.
 pub fn run(command: &LogCommand) -> Result<(), Failure> {
     match command {
-        LogCommand::Verify(arguments) => super::verify::run(arguments),
-        LogCommand::Repair(arguments) => super::repair::run(arguments),
+        LogCommand::Verify(arguments) => verify::run(arguments),
+        LogCommand::Repair(arguments) => repair::run(arguments),
         LogCommand::Dump(arguments) if arguments.follow => follow::run(arguments),
         LogCommand::Dump(arguments) => printed(dump(&segments(&arguments.path)?, arguments)),
         LogCommand::Stat(arguments) => printed(stat::stat(&segments(&arguments.path)?, arguments.json)),

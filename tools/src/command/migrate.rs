@@ -3,6 +3,7 @@
 //! Each inbox is migrated by itself (`transfer`), several at a time. So an image for three receivers becomes three images, and a
 //! receiver that is refused stops nobody else.
 
+mod arguments;
 mod progress;
 mod transfer;
 
@@ -14,9 +15,9 @@ use std::time::{Duration, Instant};
 use client::{Client, Options, Routing};
 use serde_json::json;
 
+pub use self::arguments::MigrateArguments;
 use self::progress::Progress;
 use self::transfer::Transfer;
-use crate::args::MigrateArguments;
 use crate::connect::{self, Watch};
 use crate::exit::{Cause, Failure};
 use crate::format1::{self, Image, Inbox, OldCluster};

@@ -16,15 +16,12 @@ pub mod metrics;
 pub mod migrate;
 pub mod node;
 pub mod peek;
-pub mod receipts;
 pub mod register;
-pub mod repair;
 pub mod send;
 pub mod service;
 pub mod snapshot;
 pub mod status;
 pub mod trace;
-pub mod verify;
 
 use std::path::Path;
 

@@ -1,5 +1,7 @@
 //! `helio node`: runs a node. Reads its configuration from a file and flags, handles signals, and chooses the exit code.
 
+mod arguments;
+
 use std::io::Read;
 use std::thread;
 
@@ -7,8 +9,9 @@ use disk::DataDir;
 use node::{ErrorKind, FlushChoice, NodeConfig, NodeError, StopHandle};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
+use self::arguments::Flush;
+pub use self::arguments::NodeArguments;
 use super::{gateway, service};
-use crate::args::{Flush, NodeArguments};
 use crate::exit::{Cause, Failure};
 
 /// Runs until stopped.

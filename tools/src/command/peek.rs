@@ -2,9 +2,10 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use clap::Args;
 use client::Client;
 use proto::checksum::{crc64, crc64_combine};
 use proto::ids::InboxSeq;
@@ -12,10 +13,33 @@ use proto::inboxes::WaitingImage;
 use serde_json::json;
 
 use super::list::age;
-use crate::args::PeekArguments;
-use crate::connect::{self, Watch};
+use crate::connect::{self, Nodes, Watch};
 use crate::exit::{Cause, Failure};
 use crate::table::{Table, counted, grouped};
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The receiver does not notice: it still gets every image, in order.
+
+Examples:
+  helio peek gallery
+  helio peek gallery 17 --out photo.jpg
+  helio peek gallery 17 --out - | display")]
+pub struct PeekArguments {
+    /// The receiver.
+    pub name: String,
+    /// Copy the image at this place of the inbox. Without it, all are listed.
+    #[arg(value_name = "PLACE")]
+    pub place: Option<u64>,
+    /// The file for the copy; it must not exist yet. - means standard output.
+    #[arg(long, value_name = "FILE")]
+    pub out: Option<PathBuf>,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print one JSON object for each image.
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// Lists, or copies one image.
 pub fn run(arguments: &PeekArguments) -> Result<(), Failure> {

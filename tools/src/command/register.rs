@@ -3,16 +3,45 @@
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use clap::Args;
 use client::{Client, ClientError, warn_if_public};
 use proto::name::{check_name, check_receiver};
 use seal::Keys;
 use serde_json::json;
 
-use crate::args::RegisterArguments;
-use crate::connect::{self, Watch};
+use crate::connect::{self, Nodes, Watch};
 use crate::exit::{Cause, Failure};
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+A name that is registered already keeps its inbox.
+
+With --seal, senders encrypt images for this receiver, and no server can see them. The command makes a private key on this machine and \
+prints the public one: tell it to senders, so that they can compare. Make a copy of the private key. Without it nobody can open the \
+images. It is a key of the program `age`. If the file exists, its last key is used.
+
+Examples:
+  helio register gallery archive
+  helio register gallery --seal
+  helio register gallery@east")]
+pub struct RegisterArguments {
+    /// Names: letters, digits, '.', '_' and '-', at most 128 of them. `gallery@east` is a client of a linked cluster.
+    #[arg(required = true, value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Accept only images that are encrypted for this receiver.
+    #[arg(long)]
+    pub seal: bool,
+    /// File with the private key [default: ~/.config/heliograph/NAME.seal-key]
+    #[arg(long, requires = "seal", value_name = "FILE")]
+    pub seal_key: Option<PathBuf>,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// Registers the names one after the other; a known one keeps its inbox.
 pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {

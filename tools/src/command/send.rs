@@ -1,5 +1,7 @@
 //! `helio send`: sends images, with a progress bar on a terminal. Each image gets a line: accepted, or why not.
 
+mod arguments;
+mod receipts;
 mod selection;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -12,8 +14,9 @@ use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_receiver};
 use serde_json::json;
 
-use crate::args::{SendArguments, WaitFor};
-use crate::command::{node_names, receipts};
+pub use self::arguments::SendArguments;
+use self::arguments::WaitFor;
+use crate::command::node_names;
 use crate::connect::{self, Watch};
 use crate::exit::{Cause, Failure};
 use crate::table::counted;

@@ -4,15 +4,34 @@ use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use clap::{Args, Subcommand};
 use disk::log_files::SegmentMap;
 use logic::group::snapshot::{SnapshotHeader, load};
 use proto::ids::NodeId;
 use proto::versions::Version;
 use serde_json::{Value, json};
 
-use crate::args::SnapshotCommand;
 use crate::exit::{Cause, Failure};
 use crate::table::grouped;
+
+#[derive(Subcommand, Debug)]
+pub enum SnapshotCommand {
+    /// Show index, term, clients, sessions and undelivered images, and whether the snapshot is intact
+    Inspect(SnapshotArguments),
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  helio snapshot inspect d1")]
+pub struct SnapshotArguments {
+    /// A snapshot, or a data directory for all of its snapshots. The node may run meanwhile. Nothing is changed.
+    #[arg(value_name = "FILE-or-DIR")]
+    pub path: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// Inspects a file, or all of a data directory.
 pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use clap::Args;
 use client::{Client, ClientError, Look, Options, Routing};
 use node::keys::valid_until_ms;
 use proto::client::{NodeStatus, RelayStatus, RoleKind};
@@ -14,8 +15,7 @@ use proto::ring::Ring;
 use proto::versions::Version;
 use serde_json::{Value, json};
 
-use crate::args::StatusArguments;
-use crate::connect;
+use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::table::{Table, counted, grouped};
 
@@ -27,6 +27,26 @@ const TROUBLE_PATIENCE: Duration = Duration::from_secs(1);
 
 const NOT_FORMED: &str =
     "the cluster has not formed yet: it begins when every initial member runs and reaches the others";
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+  state      whether the others count on the node; if `down`, they serve its receivers
+  applied    the last log entry that the node has carried out
+  share      part of the receivers that it serves
+  room       bytes that images can still take on its disk
+
+Exit code 0 if a majority of the voting nodes answered.
+
+Examples:
+  helio status
+  helio status --nodes 10.0.0.1:7400 --json")]
+pub struct StatusArguments {
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// The answer from one address.
 struct Told {

@@ -1,16 +1,17 @@
 //! `helio trace`: shows the history of an image, from the data directories of some nodes.
 
+mod arguments;
 mod life;
 mod merge;
 mod print;
 mod snapshots;
 mod witness;
 
+pub use self::arguments::TraceArguments;
 use self::life::{At, Life, What};
 use self::merge::{Log, Ranges, merge};
 use self::snapshots::Snapshots;
 use self::witness::Witness;
-use crate::args::TraceArguments;
 use crate::command::log::printed;
 use crate::exit::{Cause, Failure};
 

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::args::DemoArguments;
+use super::arguments::DemoArguments;
 use crate::exit::{Cause, Failure};
 
 /// Maximum bytes of the user's own images. The demo keeps them in memory to compare.

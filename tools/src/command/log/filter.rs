@@ -2,13 +2,44 @@
 
 use std::str::FromStr;
 
+use clap::Args;
 use logic::group::log::EntryKind;
 use proto::ids::ImageId;
 use proto::record::{Record, RecordBody};
 
 use super::entry::{Entry, Kind};
 use super::names::Names;
-use crate::args::FilterArguments;
+use crate::moment;
+
+/// Which entries of a log are shown.
+#[derive(Args, Debug)]
+pub struct FilterArguments {
+    /// Only these indexes: 7, 7..12 (both included), 7.. or ..12
+    #[arg(long, value_name = "FROM..TO")]
+    pub index: Option<IndexRange>,
+    /// Only entries of this term.
+    #[arg(long, value_name = "T")]
+    pub term: Option<u64>,
+    /// Only these kinds, as they are printed: register, session, ready, refused, acked, dropped, ring, genesis, expire, probe,
+    /// lost, term (the first entry of a term), seal (the last of a segment).
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',', hide_possible_values = true)]
+    pub kind: Vec<Kind>,
+    /// Only the ready and refused records of this image: its id as `helio send` prints it, e.g. s4.1. `helio trace`
+    /// shows its whole history.
+    #[arg(long, value_name = "SESSION.SEQUENCE")]
+    pub image: Option<ImageId>,
+    /// Only records of this client, as sender or receiver. Records contain ids, whose names come from the entries
+    /// `register` and `session` of the same log. If these are missing, a line on standard error says so.
+    #[arg(long, value_name = "NAME")]
+    pub client: Option<String>,
+    /// Only records from this time on, by the clock of the leader that wrote them: 2026-11-22T18:00:00Z, or seconds or
+    /// milliseconds since 1970. Entries without a record (term, seal) have no time and are not shown.
+    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    pub since: Option<u64>,
+    /// Only records up to this time, included.
+    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    pub until: Option<u64>,
+}
 
 /// Indexes from one to another, both included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,8 +3,7 @@ use logic::group::log::{EntryHeader, EntryKind, Found};
 use proto::ids::{InboxId, InboxSeq, LogIndex, Term};
 use proto::record::RecordBody;
 
-use super::{Filter, IndexRange};
-use crate::args::FilterArguments;
+use super::{Filter, FilterArguments, IndexRange};
 use crate::command::log::entry::Entry;
 use crate::command::log::fake_log::{FakeLog, ready, record};
 

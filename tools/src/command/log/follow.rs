@@ -19,12 +19,12 @@ use logic::seam::io::SegmentId;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
+use super::arguments::DumpArguments;
 use super::filter::Filter;
 use super::live_segment::{LiveSegment, Shown};
 use super::print::Printer;
 use super::printed;
 use super::segments::{no_segment, unread};
-use crate::args::DumpArguments;
 use crate::command::data_dir_at;
 use crate::exit::{Cause, Failure};
 

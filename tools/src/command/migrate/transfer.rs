@@ -12,9 +12,9 @@ use proto::error::Refusal;
 use proto::ids::{Fingerprint, InboxSeq};
 use proto::inboxes::InboxStatus;
 
+use super::arguments::{InDoubt, MigrateArguments};
 use super::progress::{Attempt, Journal, Progress};
 use super::{Outcome, bytes_of, title};
-use crate::args::{InDoubt, MigrateArguments};
 use crate::connect;
 use crate::exit::{Cause, Failure};
 use crate::format1::{Bytes, Image, Inbox, OldCluster};

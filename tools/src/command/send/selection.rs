@@ -11,7 +11,7 @@ use client::file_name::file_hint;
 use client::{FileSource, ImageSource, MemorySource};
 use proto::limits::IMAGE_BYTES_MAX;
 
-use crate::args::SendArguments;
+use super::arguments::SendArguments;
 use crate::exit::{Cause, Failure};
 use crate::table::counted;
 

@@ -6,10 +6,10 @@ use proto::error::Refusal;
 use proto::ids::{Address, Holder, NodeId};
 use serde_json::{Value, json};
 
+use super::arguments::TraceArguments;
 use super::life::{At, Event, Life, Receiver, Waiting, What};
 use super::witness::{Chunk, CoreChunks};
 use super::{Directory, Report};
-use crate::args::TraceArguments;
 use crate::moment;
 use crate::table::{Table, counted, grouped};
 

@@ -7,7 +7,7 @@ use client::{Client, Receipt};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::json;
 
-use crate::args::SendArguments;
+use super::arguments::SendArguments;
 use crate::connect;
 use crate::exit::{Cause, Failure};
 use crate::table::counted;

@@ -8,8 +8,8 @@ use logic::group::consensus::Outlook;
 use node::forecast;
 use serde_json::json;
 
+use super::arguments::RepairArguments;
 use super::verify::cause;
-use crate::args::RepairArguments;
 use crate::exit::{Cause, Failure};
 
 /// Lists the repairs, or makes them.
@@ -26,7 +26,7 @@ pub fn run(arguments: &RepairArguments) -> Result<(), Failure> {
     let steps = if *yes { node::repair::repair(path) } else { node::repair::plan(path) };
     let steps = steps.map_err(|error| Failure::new(Cause::Data, error))?;
     let now = if *yes { outlook()? } else { before };
-    super::log::printed(print(&steps, &now, *yes, *json))?;
+    super::printed(print(&steps, &now, *yes, *json))?;
     match cause(&now).filter(|_| !yes) {
         None => Ok(()),
         Some(cause) => Err(Failure::new(cause, format!("{}: {now}", path.display()))),

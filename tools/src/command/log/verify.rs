@@ -12,7 +12,7 @@ use logic::group::snapshot::{SnapshotHeader, load};
 use node::{Forecast, forecast};
 use serde_json::{Value, json};
 
-use crate::args::VerifyArguments;
+use super::arguments::VerifyArguments;
 use crate::exit::{Cause, Failure};
 use crate::table::{counted, grouped};
 

@@ -1,0 +1,171 @@
+//! The command line of `helio cluster`.
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{ArgGroup, Args, Subcommand};
+
+use crate::connect::Nodes;
+use crate::units::parse_size;
+
+#[derive(Subcommand, Debug)]
+pub enum ClusterCommand {
+    /// List the nodes: who votes, and which share of the clients each serves
+    List(ClusterListArguments),
+    /// Show the cluster's settings, or change some
+    Set(ClusterSetArguments),
+    /// Show what would move if a node left, joined, or got another weight
+    Plan(ClusterPlanArguments),
+    /// Move the receivers and images of a node to others, so that it can be stopped
+    Drain(ClusterDrainArguments),
+    /// Remove a node for good
+    Remove(ClusterRemoveArguments),
+    /// Say that a node never comes back, so that its images get new copies at once
+    Gone(ClusterGoneArguments),
+    /// Check that an upgrade is finished, or name the nodes that lack it
+    Upgraded(ClusterUpgradedArguments),
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  helio cluster list")]
+pub struct ClusterListArguments {
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The change counts for the whole cluster, at once. With more copies, the images that already wait get more, too.
+
+A node with weight 2 serves twice as many clients as one with weight 1, and stores twice as many images. Nodes that may fail together, \
+since they share a rack or a building, belong to one zone: the copies of an image go to different zones.
+
+Examples:
+  helio cluster set                        show the settings
+  helio cluster set --copies 3
+  helio cluster set --gone-seconds 3600    a node may be away for an hour before its images are copied
+  helio cluster set --node 3 --weight 2 --zone cellar")]
+#[command(group(ArgGroup::new("seat").args(["weight", "zone"]).multiple(true).requires("node")))]
+pub struct ClusterSetArguments {
+    /// How many nodes must store an image before it is accepted.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
+    pub copies: Option<u8>,
+    /// How many nodes vote, if there are as many. With 3, the cluster goes on when one of them is lost; with 5, two.
+    #[arg(long, value_name = "N", value_parser = PossibleValuesParser::new(["3", "5", "7"]).map(|text| text.as_bytes()[0] - b'0'))]
+    pub voters: Option<u8>,
+    /// Largest image that is accepted.
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    pub image_bytes_max: Option<u64>,
+    /// After how long a node that is down counts as gone: other nodes then copy its images.
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    pub gone_seconds: Option<u32>,
+    /// Images that may wait for one receiver; more are refused.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub inbox_images_max: Option<u64>,
+    /// The same in bytes.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub inbox_bytes_max: Option<u64>,
+    /// The node to which --weight and --zone apply.
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..), requires = "seat")]
+    pub node: Option<u64>,
+    /// Its share of the clients, compared with the other nodes'. With 0, it gets new images only if no other node can
+    /// store them.
+    #[arg(long, value_name = "0-16", value_parser = clap::value_parser!(u8).range(0..=16))]
+    pub weight: Option<u8>,
+    /// Its zone, such as a rack; an empty one for none.
+    #[arg(long, value_name = "NAME")]
+    pub zone: Option<String>,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Changes nothing.
+
+Examples:
+  helio cluster plan 3               what moves if node 3 is drained or removed
+  helio cluster plan 3 --weight 2    what moves if it gets this weight
+  helio cluster plan 9 --weight 1    what moves if a node 9 joins")]
+pub struct ClusterPlanArguments {
+    /// Id of the node; it may be new.
+    #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+    pub node: u64,
+    /// The weight that it would have.
+    #[arg(long, value_name = "0-16", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=16))]
+    pub weight: u8,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Other nodes get copies of its images, and its vote if it has one. Then it is no member any more, and its process ends. The command may be \
+interrupted and repeated; the node goes on leaving. To keep it after all: `helio cluster set --node 3 --weight 1`.
+
+A node that is down is removed, too, unless it has the only copy of an image: then those images are listed.
+
+Examples:
+  helio cluster remove 3
+  helio cluster remove 3 --lose    it burnt, and its last images with it")]
+pub struct ClusterRemoveArguments {
+    /// Id of the node.
+    #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+    pub node: u64,
+    /// If the node is down, give up images that no other node stores. Their receivers and senders are told.
+    #[arg(long)]
+    pub lose: bool,
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Sets the node's weight to 0, and ends when enough other nodes store each of its images. It may be interrupted and repeated; the node goes \
+on being drained. To take the node back: `helio cluster set --node 3 --weight 1`.
+
+Example:
+  helio cluster drain 3")]
+pub struct ClusterDrainArguments {
+    /// Id of the node.
+    #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+    pub node: u64,
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Succeeds if the cluster has enabled the version of this program. It does that by itself, a few seconds after the last node is \
+upgraded. From then on no node can go back to an older version.
+
+Example:
+  helio cluster upgraded")]
+pub struct ClusterUpgradedArguments {
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Without this command, a node counts as gone when it was down for as long as `helio cluster set` shows. If it comes back after all, \
+it is a full member again.
+
+Example:
+  helio cluster gone 3")]
+pub struct ClusterGoneArguments {
+    /// Id of a node that is down.
+    #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+    pub node: u64,
+    #[command(flatten)]
+    pub nodes: Nodes,
+}

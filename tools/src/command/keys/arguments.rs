@@ -1,0 +1,204 @@
+//! The command line of `helio keys`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use crate::authority::parse_host;
+use crate::connect::Nodes;
+
+#[derive(Subcommand, Debug)]
+pub enum KeysCommand {
+    /// Make the first keys of a cluster: for its nodes, and for an administrator
+    Init(KeysInitArguments),
+    /// Make keys for further nodes
+    Node(KeysNodeArguments),
+    /// Make a certificate with which `helio gateway` serves HTTPS
+    Gateway(KeysGatewayArguments),
+    /// Make a key for a client, and tell the cluster what it allows
+    Client(KeysClientArguments),
+    /// List the clients' keys
+    List(KeysListArguments),
+    /// Make keys worthless, at once
+    Revoke(KeysRevokeArguments),
+    /// Make all keys in a folder anew, before they expire
+    Renew(KeysRenewArguments),
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Nodes with keys encrypt all connections, and admit only those who have a key of the same cluster. Start all nodes of a cluster with \
+keys, or none.
+
+Examples, for three nodes:
+  helio keys init --nodes 3
+  helio keys init --nodes 3 --hosts 10.0.0.1,10.0.0.2,10.0.0.3,pictures.example")]
+pub struct KeysInitArguments {
+    /// How many nodes the cluster has. `helio keys node` makes keys for more.
+    #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
+    pub nodes: u64,
+    /// Names and addresses at which clients of HTTPS reach the nodes. Each node's certificate gets all of them.
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = parse_host)]
+    pub hosts: Vec<String>,
+    /// The folder for the keys.
+    #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
+    pub dir: PathBuf,
+    /// How long the keys are valid.
+    #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+    pub days: u32,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+A key that the folder has already is replaced. Copy the new file over the node's old one; it needs no restart.
+
+Examples:
+  helio keys node 4 5
+  helio keys node 1 --hosts 10.0.0.1,n1.example")]
+pub struct KeysNodeArguments {
+    /// The ids of the nodes.
+    #[arg(required = true, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
+    pub nodes: Vec<u64>,
+    /// Names and addresses at which clients of HTTPS reach them [default: those of the node's former key]
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = parse_host)]
+    pub hosts: Option<Vec<String>>,
+    /// The folder that `helio keys init` made.
+    #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
+    pub dir: PathBuf,
+    /// How long the keys are valid.
+    #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+    pub days: u32,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Clients that have a key of the cluster trust this certificate. It opens nothing in the cluster, and cannot pose as a node.
+
+Example:
+  helio keys gateway pictures.example 10.0.0.9")]
+pub struct KeysGatewayArguments {
+    /// Names and addresses at which clients reach the gateway. The first one names the file.
+    #[arg(required = true, value_name = "HOST", value_delimiter = ',', value_parser = parse_host)]
+    pub hosts: Vec<String>,
+    /// The folder that `helio keys init` made.
+    #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
+    pub dir: PathBuf,
+    /// How long the certificate is valid.
+    #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+    pub days: u32,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Without options, a client may send to everybody under its own name, and receive for that name. In patterns, * stands for any \
+characters. A client may have several keys: make a new one, give it to the client, then revoke the former one.
+
+Examples:
+  helio keys client camera-1 --send-to gallery
+  helio keys client gallery --receive gallery
+  helio keys client backup --receive '*' --days 90
+  helio keys client west --link              for another cluster, which uses it with `helio link add --access`")]
+pub struct KeysClientArguments {
+    /// Whose key it is.
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// It may send to these names.
+    #[arg(long, value_name = "PATTERN")]
+    pub send_to: Vec<String>,
+    /// It may send under these names [default: its own]
+    #[arg(long, value_name = "PATTERN")]
+    pub send_as: Vec<String>,
+    /// It may receive for these names.
+    #[arg(long, value_name = "PATTERN")]
+    pub receive: Vec<String>,
+    /// It is another cluster, which sends images of its clients.
+    #[arg(long, conflicts_with = "send_as")]
+    pub link: bool,
+    /// It may do everything.
+    #[arg(long)]
+    pub admin: bool,
+    /// How long the key is valid [default: until it is revoked]
+    #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=36500))]
+    pub days: Option<u32>,
+    /// The file for the key [default: NAME.pem]
+    #[arg(long, value_name = "FILE")]
+    pub out: Option<PathBuf>,
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  helio keys list --json | jq 'select(.name == \"camera-1\")'")]
+pub struct KeysListArguments {
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print one JSON object for each key.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Connections that use such a key are closed within a second.
+
+Examples:
+  helio keys revoke camera-1                 all keys of that client
+  helio keys revoke 5f1c09ab                 one key, by the beginning of its id in `helio keys list`
+  helio keys revoke --file node-3.pem        a node's or administrator's key, or a client's")]
+pub struct KeysRevokeArguments {
+    /// Names of clients, or ids of keys.
+    #[arg(value_name = "NAME|ID", required_unless_present = "file")]
+    pub keys: Vec<String>,
+    /// The key in this file.
+    #[arg(long, value_name = "FILE")]
+    pub file: Vec<PathBuf>,
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Copy the new files over the former ones: nodes and clients use them at once, without a restart.
+
+Example, in the folder where `helio keys init` was run:
+  helio keys renew
+
+To replace the authority, too, because somebody else may have its file, take three steps. Copy all files after each:
+  helio keys renew --authority add      everybody trusts the new authority
+  helio keys renew --authority use      it signs the keys
+  helio keys renew --authority drop     nobody trusts the former one")]
+pub struct KeysRenewArguments {
+    /// A step towards a new authority.
+    #[arg(long, value_name = "STEP")]
+    pub authority: Option<AuthorityStep>,
+    /// The folder that `helio keys init` made.
+    #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
+    pub dir: PathBuf,
+    /// How long the keys are valid.
+    #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+    pub days: u32,
+}
+
+/// See `helio keys renew`.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AuthorityStep {
+    /// Trust a new authority.
+    Add,
+    /// Let it sign.
+    Use,
+    /// Trust only that one.
+    Drop,
+}
+
+impl AuthorityStep {
+    /// As on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            AuthorityStep::Add => "add",
+            AuthorityStep::Use => "use",
+            AuthorityStep::Drop => "drop",
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The command line of `helio log`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::filter::FilterArguments;
+
+#[derive(Subcommand, Debug)]
+pub enum LogCommand {
+    /// Print all entries, or those that match the filters: segment, offset, term, index, kind, decoded record
+    Dump(Box<DumpArguments>),
+    /// Show entries and bytes by kind, bytes per Ready record, range of indexes, flush rounds
+    Stat(LogArguments),
+    /// Show what is damaged, why, and what the node will do at its next start
+    Verify(VerifyArguments),
+    /// Repair the files of a stopped node as the node itself would at its next start
+    Repair(RepairArguments),
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Makes the repairs that a node makes at its start, without starting it. It removes unfinished files, restores the length of \
+files that were cut off, and removes an unfinished last write and damaged entries from the log. The node gets lost entries \
+from the others when it runs. Damaged snapshots stay until the node has made new ones.
+
+Without --yes nothing is changed, and the exit code is that of `log verify`; with --yes it is 0. The command refuses a \
+directory that the node would refuse (14), and that of a running node (5).
+
+Examples:
+  helio log repair d1
+  helio log repair d1 --yes")]
+pub struct RepairArguments {
+    /// The data directory of a stopped node.
+    #[arg(value_name = "DIR")]
+    pub path: PathBuf,
+    /// Make the repairs. Without this flag they are only listed.
+    #[arg(long)]
+    pub yes: bool,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  helio log verify d1")]
+pub struct VerifyArguments {
+    /// The data directory of a stopped node, or a copy of it. Nothing is changed. While a node runs, its last write may
+    /// look unfinished. Checks everything that a start reads: marker, identity, vote, log, snapshots, headers and slot
+    /// tables of chunk files, but not the bytes of images.
+    #[arg(value_name = "DIR")]
+    pub path: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  helio log stat d1")]
+pub struct LogArguments {
+    /// A segment, the folder with the segments, or a data directory. While the node runs, the last entries may be missing.
+    #[arg(value_name = "FILE-or-DIR")]
+    pub path: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+An entry is shown if it matches every given filter. Damaged places are always shown, and so are entries of a newer version \
+that this program cannot decode. Nothing is changed.
+
+Entries are shown in the order in which they were written. After a change of leader, an entry may be replaced by a later one \
+with the same index: only the later one counts. An entry is committed if a later `commit` is at least its index.
+
+--follow needs the data directory (or its folder `log`) and continues with new segments until Ctrl-C. An entry is shown once \
+it is complete. If the node removes entries from its log to recover from damage, a line on standard error says where.
+
+Examples:
+  helio log dump d1 --kind ready,acked --since 2026-11-22T18:00:00Z
+  helio log dump d1 --image s4.1
+  helio log dump d1 --client gallery --follow --json")]
+pub struct DumpArguments {
+    /// A segment, the folder with the segments, or a data directory. While the node runs, the last entry may look
+    /// damaged, because it is just being written.
+    #[arg(value_name = "FILE-or-DIR")]
+    pub path: PathBuf,
+    #[command(flatten)]
+    pub filter: FilterArguments,
+    /// Keep showing what a running node writes, until interrupted or until nobody reads the output.
+    #[arg(long)]
+    pub follow: bool,
+    /// Print JSON, one object for each entry.
+    #[arg(long)]
+    pub json: bool,
+}

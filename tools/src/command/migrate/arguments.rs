@@ -1,0 +1,51 @@
+//! The command line of `helio migrate`.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+
+use crate::connect::Nodes;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Stop all nodes of the old cluster, and bring their data directories to one machine. A lost node may be left out. The command \
+registers every name in the new cluster, and sends every waiting image once, in order, with its sender and file name. It only reads \
+the directories. If it is interrupted, run it again. If the new cluster has keys, use an administrator's.
+
+Examples:
+  helio migrate old/d1 old/d2 old/d3 --dry-run
+  helio migrate old/d1 old/d2 old/d3 --nodes 10.0.0.1:7400")]
+pub struct MigrateArguments {
+    /// The data directories of the old nodes.
+    #[arg(required = true, value_name = "DIR")]
+    pub directories: Vec<PathBuf>,
+    /// Read and check every image, and send nothing. It needs no new cluster.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// The folder that records what was migrated [default: ~/.local/state/heliograph/migrations]
+    #[arg(long, value_name = "DIR")]
+    pub progress: Option<PathBuf>,
+    /// Also migrate into inboxes that have got other images already. The old images come after those.
+    #[arg(long)]
+    pub append: bool,
+    /// Migrate what can be found, although the directories are too few or too damaged to know every accepted image.
+    #[arg(long)]
+    pub incomplete: bool,
+    /// What to do with an image that may have arrived, if the command stops and asks for this.
+    #[arg(long, value_name = "WHAT")]
+    pub in_doubt: Option<InDoubt>,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print one JSON object for each image.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// `helio migrate --in-doubt`.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InDoubt {
+    /// The receiver does not have it.
+    Send,
+    /// The receiver has it.
+    Skip,
+}
