@@ -11,6 +11,11 @@
 //! the core), frames and bytes queued for a client (outbox). A client that breaks the protocol gets `Failure` and is
 //! closed; the node lives on.
 
+pub(crate) mod asking;
+pub(crate) mod guests;
+mod passing;
+mod uploads;
+
 use std::future;
 use std::rc::Rc;
 
@@ -28,14 +33,14 @@ use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::ring::core_of;
 use proto::versions::Version;
 
-use crate::buffers::{Dues, Filled};
+use self::guests::Guests;
+use self::passing::Passage;
+use self::uploads::{SharedBuffer, Upload};
+use crate::core::buffers::{Dues, Filled};
+use crate::core::voucher::Voucher;
 use crate::core::{Core, MeshItem};
-use crate::guests::Guests;
 use crate::keys::{caller, key_id};
 use crate::limits::{CLIENT_REST, SLOW_PULSE_BYTES};
-use crate::passing::Passage;
-use crate::uploads::{SharedBuffer, Upload};
-use crate::voucher::Voucher;
 
 /// On core 0: hands a new connection to the core it belongs to.
 pub(crate) async fn place(core: Rc<Core>, guests: Option<Guests>, accepted: Accepted) {
@@ -94,7 +99,7 @@ async fn refuse(core: Rc<Core>, accepted: Accepted, refusal: Refusal, text: &str
     let Ok(connection) = accepted.into_connection() else { return };
     let outbox = Outbox::new(OutboxLimits::CLIENT);
     // Cannot fail: the queue is empty.
-    let _ = core.outboxes.queue(&outbox, &failure(refusal, text), None);
+    let _ = core.replies.queue(&outbox, &failure(refusal, text), None);
     outbox.close();
     connection.serve(&outbox, future::pending()).await;
 }
@@ -159,14 +164,14 @@ struct Registered {
 
 impl Registered {
     fn new(core: &Rc<Core>, conn: ConnId, outbox: &Outbox, version: Version) -> Registered {
-        core.outboxes.add(conn, outbox, version);
+        core.replies.add(conn, outbox, version);
         Registered { core: core.clone(), conn }
     }
 }
 
 impl Drop for Registered {
     fn drop(&mut self) {
-        self.core.outboxes.remove(self.conn);
+        self.core.replies.remove(self.conn);
         self.core.inputs.push(Input::ClientClosed { conn: self.conn });
     }
 }
@@ -197,7 +202,7 @@ async fn read(
                 Ok(input) => {
                     // Only at the first request: after that, logic may have something to say on this connection.
                     if let Some((client, caller, version)) = passable.take()
-                        && core.outboxes.take_welcome(conn)
+                        && core.replies.take_welcome(conn)
                         && let Input::Client { message: first @ ClientRequest::OpenInbox { name, .. }, .. } = &input
                         && let Some(passage) = Box::pin(Passage::open(core, &client, name, (caller, version))).await
                     {
@@ -210,16 +215,16 @@ async fn read(
                         outbox.close();
                         return future::pending().await;
                     }
-                    match &input {
+                    if let Input::Client { message: ClientRequest::Peek { .. }, .. } = &input {
                         // One piece at a time: who does not read must not fill the memory.
-                        Input::Client { message: ClientRequest::Peek { .. }, .. } => outbox.drained_below(1).await,
-                        Input::Client { message: ClientRequest::Begin(begin), .. } if begin.resumes => {
-                            upload.offer(begin.image).await;
-                        }
-                        _ => {}
+                        outbox.drained_below(1).await;
+                    } else if let Input::Client { message: ClientRequest::Begin(begin), .. } = &input
+                        && begin.resumes
+                    {
+                        upload.offer(begin.image).await;
                     }
                     core.inputs.push_when_room(input).await;
-                    if core.outboxes.take_rest(conn) {
+                    if core.replies.take_rest(conn) {
                         sleep(CLIENT_REST).await;
                     }
                     continue;
@@ -234,7 +239,7 @@ async fn read(
         let (refusal, text) = breach;
         tracing::debug!(conn = conn.0, ?refusal, text, "a client broke the protocol");
         // Fails only if the client does not read its replies either.
-        let _ = core.outboxes.queue(outbox, &failure(refusal, &text), None);
+        let _ = core.replies.queue(outbox, &failure(refusal, &text), None);
         outbox.close();
         return future::pending().await;
     }
@@ -270,6 +275,6 @@ async fn grant(core: &Core, outbox: &Outbox, meter: &CreditMeter) -> ReadError {
         let credit = meter.grant().await;
         // An error needs no handling: with a full queue the next reply closes the connection, and a closed queue is
         // about to end.
-        let _ = core.outboxes.queue(outbox, &ClientReply::Credit { credit }, None);
+        let _ = core.replies.queue(outbox, &ClientReply::Credit { credit }, None);
     }
 }

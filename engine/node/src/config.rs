@@ -15,6 +15,8 @@
 //! peer = "127.0.0.1:7500"
 //! ```
 
+pub(crate) mod advertise;
+
 use std::collections::HashSet;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
@@ -31,7 +33,7 @@ pub const CLIENT_ADDRESS_DEFAULT: &str = "127.0.0.1:7400";
 /// Default address for peers.
 pub const PEER_ADDRESS_DEFAULT: &str = "127.0.0.1:7500";
 /// Largest default number of cores. Only core 0 runs the consensus group, and four cores outrun any
-/// one disk measured so far; each core costs memory for its buffers and one more link to every shard.
+/// one disk measured so far; each core costs memory for its buffers and one more connection to every shard.
 pub const CORES_DEFAULT_MAX: u16 = 4;
 /// Smallest segment of the log: smaller ones would roll over in the middle of one large batch.
 pub const SEGMENT_BYTES_MIN: u32 = 1 << 20;

@@ -1,7 +1,21 @@
-//! Everything that one core has: its queue of inputs, its buffers, connections, links and files.
+//! Everything that one core has: its queue of inputs, its buffers, connections and files.
 //!
 //! Tasks share it as `Rc<Core>`. No part of it is borrowed across an `.await`. What a task learns goes to the shard as
 //! an input.
+
+pub(crate) mod buffers;
+pub(crate) mod clock;
+pub(crate) mod ending;
+pub(crate) mod hanging;
+pub(crate) mod inputs;
+pub(crate) mod pools;
+pub(crate) mod queue;
+pub(crate) mod relays;
+pub(crate) mod replies;
+pub(crate) mod shares;
+pub(crate) mod slow_chunks;
+pub(crate) mod voucher;
+pub(crate) mod waiting;
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -19,21 +33,20 @@ use proto::ids::{Address, ClusterId, CoreId, Incarnation, LogIndex, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::PeerMessage;
 
-use crate::buffers::Buffers;
-use crate::clock::Clock;
-use crate::ending::Ending;
+use self::buffers::Buffers;
+use self::clock::Clock;
+use self::ending::Ending;
+use self::hanging::Writes;
+use self::inputs::Inputs;
+use self::pools::Pools;
+use self::queue::Queue;
+use self::relays::Relays;
+use self::replies::Replies;
+use self::shares::Shares;
+use self::slow_chunks::SlowChunks;
+use self::voucher::Voucher;
+use self::waiting::Waiting;
 use crate::error::NodeError;
-use crate::hanging::Writes;
-use crate::inputs::Inputs;
-use crate::members::Members;
-use crate::outboxes::Outboxes;
-use crate::pools::Pools;
-use crate::queue::Queue;
-use crate::relays::Relays;
-use crate::shares::Shares;
-use crate::slow_chunks::SlowChunks;
-use crate::voucher::Voucher;
-use crate::waiting::Waiting;
 
 /// What one core of a node sends to another.
 pub(crate) enum MeshItem {
@@ -43,8 +56,8 @@ pub(crate) enum MeshItem {
     Peer(PeerMessage),
     /// A client that asked to be served by that core, with the voucher of the node that has passed it on.
     Client(Box<Accepted>, ClientRequest, Option<Voucher>),
-    /// A peer's link to that core.
-    Link(Box<Accepted>),
+    /// A peer's connection to that core.
+    Connection(Box<Accepted>),
     /// From core 0: the cluster, and this node's incarnation.
     Cluster(ClusterId, Incarnation),
     /// From core 0: the address at which peers reach a node.
@@ -81,6 +94,17 @@ pub(crate) struct Belonging {
     pub(crate) incarnation: Incarnation,
 }
 
+/// The other nodes, as this core knows them.
+#[derive(Default)]
+pub(crate) struct Members {
+    /// Those whose connections are accepted.
+    pub(crate) accepted: Vec<NodeId>,
+    /// The newest one that logic was told.
+    pub(crate) view: Arc<View>,
+    /// Whether another node has opened a connection to this core since the start.
+    pub(crate) has_visitor: bool,
+}
+
 /// One core.
 pub(crate) struct Core {
     pub(crate) me: Address,
@@ -92,8 +116,8 @@ pub(crate) struct Core {
     pub(crate) inputs: Rc<Inputs>,
     pub(crate) buffers: Buffers,
     pub(crate) pools: Pools,
-    pub(crate) seat: MeshSeat<MeshItem>,
-    pub(crate) outboxes: Outboxes,
+    pub(crate) endpoint: MeshSeat<MeshItem>,
+    pub(crate) replies: Replies,
     pub(crate) relays: Relays,
     pub(crate) next_core: Cell<u16>, // on core 0: serves the next client that does not ask for a certain core
     pub(crate) peers: Peers,
@@ -101,7 +125,7 @@ pub(crate) struct Core {
     pub(crate) members: RefCell<Members>,
     pub(crate) belonging: Cell<Belonging>,
     pub(crate) belonging_changed: link::Event,
-    pub(crate) refused: RefCell<Vec<NodeId>>, // whose refused links were reported to the operator
+    pub(crate) refused: RefCell<Vec<NodeId>>, // whose refused connections were reported to the operator
     pub(crate) chunks: ChunkFiles,
     pub(crate) group: Option<GroupFiles>,
     pub(crate) revoked: RefCell<Vec<KeyId>>, // certificates that are not accepted, ascending
@@ -109,7 +133,7 @@ pub(crate) struct Core {
     pub(crate) slow: SlowChunks,
     /// With keys, all connections are encrypted.
     pub(crate) keys: Option<Keys>,
-    /// Connections of clients and links of peers that came over the mesh.
+    /// Connections of clients and peers that came over the mesh.
     pub(crate) connections: Tasks,
     /// Tasks that run as long as the core does.
     pub(crate) background: Tasks,
@@ -136,12 +160,12 @@ impl Core {
 
     /// Passes an item that must not be lost to another core.
     pub(crate) fn hand(&self, to: CoreId, item: MeshItem) {
-        if self.seat.send(to, item).is_err() && !self.ending.is_due() {
+        if self.endpoint.send(to, item).is_err() && !self.ending.is_due() {
             self.fail(format!("core {} no longer accepts messages; start the node again", to.0));
         }
     }
 
-    /// Whether links from that node are accepted.
+    /// Whether connections from that node are accepted.
     pub(crate) fn is_member(&self, node: NodeId) -> bool {
         self.members.borrow().accepted.contains(&node)
     }
@@ -175,7 +199,7 @@ impl Core {
         }
     }
 
-    /// Links whose certificate is among these end.
+    /// Connections whose certificate is among these end.
     pub(crate) fn set_revoked(&self, keys: Vec<KeyId>) {
         *self.revoked.borrow_mut() = keys;
         self.belonging_changed.notify();
@@ -186,7 +210,7 @@ impl Core {
         self.revoked.borrow().binary_search(key).is_ok()
     }
 
-    /// The cluster is now known, or the node has a new incarnation: every link is opened again with it.
+    /// The cluster is now known, or the node has a new incarnation: every connection is opened again with it.
     pub(crate) fn set_cluster(&self, cluster: ClusterId, incarnation: Incarnation) {
         let known = self.belonging.get();
         if known.cluster == cluster && known.incarnation == incarnation {

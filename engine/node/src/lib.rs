@@ -2,6 +2,19 @@
 //!
 //! One executor per core; each runs a shard loop that turns inputs into steps of `logic::shard::Shard` and carries out the
 //! effects. `run` blocks until the node is stopped or fails.
+//!
+//! Each part uses only those below it:
+//!
+//! ```text
+//! run        starts the cores, runs the loop of each, and ends them
+//! setup      checks a start, and finds the cluster that a node joins
+//! recovery   reads a data directory, also for `helio log`
+//! peers      connections of other nodes, and the route of a message
+//! clients    connections of clients
+//! relaying   sends images to other clusters
+//! storage    carries out disk operations
+//! core       what the tasks of one core share
+//! ```
 
 #![deny(
     clippy::print_stdout,
@@ -9,52 +22,26 @@
     reason = "they panic where nothing can be written, and end the node"
 )]
 
-mod advertise;
-mod asking;
-mod beginning;
-mod buffers;
 mod clients;
-mod clock;
 pub mod config;
 mod core;
-mod disk_ops;
-mod effects;
-mod ending;
-pub mod error;
-pub mod forecast;
-mod guests;
-mod hanging;
-mod inputs;
-mod join;
+mod error;
 pub mod keys;
-pub mod limits;
-mod links;
-mod members;
-mod mesh;
-mod outboxes;
-mod passing;
-mod pools;
-mod queue;
-mod rejoin;
+mod limits;
+mod peers;
+mod recovery;
 mod relaying;
-mod relays;
-pub mod repair;
-mod route;
-pub mod run;
-mod shard_loop;
-mod shares;
-mod slow_chunks;
-mod snapshots;
-mod start;
-pub mod stop;
-mod uploads;
-mod voucher;
-mod waiting;
+mod run;
+mod setup;
+mod stop;
+mod storage;
 
-pub use beginning::is_new;
+pub use clients::guests::Guests;
 pub use config::{ConfigError, FlushChoice, MemberConfig, NodeConfig};
 pub use error::{ErrorKind, NodeError};
-pub use forecast::{Forecast, forecast};
-pub use guests::Guests;
+pub use recovery::forecast::{Forecast, forecast};
+pub use recovery::repair;
 pub use run::{Listeners, run, run_beside, run_with};
+pub use setup::beginning::is_new;
+pub use setup::obstacles::obstacles;
 pub use stop::StopHandle;

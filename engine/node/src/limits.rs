@@ -32,10 +32,10 @@ pub const SLOW_CHUNKS_MAX: usize = 1024;
 pub const CUT_CHUNK_US: u64 = 600_000_000;
 /// Longest wait for an older connection to give up a chunk that its client continues on a new one.
 pub const TAKE_OVER: Duration = Duration::from_secs(1);
-/// Maximum bytes of chunks of one lane on one core. At this limit the core stops reading from its links. The full
-/// credit of two links fits; further bytes wait in their sockets.
+/// Maximum bytes of chunks of one lane on one core. At this limit the core stops reading from its connections. The full
+/// credit of two connections fits; further bytes wait in their sockets.
 pub const LANE_BUFFER_BYTES: u64 = 2 * LANE_CREDIT_BYTES + (2 << 20);
-/// Maximum bytes that wait for room in the queue of one link. Bytes from clients and links are already limited by their
+/// Maximum bytes that wait for room in the queue of one connection. Bytes from clients and peers are already limited by their
 /// buffers; this limits the bytes that logic read from the disk to send them again.
 pub const WAITING_BYTES_MAX: u64 = 256 << 20;
 /// Maximum messages that wait for room in the queue of one link: as many small chunks as fit into the buffers of a lane.
@@ -56,9 +56,9 @@ pub const CANCEL_TURNS: usize = 3;
 pub const BIND_PATIENCE: Duration = Duration::from_secs(1);
 /// Pause between two tries to bind.
 pub const BIND_PAUSE: Duration = Duration::from_millis(20);
-/// Maximum links to this node: each core of every other node may have one for each lane and core.
+/// Maximum connections to this node: each core of every other node may have one for each lane and core.
 pub const PEER_CONNECTIONS_MAX: u64 = 1 << 18;
-/// Maximum nodes whose refused links are reported as warnings. Others appear only in the debug log.
+/// Maximum nodes whose refused connections are reported as warnings. Others appear only in the debug log.
 pub const REFUSALS_TOLD_MAX: usize = 64;
 /// Time between two looks at a disk that hangs.
 pub const HANG_LOOK: Duration = Duration::from_millis(20);

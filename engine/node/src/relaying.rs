@@ -27,20 +27,20 @@ use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::links::Relay;
 
 use crate::core::Core;
+use crate::core::relays::{Endpoint, Heard};
 use crate::limits::{RELAY_CONNECT, RELAY_REPORT_US, RELAY_WAIT};
-use crate::relays::{Heard, Seat};
 
 /// `Effect::Relays`: starts those that are new, and ends those that are not wanted any more.
 pub(crate) fn run(core: &Rc<Core>, wanted: Vec<Relay>) {
-    for (relay, seat) in core.relays.change(wanted) {
-        core.attend("relay", attend(core.clone(), seat, relay));
+    for (relay, endpoint) in core.relays.change(wanted) {
+        core.attend("relay", attend(core.clone(), endpoint, relay));
     }
 }
 
 /// A relay with its connections.
 struct Running {
     core: Rc<Core>,
-    seat: Rc<Seat>,
+    endpoint: Rc<Endpoint>,
     access: Arc<str>, // the key file for the other cluster, or empty
     session: RelaySession,
     home: Option<ConnId>,
@@ -57,14 +57,14 @@ pub(crate) fn close(core: &Core, conn: ConnId) {
     }
 }
 
-async fn attend(core: Rc<Core>, seat: Rc<Seat>, relay: Relay) {
+async fn attend(core: Rc<Core>, endpoint: Rc<Endpoint>, relay: Relay) {
     let seed = getrandom::u64().unwrap_or_else(|_| core.clock.now().mono_us);
     let access: Arc<str> = relay.link.access.as_str().into();
     let session = RelaySession::new(relay, seed);
     let (told, tell_us) = (session.status(), u64::MAX);
     let mut relay = Running {
         core,
-        seat: seat.clone(),
+        endpoint: endpoint.clone(),
         access,
         session,
         home: None,
@@ -74,12 +74,12 @@ async fn attend(core: Rc<Core>, seat: Rc<Seat>, relay: Relay) {
         tell_us,
     };
     relay.step(RelayInput::Tick, None);
-    while !seat.is_over.get() {
+    while !endpoint.is_over.get() {
         let now_us = relay.core.clock.now().mono_us;
         relay.report(now_us);
         let wait_us = relay.session.wake_at().min(relay.tell_us).saturating_sub(now_us);
         let wait = Duration::from_micros(wait_us).clamp(RELAY_WAIT.0, RELAY_WAIT.1);
-        let heard = within(wait, seat.heard.next()).await;
+        let heard = within(wait, endpoint.heard.next()).await;
         match heard {
             None => relay.step(RelayInput::Tick, None),
             Some(Heard::Home(conn, reply, body)) if relay.home == Some(conn) => {
@@ -111,7 +111,9 @@ impl Running {
                     self.there = Some((link, outbox.clone()));
                     let hello = hello(target, cluster);
                     let access = self.access.clone();
-                    self.core.connections.spawn("link", carry(self.seat.clone(), outbox, link, address, access, hello));
+                    self.core
+                        .connections
+                        .spawn("link", carry(self.endpoint.clone(), outbox, link, address, access, hello));
                 }
                 Action::Close { link } => {
                     let closed = self.there.take_if(|(open, _)| *open == link);
@@ -151,7 +153,7 @@ impl Running {
     }
 
     fn open_home(&mut self) {
-        let conn = self.core.relays.open(&self.seat);
+        let conn = self.core.relays.open(&self.endpoint);
         let hello = hello(Target::Core(self.core.me.core), ClusterId::UNKNOWN);
         self.core.inputs.push(Input::ClientOpened { conn, hello, caller: Caller::Anyone });
         self.home = Some(conn);
@@ -177,14 +179,14 @@ impl Running {
 
 /// Connects to the other cluster, and passes on what it says until the connection ends.
 async fn carry(
-    seat: Rc<Seat>,
+    endpoint: Rc<Endpoint>,
     outbox: Outbox,
     link: LinkId,
     address: String,
     access: Arc<str>,
     mut hello: ClientRequest,
 ) {
-    let tell = |input| seat.heard.push(Heard::Link(input));
+    let tell = |input| endpoint.heard.push(Heard::Link(input));
     let unreachable = |text| LinkInput::ConnectFailed { link, failure: ConnectFailure::Unreachable { text } };
     let expected = match expected(&access, &mut hello) {
         Ok(expected) => expected,

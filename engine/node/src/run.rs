@@ -1,5 +1,11 @@
 //! Starts a node, keeps it running, and ends all of it.
 
+mod effects;
+mod mesh;
+mod missing;
+mod shard_loop;
+mod start;
+
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, mpsc};
@@ -11,24 +17,22 @@ use disk::descriptors::{self, Connections};
 use disk::log_device::FlushMethod;
 use disk::machine::{self, Severity};
 use executor::JoinHandle;
-use link::{Bound, Keys, ListenError, mesh};
+use link::{Bound, Keys, ListenError};
 
 use logic::seam::start::{Beginning, InitialMember, ShardConfig};
 use proto::ids::{Address, CoreId, NodeId};
 use proto::versions::Version;
 
-use crate::beginning;
-use crate::clock::Clock;
+use self::start::{CoreListeners, CoreStart, run_core};
+use crate::clients::guests::Guests;
 use crate::config::{FlushChoice, NodeConfig, resolve};
-use crate::ending::Ending;
+use crate::core::clock::Clock;
+use crate::core::ending::Ending;
+use crate::core::hanging::Writes;
 use crate::error::NodeError;
-use crate::guests::Guests;
-use crate::hanging::Writes;
-use crate::join;
 use crate::keys::KeyFile;
 use crate::limits::{BIND_PATIENCE, BIND_PAUSE, END_PATIENCE, PEER_CONNECTIONS_MAX, STOP_SECONDS_MAX, WATCH_INTERVAL};
-use crate::rejoin;
-use crate::start::{CoreListeners, CoreStart, run_core};
+use crate::setup::{beginning, join, rejoin};
 use crate::stop::StopHandle;
 
 /// The two listening sockets of a node, bound but not yet accepting.
@@ -197,9 +201,9 @@ fn start_cores(
         peers_max: usize::try_from(connections.peers).unwrap_or(usize::MAX),
     });
     let (mut threads, mut goes) = (Vec::new(), Vec::new());
-    let seats = mesh(cores);
-    join::seek_later(config, &seats[0]);
-    for (seat, core) in seats.into_iter().zip(0..) {
+    let endpoints = link::mesh(cores);
+    join::seek_later(config, &endpoints[0]);
+    for (endpoint, core) in endpoints.into_iter().zip(0..) {
         let (go_sender, go) = mpsc::channel();
         let core_start = CoreStart {
             config: shard_config(config, core, cores)?,
@@ -209,7 +213,7 @@ fn start_cores(
             clock,
             writes: writes.clone(),
             ending: ending.clone(),
-            seat,
+            endpoint,
             start,
             own_peer_address: own_peer_address.clone(),
             listeners: listeners.take(),

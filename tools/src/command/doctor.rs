@@ -64,7 +64,7 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
         findings.extend(check_directory(data));
     }
     if file.is_some() {
-        findings.extend(node::forecast::obstacles(&config));
+        findings.extend(node::obstacles(&config));
         let keys = [&config.key, &config.https_cert, &config.https_key];
         findings.extend(keys.into_iter().filter_map(|path| check_key_reader(&config, path)));
         findings.extend(check_http(&config));

@@ -22,9 +22,9 @@ use proto::ids::ImageId;
 use proto::limits::PROTOCOL_VERSION_KEPT;
 
 use crate::core::Core;
+use crate::core::shares::Share;
+use crate::core::slow_chunks::{Slow, State};
 use crate::limits::TAKE_OVER;
-use crate::shares::Share;
-use crate::slow_chunks::{Slow, State};
 
 /// A buffer that counts as part of a share until its bytes are on disk.
 pub(crate) struct SharedBuffer {
@@ -76,7 +76,7 @@ impl<'a> Upload<'a> {
         if self.can_omit
             && let Some(kept) = self.take_over(image).await
         {
-            self.core.outboxes.offer(self.outbox, kept);
+            self.core.replies.offer(self.outbox, kept);
         }
     }
 

@@ -20,7 +20,7 @@ const FIRST: Duration = Duration::from_secs(3);
 /// Time between two reminders.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// The nodes to which core 0 had a link when it last tried.
+/// The nodes to which core 0 had a connection when it last tried.
 pub(super) type Reached = Rc<RefCell<BTreeSet<NodeId>>>;
 
 /// On core 0: reports until the node waits for no other.
@@ -29,7 +29,7 @@ pub(super) async fn tell(core: Rc<Core>, members: Vec<InitialMember>, reached: R
     zip(tell_missing(&core, &members, &reached, is_admitted), tell_unreached(&core, own, &reached)).await;
 }
 
-/// Nodes answer over links of their own. So a node that reaches others and is never dialled has most likely given a wrong address.
+/// Nodes answer over connections of their own. So a node that reaches others and is never dialled has most likely given a wrong address.
 async fn tell_unreached(core: &Core, address: &str, reached: &Reached) {
     let has_visitor = || core.members.borrow().has_visitor;
     while !has_visitor() {
@@ -63,7 +63,7 @@ async fn tell_missing(core: &Core, members: &[InitialMember], reached: &Reached,
 
 /// What the node waits for, if anything: before the cluster is formed, all initial members; after that, another voter.
 ///
-/// A follower has a link only to its leader. So a link to one other voter may be enough, but no link never is.
+/// A follower has a connection only to its leader. So a connection to one other voter may be enough, but no connection never is.
 fn words(members: &[InitialMember], own: NodeId, reached: &BTreeSet<NodeId>, is_formed: bool) -> Option<String> {
     let voters = voters_of(&members.iter().map(|member| member.node).collect::<Vec<_>>());
     let others = || members.iter().filter(|member| member.node != own && (!is_formed || voters.contains(&member.node)));
@@ -127,7 +127,7 @@ mod tests {
         check(3, &[], true, Some(&format!("waiting for a majority: no other voter is reached: {both}")));
         check(3, &[3], true, None);
         check(1, &[], true, None);
-        // Nodes 8 and 9 do not vote. In a large cluster, a follower may have a link only to its leader.
+        // Nodes 8 and 9 do not vote. In a large cluster, a follower may have a connection only to its leader.
         check(9, &[8, 9], true, Some("no other voter is reached: n2 at h2:2, n3 at h3:2, n4 at h4:2"));
         check(9, &[4], true, None);
     }

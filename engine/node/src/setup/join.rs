@@ -14,12 +14,13 @@ use proto::frame::FrameLimits;
 use proto::ids::{ClusterId, CoreId, NodeId, RequestId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 
-use crate::config::{CLIENT_ADDRESS_DEFAULT, MemberConfig, NodeConfig, PEER_ADDRESS_DEFAULT};
+use crate::clients::asking;
+use crate::config::{CLIENT_ADDRESS_DEFAULT, MemberConfig, NodeConfig, PEER_ADDRESS_DEFAULT, advertise};
 use crate::core::{Core, MeshItem};
 use crate::error::NodeError;
 use crate::limits::{SEEK_INTERVAL, SEEK_PATIENCE};
+use crate::setup::beginning;
 use crate::stop::StopHandle;
-use crate::{advertise, asking, beginning};
 
 /// How long the cluster may take to answer. A service manager starts the node again after that.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -81,10 +82,10 @@ pub(crate) fn find_cluster(config: &mut NodeConfig, stop: &StopHandle) -> Result
 }
 
 /// Has core 0 `seek` once it runs, if the configuration names a node to ask.
-pub(crate) fn seek_later(config: &NodeConfig, seat: &MeshSeat<MeshItem>) {
+pub(crate) fn seek_later(config: &NodeConfig, endpoint: &MeshSeat<MeshItem>) {
     if !config.join.is_empty() {
         // Cannot fail: nothing was sent yet.
-        let _ = seat.send(CoreId(0), MeshItem::Seek(config.join.clone()));
+        let _ = endpoint.send(CoreId(0), MeshItem::Seek(config.join.clone()));
     }
 }
 

@@ -31,11 +31,11 @@ use proto::links::is_outbox;
 use proto::tunnel::{has_name, name_of_node};
 use proto::versions::Version;
 
-use crate::asking;
+use crate::clients::asking;
 use crate::core::Core;
+use crate::core::voucher::Voucher;
 use crate::keys::key_id;
 use crate::limits::{PASS_CONNECT, PASS_LOOK, PASS_STALL};
-use crate::voucher::Voucher;
 
 impl Voucher {
     /// The voucher in the hello of a connection to the port for peers, if there is one and it can be believed.

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use logic::seam::io::Effect;
 use proto::ids::CoreId;
 
-use crate::buffers::Use;
+use crate::core::buffers::Use;
+use crate::core::relays::Relays;
 use crate::core::{Core, MeshItem, SmallWrite, SnapshotChange};
-use crate::disk_ops::group;
-use crate::relays::Relays;
-use crate::{disk_ops, relaying, route, snapshots};
+use crate::peers::route;
+use crate::relaying;
+use crate::storage::{self, group, snapshots};
 
 /// Carries out and removes all of `effects`. If one of them is fatal, none is carried out: the others could confirm
 /// something that depends on what failed.
@@ -38,12 +39,12 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect) {
             if Relays::has(conn) {
                 core.relays.tell(conn, message, body)
             } else {
-                core.outboxes.send(conn, message, body)
+                core.replies.send(conn, message, body)
             }
         }
         Effect::ClientClose { conn } if Relays::has(conn) => relaying::close(core, conn),
-        Effect::ClientClose { conn } => core.outboxes.close(conn),
-        Effect::ClientRest { conn } => core.outboxes.rest(conn),
+        Effect::ClientClose { conn } => core.replies.close(conn),
+        Effect::ClientRest { conn } => core.replies.rest(conn),
         Effect::Relays { relays } => relaying::run(core, relays),
         Effect::Send { to, lane, message, body } => route::send(core, to, lane, message, body),
         Effect::Tell { core: to, note } => route::tell(core, to, note),
@@ -53,17 +54,15 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect) {
             core.waiting.forget(node);
             core.peers.hang_up(node);
         }
-        Effect::ChunkWrite { ticket, extent, chunks } => disk_ops::chunk_write(core, ticket, extent, chunks),
-        Effect::ChunkRead { ticket, extent, length } => disk_ops::chunk_read(core, ticket, extent, length),
-        Effect::FileCreate { file } => disk_ops::file_create(core, file),
-        Effect::FileOpen { file, signature } => disk_ops::file_open(core, file, signature),
-        Effect::FileClose { file, signature, table } => disk_ops::file_close(core, file, signature, table),
-        Effect::LogFlush { ticket, drop_from, writes } => disk_ops::log_flush(core, ticket, drop_from, writes),
-        Effect::SegmentPrepare { segment, header } => disk_ops::segment_prepare(core, segment, header),
-        Effect::LogRead { ticket, segment, offset, length } => {
-            disk_ops::log_read(core, ticket, segment, offset, length)
-        }
-        Effect::SegmentsRetire { end } => disk_ops::segments_retire(core, end),
+        Effect::ChunkWrite { ticket, extent, chunks } => storage::chunk_write(core, ticket, extent, chunks),
+        Effect::ChunkRead { ticket, extent, length } => storage::chunk_read(core, ticket, extent, length),
+        Effect::FileCreate { file } => storage::file_create(core, file),
+        Effect::FileOpen { file, signature } => storage::file_open(core, file, signature),
+        Effect::FileClose { file, signature, table } => storage::file_close(core, file, signature, table),
+        Effect::LogFlush { ticket, drop_from, writes } => storage::log_flush(core, ticket, drop_from, writes),
+        Effect::SegmentPrepare { segment, header } => storage::segment_prepare(core, segment, header),
+        Effect::LogRead { ticket, segment, offset, length } => storage::log_read(core, ticket, segment, offset, length),
+        Effect::SegmentsRetire { end } => storage::segments_retire(core, end),
         Effect::SnapshotWrite { ticket, index, offset, bytes } => {
             group(core).snapshot_changes.push(SnapshotChange::Write { ticket, index, offset, bytes });
         }
@@ -94,7 +93,7 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect) {
     }
 }
 
-/// Tells the other cores what core 0 learned about the cluster, since their links need it, too.
+/// Tells the other cores what core 0 learned about the cluster, since their connections need it, too.
 fn tell_others(core: &Core, item: impl Fn() -> MeshItem) {
     if core.me.core == CoreId(0) {
         (1..core.cores).for_each(|other| core.hand(CoreId(other), item()));

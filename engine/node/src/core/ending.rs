@@ -28,7 +28,7 @@ impl Ending {
         self.ours.is_stopped()
     }
 
-    /// Whether its owner wants it to end. Core 0 sees to that, so that a leader can hand leadership over.
+    /// Whether its owner wants it to end. Core 0 ends it, so that a leader can hand leadership over.
     pub(crate) fn is_asked(&self) -> bool {
         self.asked.is_stopped()
     }

@@ -1,4 +1,4 @@
-//! The replies under way to the clients of one core: an outbox for each open connection.
+//! The replies under way to the clients of one core: a send queue for each open connection.
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
@@ -13,14 +13,14 @@ use proto::versions::Version;
 
 /// The client connections of one core that logic knows.
 #[derive(Default)]
-pub(crate) struct Outboxes {
+pub(crate) struct Replies {
     open: RefCell<HashMap<ConnId, (Outbox, Version)>>, // with the protocol of the client
     resting: RefCell<BTreeSet<ConnId>>,                // from which nothing is read for a moment
     welcomed: RefCell<BTreeSet<ConnId>>,               // by logic, and they have not asked for anything yet
     encoder: RefCell<Encoder>,
 }
 
-impl Outboxes {
+impl Replies {
     pub(crate) fn add(&self, conn: ConnId, outbox: &Outbox, version: Version) {
         let before = self.open.borrow_mut().insert(conn, (outbox.clone(), version));
         assert!(before.is_none(), "{conn:?} was added twice");
@@ -47,7 +47,7 @@ impl Outboxes {
         }
     }
 
-    /// Puts a reply into an outbox, whether or not logic knows the connection. The client must know its kind and codes.
+    /// Puts a reply into a send queue, whether or not logic knows the connection. The client must know its kind and codes.
     pub(crate) fn queue(&self, outbox: &Outbox, reply: &ClientReply, body: Option<OutBody>) -> Result<(), SendError> {
         let body_bytes = body.as_ref().map_or(0, |body| body.length() as usize);
         outbox.try_send(body, |out| encode_client_reply(&mut self.encoder.borrow_mut(), reply, body_bytes, out))

@@ -13,7 +13,7 @@ use proto::ids::CoreId;
 
 use crate::config::SEGMENT_BYTES_DEFAULT;
 use crate::error::NodeError;
-use crate::start::GroupFound;
+use crate::recovery::found::GroupFound;
 
 /// Describes what a start would change in the files of `path`, in order. Changes nothing. Fails if a process uses them,
 /// or if the start would refuse. Blocking.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use logic::seam::limits::DISK_HANGS_US;
 
-use crate::clock::Clock;
+use crate::core::clock::Clock;
 
 /// The writes of all cores of a node.
 #[derive(Clone, Debug)]
@@ -69,7 +69,7 @@ mod tests {
     use logic::seam::limits::DISK_HANGS_US;
 
     use super::Writes;
-    use crate::clock::Clock;
+    use crate::core::clock::Clock;
 
     #[test]
     fn disk_hangs_when_writes_are_under_way_and_none_ends() {

@@ -1,6 +1,6 @@
-//! Messages that wait for room in the queue of a link that carries bytes.
+//! Messages that wait for room in the queue of a connection that carries bytes.
 //!
-//! A link accepts a limited number of bytes. Further messages wait here, in order, until the link has room again. Their
+//! A connection accepts a limited number of bytes. Further messages wait here, in order, until the connection has room again. Their
 //! bytes are in memory anyway: the buffers keep the credit of their senders, so a slow node slows down its senders and
 //! loses nothing. Messages for a node that cannot be reached are dropped.
 
@@ -14,7 +14,7 @@ use proto::peer::{Lane, PeerMessage};
 
 use crate::limits::{WAITING_BYTES_MAX, WAITING_MESSAGES_MAX};
 
-/// Identifies a link.
+/// Identifies a connection.
 pub(crate) type LinkKey = (Address, Lane);
 
 /// A message that waits.
@@ -29,7 +29,7 @@ impl Held {
     }
 }
 
-/// The waiting messages for all links of one core.
+/// The waiting messages for all connections of one core.
 #[derive(Default)]
 pub(crate) struct Waiting {
     queues: RefCell<HashMap<LinkKey, Queue>>, // none of them empty
@@ -44,15 +44,15 @@ struct Queue {
 }
 
 impl Waiting {
-    /// Whether a message waits for that link. If so, later messages must wait, too.
-    pub(crate) fn is_waiting(&self, link: LinkKey) -> bool {
-        self.queues.borrow().contains_key(&link)
+    /// Whether a message waits for that connection. If so, later messages must wait, too.
+    pub(crate) fn is_waiting(&self, connection: LinkKey) -> bool {
+        self.queues.borrow().contains_key(&connection)
     }
 
     /// Queues a message. `false`: too many wait already, and it is dropped.
-    pub(crate) fn hold(&self, link: LinkKey, held: Held) -> bool {
+    pub(crate) fn hold(&self, connection: LinkKey, held: Held) -> bool {
         let mut queues = self.queues.borrow_mut();
-        let queue = queues.entry(link).or_default();
+        let queue = queues.entry(connection).or_default();
         let is_full = queue.messages.len() >= WAITING_MESSAGES_MAX || queue.bytes >= WAITING_BYTES_MAX;
         if !is_full {
             queue.bytes += held.bytes();
@@ -61,23 +61,23 @@ impl Waiting {
         !is_full
     }
 
-    /// The link has room again.
-    pub(crate) fn on_room(&self, link: LinkKey) {
-        self.roomy.borrow_mut().push_back(link);
+    /// The connection has room again.
+    pub(crate) fn on_room(&self, connection: LinkKey) {
+        self.roomy.borrow_mut().push_back(connection);
         self.changed.notify();
     }
 
-    /// Waits for a link to have room again.
+    /// Waits for a connection to have room again.
     pub(crate) async fn roomy(&self) -> LinkKey {
         self.changed.until(|| self.roomy.borrow_mut().pop_front()).await
     }
 
-    /// Passes the messages that wait for a link to `send`, in order, until `send` returns one.
-    pub(crate) fn release(&self, link: LinkKey, mut send: impl FnMut(Held) -> Option<Held>) {
-        while let Some(held) = self.pop(link) {
+    /// Passes the messages that wait for a connection to `send`, in order, until `send` returns one.
+    pub(crate) fn release(&self, connection: LinkKey, mut send: impl FnMut(Held) -> Option<Held>) {
+        while let Some(held) = self.pop(connection) {
             if let Some(refused) = send(held) {
                 let mut queues = self.queues.borrow_mut();
-                let queue = queues.entry(link).or_default();
+                let queue = queues.entry(connection).or_default();
                 queue.bytes += refused.bytes();
                 queue.messages.push_front(refused);
                 return;
@@ -85,14 +85,14 @@ impl Waiting {
         }
     }
 
-    fn pop(&self, link: LinkKey) -> Option<Held> {
+    fn pop(&self, connection: LinkKey) -> Option<Held> {
         let mut queues = self.queues.borrow_mut();
-        let queue = queues.get_mut(&link)?;
+        let queue = queues.get_mut(&connection)?;
         let held = queue.messages.pop_front().expect("a queue is never empty");
         queue.bytes -= held.bytes();
         if queue.messages.is_empty() {
             assert_eq!(queue.bytes, 0, "an empty queue has no bytes");
-            queues.remove(&link);
+            queues.remove(&connection);
         }
         Some(held)
     }
@@ -101,8 +101,8 @@ impl Waiting {
     pub(crate) fn forget(&self, node: NodeId) {
         let gone: Vec<Queue> = {
             let mut queues = self.queues.borrow_mut();
-            let links: Vec<LinkKey> = queues.keys().copied().filter(|(to, _)| to.node == node).collect();
-            links.iter().filter_map(|link| queues.remove(link)).collect()
+            let connections: Vec<LinkKey> = queues.keys().copied().filter(|(to, _)| to.node == node).collect();
+            connections.iter().filter_map(|connection| queues.remove(connection)).collect()
         };
         // Dropped after the borrow has ended, since freed buffers wake tasks that wait for memory.
         drop(gone);
@@ -123,7 +123,7 @@ mod tests {
     use super::{Held, Waiting};
     use crate::limits::WAITING_MESSAGES_MAX;
 
-    fn link(node: u64) -> (Address, Lane) {
+    fn connection(node: u64) -> (Address, Lane) {
         (Address { node: NodeId(node), core: CoreId(0) }, Lane::Fetch)
     }
 
@@ -142,34 +142,34 @@ mod tests {
     #[test]
     fn messages_are_sent_in_order_and_a_refused_one_stays_first() {
         let waiting = Waiting::default();
-        assert!(!waiting.is_waiting(link(2)));
-        (1..=5).for_each(|number| assert!(waiting.hold(link(2), numbered(number))));
+        assert!(!waiting.is_waiting(connection(2)));
+        (1..=5).for_each(|number| assert!(waiting.hold(connection(2), numbered(number))));
         let mut sent = Vec::new();
-        waiting.release(link(2), |held| {
+        waiting.release(connection(2), |held| {
             if number(&held) == 3 {
                 return Some(held);
             }
             sent.push(number(&held));
             None
         });
-        assert!(waiting.is_waiting(link(2)));
-        waiting.release(link(2), |held| {
+        assert!(waiting.is_waiting(connection(2)));
+        waiting.release(connection(2), |held| {
             sent.push(number(&held));
             None
         });
         assert_eq!(sent, [1, 2, 3, 4, 5]);
-        assert!(!waiting.is_waiting(link(2)));
+        assert!(!waiting.is_waiting(connection(2)));
     }
 
     #[test]
     fn waiting_messages_are_bounded_and_dropped_with_their_node() {
         let waiting = Waiting::default();
         for count in 0..WAITING_MESSAGES_MAX {
-            assert!(waiting.hold(link(2), numbered(count as u64)));
+            assert!(waiting.hold(connection(2), numbered(count as u64)));
         }
-        assert!(!waiting.hold(link(2), numbered(0)), "one more than the bound");
-        assert!(waiting.hold(link(3), numbered(0)), "another link has a bound of its own");
+        assert!(!waiting.hold(connection(2), numbered(0)), "one more than the bound");
+        assert!(waiting.hold(connection(3), numbered(0)), "another connection has a bound of its own");
         waiting.forget(NodeId(2));
-        assert!(!waiting.is_waiting(link(2)) && waiting.is_waiting(link(3)));
+        assert!(!waiting.is_waiting(connection(2)) && waiting.is_waiting(connection(3)));
     }
 }

@@ -6,7 +6,7 @@ use logic::seam::io::{Input, Ticket};
 use proto::ids::LogIndex;
 
 use crate::core::{Core, SnapshotChange};
-use crate::disk_ops::{fatal, group};
+use crate::storage::{fatal, group};
 
 /// `Effect::SnapshotRead`.
 pub(crate) fn read(core: &Rc<Core>, ticket: Ticket, (index, offset, length): (LogIndex, u64, u32)) {

@@ -1,8 +1,10 @@
-//! Links that other shards opened: checks their handshake, and passes their messages to this core's logic.
+//! Connections that other shards opened: checks their handshake, and passes their messages to this core's logic.
 //!
-//! A link is accepted if it is for this node and an existing core, and comes from a member of the same cluster. Until
-//! both sides know their cluster, only `Bootstrap` messages pass. Once this node's cluster becomes known, older links
+//! A connection is accepted if it is for this node and an existing core, and comes from a member of the same cluster. Until
+//! both sides know their cluster, only `Bootstrap` messages pass. Once this node's cluster becomes known, older connections
 //! end, and the other side opens them again.
+
+pub(crate) mod route;
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -20,12 +22,13 @@ use proto::peer::{Lane, PeerHello, PeerMessage, PeerWelcome};
 use proto::tunnel::{has_name, name_of_node};
 use proto::versions::Version;
 
+use crate::clients;
+use crate::core::pools;
 use crate::core::{Core, MeshItem};
 use crate::keys::key_id;
 use crate::limits::REFUSALS_TOLD_MAX;
-use crate::{clients, pools};
 
-/// On core 0: passes a new link to the core that it asks for.
+/// On core 0: passes a new connection to the core that it asks for.
 pub(crate) async fn place(core: Rc<Core>, accepted: Accepted) {
     if let Ok(hello) = decode_client_request(&accepted.header, &accepted.meta) {
         return clients::place_passed(core, accepted, hello).await;
@@ -34,15 +37,15 @@ pub(crate) async fn place(core: Rc<Core>, accepted: Accepted) {
         Ok(hello) => hello.target.core,
         Err(error) => return tracing::debug!(peer = %accepted.peer, %error, "closed a connection that is not a link"),
     };
-    // If the core does not exist, the check here refuses the link.
+    // If the core does not exist, the check here refuses the connection.
     if to == core.me.core || to.0 >= core.cores {
         serve(core, accepted).await;
     } else {
-        core.hand(to, MeshItem::Link(Box::new(accepted)));
+        core.hand(to, MeshItem::Connection(Box::new(accepted)));
     }
 }
 
-/// Serves a link on its core until it ends.
+/// Serves a connection on its core until it ends.
 pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
     let peer = accepted.peer;
     let ours = core.belonging.get().cluster;
@@ -106,7 +109,7 @@ fn announced(address: &str, peer: SocketAddr) -> String {
     }
 }
 
-/// Whether this is the first refusal of that node's link. The node tries again and again, and so may anyone.
+/// Whether this is the first refusal of that node's connection. The node tries again and again, and so may anyone.
 fn is_news(core: &Core, node: NodeId) -> bool {
     let mut refused = core.refused.borrow_mut();
     let is_news = !refused.contains(&node) && refused.len() < REFUSALS_TOLD_MAX;
@@ -118,7 +121,7 @@ fn is_news(core: &Core, node: NodeId) -> bool {
 
 async fn take(core: &Core, received: LinkMessage<ChunkBuffer>, only_bootstrap: bool) {
     let LinkMessage { from, incarnation, link, message, body } = received;
-    // A newcomer may become a member while its link is open. Or it is one, perhaps even the leader, and this node was away.
+    // A newcomer may become a member while its connection is open. Or it is one, perhaps even the leader, and this node was away.
     let is_heard = matches!(message, PeerMessage::Bootstrap(_))
         || !only_bootstrap && (core.is_member(from.node) || is_of_log(&message));
     if !is_heard {
@@ -132,7 +135,7 @@ async fn take(core: &Core, received: LinkMessage<ChunkBuffer>, only_bootstrap: b
         // The frame's kind tells whether there is a body, and it matches the message.
         _ => None,
     };
-    // The cores of a node share one incarnation, so the links between them are never stale.
+    // The cores of a node share one incarnation, so the connections between them are never stale.
     let link = if from.node == core.me.node { 0 } else { link };
     core.inputs.push_when_room(Input::Peer { from, incarnation, link, message, body }).await;
 }

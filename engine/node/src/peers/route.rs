@@ -4,9 +4,9 @@
 //! ```text
 //! own core                              an input, at once
 //! other core of this node, `Control`    the mesh
-//! everything else                       a link of that lane: bytes, and messages that must stay in order with them
+//! everything else                       a connection of that lane: bytes, and messages that must stay in order with them
 //! ```
-//! A message may be lost on the way (a full queue, a broken link): logic asks again if it needs an answer. Bytes are
+//! A message may be lost on the way (a full queue, a broken connection): logic asks again if it needs an answer. Bytes are
 //! never lost to a full queue: they wait (`waiting`).
 
 use std::rc::Rc;
@@ -17,16 +17,16 @@ use logic::seam::io::{BodyRef, CoreNote, Input};
 use proto::ids::{Address, CoreId};
 use proto::peer::{Lane, PeerMessage};
 
-use crate::buffers::Use;
+use crate::core::buffers::Use;
+use crate::core::waiting::Held;
 use crate::core::{Core, MeshItem};
-use crate::waiting::Held;
 
 /// How a message reaches its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     Input,
     Mesh,
-    Link,
+    Connection,
 }
 
 fn way(me: Address, to: Address, lane: Lane, has_body: bool) -> Way {
@@ -35,7 +35,7 @@ fn way(me: Address, to: Address, lane: Lane, has_body: bool) -> Way {
     } else if to.node == me.node && lane == Lane::Control && !has_body {
         Way::Mesh
     } else {
-        Way::Link
+        Way::Connection
     }
 }
 
@@ -48,15 +48,15 @@ pub(crate) fn send(core: &Core, to: Address, lane: Lane, message: PeerMessage, b
         }
         Way::Mesh if to.core.0 >= core.cores => tracing::debug!(%to, "no such core: dropped a message"),
         Way::Mesh => {
-            if core.seat.offer(to.core, MeshItem::Peer(message)).is_err() {
+            if core.endpoint.offer(to.core, MeshItem::Peer(message)).is_err() {
                 tracing::debug!(%to, "the queue to the other core is full: dropped a message");
             }
         }
-        Way::Link => {
+        Way::Connection => {
             let purpose = if lane == Lane::Store { Use::Forward } else { Use::Serve };
             let held = Held { message, body: body.map(|body| out_body(core, body, purpose)) };
             let refused =
-                if core.waiting.is_waiting((to, lane)) { Some(held) } else { send_on_link(core, to, lane, held) };
+                if core.waiting.is_waiting((to, lane)) { Some(held) } else { send_on_connection(core, to, lane, held) };
             if let Some(held) = refused
                 && !core.waiting.hold((to, lane), held)
             {
@@ -66,8 +66,8 @@ pub(crate) fn send(core: &Core, to: Address, lane: Lane, message: PeerMessage, b
     }
 }
 
-/// Passes a message to its link. Returns it if it must wait for room: if it has bytes, or accompanies bytes.
-fn send_on_link(core: &Core, to: Address, lane: Lane, held: Held) -> Option<Held> {
+/// Passes a message to its connection. Returns it if it must wait for room: if it has bytes, or accompanies bytes.
+fn send_on_connection(core: &Core, to: Address, lane: Lane, held: Held) -> Option<Held> {
     match core.peers.send(to, lane, &held.message, held.body.clone()) {
         Ok(()) => None,
         Err(SendError::Full) if lane != Lane::Control => Some(held),
@@ -82,7 +82,7 @@ fn send_on_link(core: &Core, to: Address, lane: Lane, held: Held) -> Option<Held
 pub(crate) async fn send_waiting(core: Rc<Core>) {
     loop {
         let (to, lane) = core.waiting.roomy().await;
-        core.waiting.release((to, lane), |held| send_on_link(&core, to, lane, held));
+        core.waiting.release((to, lane), |held| send_on_connection(&core, to, lane, held));
     }
 }
 
@@ -127,13 +127,13 @@ mod tests {
     }
 
     #[test]
-    fn only_bytes_and_their_messages_take_a_link_within_a_node() {
+    fn only_bytes_and_their_messages_take_a_connection_within_a_node() {
         check((1, 0), Lane::Control, false, Way::Input);
         check((1, 0), Lane::Store, true, Way::Input);
         check((1, 1), Lane::Control, false, Way::Mesh);
-        check((1, 1), Lane::Store, false, Way::Link);
-        check((1, 1), Lane::Fetch, true, Way::Link);
-        check((2, 0), Lane::Control, false, Way::Link);
-        check((2, 1), Lane::Fetch, true, Way::Link);
+        check((1, 1), Lane::Store, false, Way::Connection);
+        check((1, 1), Lane::Fetch, true, Way::Connection);
+        check((2, 0), Lane::Control, false, Way::Connection);
+        check((2, 1), Lane::Fetch, true, Way::Connection);
     }
 }

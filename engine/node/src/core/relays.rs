@@ -11,7 +11,7 @@ use logic::seam::io::ConnId;
 use proto::client::ClientReply;
 use proto::links::Relay;
 
-use crate::queue::Queue;
+use crate::core::queue::Queue;
 
 /// Connections of clients are numbered from 1 on, those of relays from here.
 const FIRST_CONN: u64 = 1 << 63;
@@ -19,14 +19,14 @@ const FIRST_CONN: u64 = 1 << 63;
 /// The relays of one core.
 #[derive(Default)]
 pub(crate) struct Relays {
-    running: RefCell<Vec<(Relay, Rc<Seat>)>>,
-    open: RefCell<HashMap<ConnId, Rc<Seat>>>,
+    running: RefCell<Vec<(Relay, Rc<Endpoint>)>>,
+    open: RefCell<HashMap<ConnId, Rc<Endpoint>>>,
     conns: Cell<u64>,
 }
 
 /// What a relay hears, in order. Credit and windows bound it.
 #[derive(Default)]
-pub(crate) struct Seat {
+pub(crate) struct Endpoint {
     pub(crate) heard: Queue<Heard>,
     pub(crate) is_over: Cell<bool>,
 }
@@ -40,13 +40,13 @@ pub(crate) enum Heard {
 
 impl Relays {
     /// Ends those that are not wanted any more, and returns those that are to be started.
-    pub(crate) fn change(&self, wanted: Vec<Relay>) -> Vec<(Relay, Rc<Seat>)> {
+    pub(crate) fn change(&self, wanted: Vec<Relay>) -> Vec<(Relay, Rc<Endpoint>)> {
         let mut running = self.running.borrow_mut();
-        running.retain(|(relay, seat)| {
+        running.retain(|(relay, endpoint)| {
             let is_wanted = wanted.contains(relay);
             if !is_wanted {
-                seat.is_over.set(true);
-                seat.heard.push(Heard::Over);
+                endpoint.is_over.set(true);
+                endpoint.heard.push(Heard::Over);
             }
             is_wanted
         });
@@ -63,21 +63,21 @@ impl Relays {
 
     /// `Effect::ClientSend` to a relay.
     pub(crate) fn tell(&self, conn: ConnId, reply: ClientReply, body: Option<OutBody>) {
-        if let Some(seat) = self.open.borrow().get(&conn) {
-            seat.heard.push(Heard::Home(conn, reply, body));
+        if let Some(endpoint) = self.open.borrow().get(&conn) {
+            endpoint.heard.push(Heard::Home(conn, reply, body));
         }
     }
 
-    pub(crate) fn open(&self, seat: &Rc<Seat>) -> ConnId {
+    pub(crate) fn open(&self, endpoint: &Rc<Endpoint>) -> ConnId {
         self.conns.set(self.conns.get() + 1);
         let conn = ConnId(FIRST_CONN + self.conns.get());
-        self.open.borrow_mut().insert(conn, seat.clone());
+        self.open.borrow_mut().insert(conn, endpoint.clone());
         conn
     }
 
     /// Whether it was open. If so, its relay hears that it closed.
     pub(crate) fn close(&self, conn: ConnId) -> bool {
-        let seat = self.open.borrow_mut().remove(&conn);
-        seat.inspect(|seat| seat.heard.push(Heard::HomeClosed(conn))).is_some()
+        let endpoint = self.open.borrow_mut().remove(&conn);
+        endpoint.inspect(|endpoint| endpoint.heard.push(Heard::HomeClosed(conn))).is_some()
     }
 }

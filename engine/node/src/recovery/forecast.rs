@@ -1,10 +1,6 @@
 //! Predicts what the next start of a node will do with its data directory. Runs the code of the start without changing
 //! anything.
 
-mod obstacles;
-
-pub use self::obstacles::obstacles;
-
 use std::path::{Path, PathBuf};
 
 use disk::chunk_files::FoundChunkFile;
@@ -15,7 +11,7 @@ use logic::group::forecast;
 use proto::ids::{CoreId, LogIndex};
 
 use crate::error::NodeError;
-use crate::start::GroupFound;
+use crate::recovery::found::GroupFound;
 
 /// What a start on this directory will do, with a configuration that matches it.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use link::{BufferSource, ReceivedBody};
 use proto::frame::FrameHeader;
 use proto::peer::Lane;
 
-use crate::buffers::Filled;
+use crate::core::buffers::Filled;
 use crate::limits::{CLIENT_BUFFER_BYTES, LANE_BUFFER_BYTES};
 
 /// The pools of one core.
@@ -31,7 +31,7 @@ impl BufferSource for Source {
         self.0.take(payload_bytes).await
     }
 
-    /// A slow or dead link must not stop the others. Its credit still bounds what it has.
+    /// A slow or dead connection must not stop the others. Its credit still bounds what it has.
     fn on_slow(&self, _: &FrameHeader, _: &[u8], buffer: &mut ChunkBuffer) {
         drop(buffer.take_permit());
     }
@@ -53,7 +53,7 @@ impl Pools {
         &self.client
     }
 
-    /// For bytes that arrive over a link. `Control` has no bodies; if a peer sends one anyway, it is treated as one for
+    /// For bytes that arrive over a connection. `Control` has no bodies; if a peer sends one anyway, it is treated as one for
     /// a holder.
     pub(crate) fn of_lane(&self, lane: Lane) -> &Source {
         match lane {

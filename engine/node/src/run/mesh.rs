@@ -6,14 +6,16 @@ use std::rc::Rc;
 use logic::seam::io::Input;
 use proto::ids::CoreId;
 
+use crate::clients;
 use crate::core::{Core, MeshItem};
-use crate::{clients, join, links, route};
+use crate::peers::{self, route};
+use crate::setup::join;
 
 /// Takes the items of the other cores, each core's in order, as fast as the shard takes its inputs.
 pub(crate) async fn receive(core: Rc<Core>) {
     let mut items = VecDeque::new();
     loop {
-        core.seat.receive(&mut items).await;
+        core.endpoint.receive(&mut items).await;
         for (from, item) in items.drain(..) {
             take(&core, from, item).await;
         }
@@ -33,7 +35,7 @@ async fn take(core: &Rc<Core>, from: CoreId, item: MeshItem) {
         MeshItem::Client(accepted, hello, voucher) => {
             core.connections.spawn("client", clients::serve(core.clone(), *accepted, hello, voucher));
         }
-        MeshItem::Link(accepted) => core.connections.spawn("link", links::serve(core.clone(), *accepted)),
+        MeshItem::Connection(accepted) => core.connections.spawn("link", peers::serve(core.clone(), *accepted)),
         MeshItem::Seek(address) => core.attend("seek", join::seek(core.clone(), address)),
         MeshItem::Cluster(cluster, incarnation) => core.set_cluster(cluster, incarnation),
         MeshItem::PeerAddress(node, address) => core.set_peer_address(node, &address),

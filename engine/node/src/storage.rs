@@ -3,6 +3,8 @@
 //! A failed write or sync ends the node (promise P6) and is never retried: after it, nobody knows what is on the disk.
 //! Expected failures, a full disk and unreadable sectors, go back to logic as results.
 
+pub(crate) mod snapshots;
+
 use std::io;
 use std::rc::Rc;
 
@@ -17,7 +19,7 @@ use proto::checksum::Sums;
 use proto::ids::ClusterId;
 use proto::limits::SECTOR_BYTES;
 
-use crate::buffers::{BufferUse, Filled, Use};
+use crate::core::buffers::{BufferUse, Filled, Use};
 use crate::core::{Core, GroupFiles, SmallWrite};
 use crate::limits::{IDENTITY_RETRY, SPACE_INTERVAL_US, SUM_PIECE_BYTES};
 

@@ -19,10 +19,10 @@ use logic::seam::limits::{DISK_HANGS_US, TICK_US};
 use logic::shard::Shard;
 use proto::ids::CoreId;
 
-use crate::clock::Ticks;
 use crate::core::Core;
-use crate::effects::carry_out;
+use crate::core::clock::Ticks;
 use crate::limits::{HANG_LOOK, TURN_INPUTS_MAX, TURN_US};
+use crate::run::effects::carry_out;
 
 /// Runs the shard until the node ends.
 pub(crate) async fn run(core: &Rc<Core>, shard: &mut Shard) {

@@ -7,7 +7,7 @@ use link::{Bound, ListenError};
 use crate::config::{NodeConfig, resolve};
 use crate::error::NodeError;
 use crate::keys::KeyFile;
-use crate::{beginning, join};
+use crate::setup::{beginning, join};
 
 /// Checks whose the data directory is, the key file and the addresses. Changes nothing, and asks no other node. Blocking.
 pub fn obstacles(config: &NodeConfig) -> Vec<Finding> {

@@ -1,10 +1,5 @@
 //! Runs one core from start to end: recovers, waits until every core has recovered, serves, and shuts down.
 
-mod found;
-mod missing;
-
-pub(crate) use self::found::GroupFound;
-
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::panic::resume_unwind;
@@ -32,24 +27,28 @@ use proto::ids::{ClusterId, CoreId, Incarnation, NodeId};
 use proto::limits::{BLOCK_BYTES, DMA_BUFFER_BYTES};
 use proto::peer::Lane;
 
-use crate::buffers::Buffers;
-use crate::clock::Clock;
+use crate::clients;
+use crate::clients::guests::Guests;
+use crate::core::buffers::Buffers;
+use crate::core::clock::Clock;
+use crate::core::ending::Ending;
+use crate::core::hanging::Writes;
+use crate::core::inputs::Inputs;
+use crate::core::pools::Pools;
+use crate::core::queue::Queue;
+use crate::core::relays::Relays;
+use crate::core::replies::Replies;
+use crate::core::shares::Shares;
+use crate::core::slow_chunks::SlowChunks;
+use crate::core::waiting::Waiting;
 use crate::core::{Belonging, Core, GroupFiles, MeshItem};
-use crate::effects::carry_out;
-use crate::ending::Ending;
 use crate::error::NodeError;
-use crate::guests::Guests;
-use crate::hanging::Writes;
-use crate::inputs::Inputs;
 use crate::limits::{CANCEL_TURNS, CLIENT_BUFFER_BYTES, FAREWELL, OPERATIONS_END};
-use crate::outboxes::Outboxes;
-use crate::pools::Pools;
-use crate::queue::Queue;
-use crate::relays::Relays;
-use crate::shares::Shares;
-use crate::slow_chunks::SlowChunks;
-use crate::waiting::Waiting;
-use crate::{clients, disk_ops, links, mesh, route, shard_loop, snapshots};
+use crate::peers::{self, route};
+use crate::recovery::found::GroupFound;
+use crate::run::effects::carry_out;
+use crate::run::{mesh, missing, shard_loop};
+use crate::storage::{self, snapshots};
 
 /// The parameters of a core's thread.
 pub(crate) struct CoreStart {
@@ -61,7 +60,7 @@ pub(crate) struct CoreStart {
     pub(crate) clock: Clock,
     pub(crate) writes: Writes,
     pub(crate) ending: Ending,
-    pub(crate) seat: MeshSeat<MeshItem>,
+    pub(crate) endpoint: MeshSeat<MeshItem>,
     /// A random number, drawn at the start of the process.
     pub(crate) start: u64,
     /// Where the cores of this node reach each other.
@@ -87,7 +86,7 @@ pub(crate) struct CoreListeners {
     pub(crate) guests: Option<Guests>,
     /// Maximum connections at a time.
     pub(crate) clients_max: usize,
-    /// Maximum links at a time.
+    /// Maximum connections at a time.
     pub(crate) peers_max: usize,
 }
 
@@ -101,7 +100,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         clock,
         writes,
         ending,
-        seat,
+        endpoint,
         start,
         own_peer_address,
         listeners,
@@ -144,8 +143,8 @@ pub(crate) async fn run_core(start: CoreStart) {
         inputs,
         buffers: Buffers::new(),
         pools,
-        seat,
-        outboxes: Outboxes::default(),
+        endpoint,
+        replies: Replies::default(),
         relays: Relays::default(),
         next_core: Cell::default(),
         peers,
@@ -175,7 +174,7 @@ pub(crate) async fn run_core(start: CoreStart) {
             missing::tell(core.clone(), config.members, reached, config.beginning != Beginning::Forms),
         );
     }
-    // First the cluster must be known: links are judged by it.
+    // First the cluster must be known: connections are judged by it.
     carry_out(&core, &mut effects);
     let listening = listeners.map(|listeners| listen(&core, listeners)).transpose();
     match listening {
@@ -313,7 +312,7 @@ fn room(dir: &DataDirView, files: u64) -> Result<Room, NodeError> {
     })
 }
 
-/// Reports unreachable nodes to logic, and warns the operator once of each node that refuses our links.
+/// Reports unreachable nodes to logic, and warns the operator once of each node that refuses our connections.
 fn peer_events(own: NodeId, inputs: Rc<Inputs>, waiting: Rc<Waiting>, reached: missing::Reached) -> impl Fn(PeerEvent) {
     let refused: RefCell<HashMap<NodeId, Refusal>> = RefCell::default();
     move |event| match event {
@@ -349,9 +348,9 @@ fn attend(core: &Rc<Core>, small: Option<SmallFiles>) {
     core.attend("tick", shard_loop::tick(core.clone()));
     core.attend("mesh", mesh::receive(core.clone()));
     core.attend("waiting", route::send_waiting(core.clone()));
-    core.attend("space", disk_ops::watch_space(core.clone()));
+    core.attend("space", storage::watch_space(core.clone()));
     if let Some(small) = small {
-        core.attend("small files", disk_ops::write_small_files(core.clone(), small));
+        core.attend("small files", storage::write_small_files(core.clone(), small));
         core.attend("snapshots", snapshots::carry_out(core.clone()));
     }
 }
@@ -374,7 +373,7 @@ fn listen(core: &Rc<Core>, listeners: CoreListeners) -> Result<Listening, NodeEr
     });
     let (accepting, own) = (peer.clone(), core.clone());
     core.attend("peer listener", async move {
-        accepting.run(move |accepted| links::place(own.clone(), accepted)).await;
+        accepting.run(move |accepted| peers::place(own.clone(), accepted)).await;
     });
     Ok(Listening { client, peer })
 }
@@ -382,8 +381,8 @@ fn listen(core: &Rc<Core>, listeners: CoreListeners) -> Result<Listening, NodeEr
 /// Ends everything of this core: no task, socket or file operation is left when it returns.
 async fn end(core: &Rc<Core>, listening: Option<Listening>) {
     core.background.stop().await;
-    core.outboxes.close_all();
-    within(FAREWELL, until(|| core.outboxes.count() == 0)).await;
+    core.replies.close_all();
+    within(FAREWELL, until(|| core.replies.count() == 0)).await;
     if let Some(listening) = listening {
         listening.client.stop().await;
         listening.peer.stop().await;
