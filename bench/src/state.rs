@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Instant;
 
 use logic::group::state::{Outcome, State};
+use proto::description::Description;
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, Sequence,
     SessionId,
@@ -55,7 +56,7 @@ pub fn run(arguments: &StateArguments) -> Result<(), String> {
             // As if the sender had eight images in flight.
             low_water: Sequence(turn.saturating_sub(8).max(1)),
             fingerprint: Fingerprint { length: 2_000_000, checksum: number.wrapping_mul(0x9E37_79B9_7F4A_7C15) },
-            name: format!("IMG_{number:08}.jpg"),
+            description: Description::named(&format!("IMG_{number:08}.jpg")),
             receivers: vec![inboxes[(number % inboxes.len() as u64) as usize]],
             holders: holders(number),
             origin: None,

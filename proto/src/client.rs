@@ -17,6 +17,7 @@
 //! ```
 
 use crate::counts::Counts;
+use crate::description::Description;
 use crate::error::Refusal;
 use crate::grants::{GrantPage, KeyId};
 use crate::guide::Guide;
@@ -270,8 +271,8 @@ pub struct Begin {
     pub receivers: Vec<String>,
     /// Length in bytes and checksum of the whole image.
     pub fingerprint: Fingerprint,
-    /// File name for the receiver, at most `FILE_NAME_BYTES_MAX` bytes; a hint, never a path.
-    pub name: String,
+    /// What its sender says about it.
+    pub description: Description,
     /// Whether the image was announced before. Then no bytes follow before the answer.
     pub resumes: bool,
     /// Only in the session of a link: the image's id in the cluster where `sender` is.

@@ -7,6 +7,7 @@ use flatbuffers::FlatBufferBuilder;
 use super::tests::{header_for, split};
 use super::{DecodeError, Encoder, decode_record, encode_record, peer, record, reply, request};
 use crate::client::{Begin, ChunkHead, ClientReply, ClientRequest, NodeStatus, Target};
+use crate::description::Description;
 use crate::error::Refusal;
 use crate::frame::Kind;
 use crate::generated;
@@ -95,8 +96,8 @@ fn broken_rules_of_client_requests_are_named() {
     let came_over_link = |b: &mut Begin| b.origin = Some(IMAGE);
     request_refused(begin(came_over_link), expected);
     let expected = "name: the name has '/' at byte 3, which is not allowed there";
-    request_refused(begin(|b| b.name = "etc/passwd".to_owned()), expected);
-    request_refused(begin(|b| b.name = "..".to_owned()), "name: the file name names a directory");
+    request_refused(begin(|b| b.description = Description::named("etc/passwd")), expected);
+    request_refused(begin(|b| b.description = Description::named("..")), "name: the file name names a directory");
 
     let chunk = |offset| ClientRequest::Chunk(ChunkHead { image: IMAGE, offset, crc32: 1 });
     request_refused(chunk(1), "offset 1 is not a multiple of the chunk size");
@@ -248,7 +249,7 @@ fn broken_rules_of_other_peer_messages_are_named() {
             image: IMAGE,
             low_water: Sequence(1),
             fingerprint,
-            name: "x".into(),
+            description: Description::named("x"),
             receivers,
             origin: None,
             seals: 0,
@@ -274,7 +275,10 @@ fn broken_rules_of_records_are_named() {
     refuse_record(ready(|r| r.holders.push(r.holders[0])), "holders: item 2 repeats item 0");
     refuse_record(ready(|r| r.holders[0].address.node = NodeId(0)), "holders is 0, expected 1 to 18446744073709551615");
     refuse_record(ready(|r| r.fingerprint.length = 0), "fingerprint.length is 0, expected 1 to 1073741824");
-    refuse_record(ready(|r| r.name = "x".repeat(256)), "name: the name has 256 bytes, at most 255 are allowed");
+    refuse_record(
+        ready(|r| r.description = Description::named(&"x".repeat(256))),
+        "name: the name has 256 bytes, at most 255 are allowed",
+    );
     let genesis = |copies, members: &[Member]| RecordBody::Genesis {
         cluster: Default::default(),
         members: members.to_vec(),

@@ -7,6 +7,7 @@ use flatbuffers::FlatBufferBuilder;
 use super::rules_tests::{begin, raft, status};
 use super::{DecodeError, Encoder, decode_piece, decode_record, encode_piece, encode_record, voters_in};
 use crate::client::{ClientReply, ClientRequest};
+use crate::description::Description;
 use crate::error::Refusal;
 use crate::frame::{BodyHead, FRAME_HEADER_BYTES, FrameHeader, FrameLimits, Kind, KindGroup};
 use crate::generated;
@@ -468,7 +469,7 @@ fn largest_messages_fit_into_a_frame() {
     let name = |number: usize| format!("{number:0>128}");
     let largest = Message::Request(begin(|b| {
         b.receivers = (0..RECEIVERS_MAX).map(name).collect();
-        b.name = "n".repeat(255);
+        b.description = Description::named(&"n".repeat(255));
     }));
     let frame = largest.encode(&mut encoder);
     let (header, _) = frame.split_first_chunk::<FRAME_HEADER_BYTES>().expect("a header");

@@ -9,6 +9,7 @@ pub mod checksum;
 pub mod client;
 pub mod codec;
 pub mod counts;
+pub mod description;
 pub mod error;
 pub mod frame;
 pub mod grants;

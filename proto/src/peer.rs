@@ -8,6 +8,7 @@
 //! Lanes keep chunks from delaying the log and from deadlocking each other: a chunk waits only for the disk or for
 //! chunks of a later lane.
 
+use crate::description::Description;
 use crate::error::Refusal;
 use crate::ids::{
     Address, ClusterId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId,
@@ -433,8 +434,8 @@ pub struct Intent {
     pub low_water: Sequence,
     /// Length and checksum.
     pub fingerprint: Fingerprint,
-    /// The file name.
-    pub name: String,
+    /// What its sender says about it.
+    pub description: Description,
     /// The names of all receivers.
     pub receivers: Vec<String>,
     /// Where it was sent first, if it came over a link.

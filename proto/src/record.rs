@@ -1,5 +1,6 @@
 //! The records in the raft log, one for each entry. They are small, whatever the size of the image.
 
+use crate::description::Description;
 use crate::error::Refusal;
 use crate::grants::{Grant, KeyId};
 use crate::ids::{
@@ -208,8 +209,8 @@ pub struct Ready {
     pub low_water: Sequence,
     /// Length and checksum of the bytes.
     pub fingerprint: Fingerprint,
-    /// The file name, for the receiver.
-    pub name: String,
+    /// What its sender says about it.
+    pub description: Description,
     /// Its receivers, as the sender named them. Those in other clusters are followed by the outboxes in which the image
     /// waits for them.
     pub receivers: Vec<InboxId>,

@@ -3,6 +3,7 @@
 //! Compiled for tests and with the feature `samples`. The values keep every rule of `check`, and differ in every field,
 //! so that a codec that mixes up two fields does not survive its round trip.
 
+use crate::description::Description;
 use crate::grants::{Grant, GrantPage, KeyId};
 use std::sync::Arc;
 
@@ -206,7 +207,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
             sender: "camera-1".to_owned(),
             receivers: names(&["gallery", "archive", "b@east"]),
             fingerprint: FINGERPRINT,
-            name: "Bäume im Herbst.jpg".to_owned(),
+            description: Description::named("Bäume im Herbst.jpg"),
             resumes: true,
             origin: None,
             seals: 0xfeed,
@@ -219,7 +220,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
             sender: "camera-2".to_owned(),
             receivers: names(&["gallery"]),
             fingerprint: FINGERPRINT,
-            name: String::new(),
+            description: Description::named(""),
             resumes: false,
             origin: Some(origin().image),
             seals: 0,
@@ -617,7 +618,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
             image: IMAGE,
             low_water: Sequence(9),
             fingerprint: FINGERPRINT,
-            name: "a.png".to_owned(),
+            description: Description::named("a.png"),
             receivers: names(&["gallery", "archive"]),
             origin: Some(origin()),
             seals: 0xfeed,
@@ -776,7 +777,7 @@ pub fn pieces() -> Vec<Piece> {
         image: IMAGE,
         fingerprint: FINGERPRINT,
         sender,
-        name: "IMG_20261122_0923.jp".into(),
+        description: Description::named("IMG_20261122_0923.jp"),
         receivers: vec![INBOX],
         holders: holders(),
         accepted_s: 1_763_803_375,
@@ -795,7 +796,7 @@ pub fn ready() -> Ready {
         image: IMAGE,
         low_water: Sequence(9),
         fingerprint: FINGERPRINT,
-        name: "IMG_20261122_0923.jp".to_owned(),
+        description: Description::named("IMG_20261122_0923.jp"),
         receivers: vec![INBOX],
         holders: holders(),
         origin: None,

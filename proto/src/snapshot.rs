@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use crate::description::Description;
 use crate::error::Refusal;
 use crate::grants::Grant;
 use crate::ids::{
@@ -148,8 +149,8 @@ pub struct UndeliveredItem {
     pub fingerprint: Fingerprint,
     /// The name of the sender.
     pub sender: Arc<str>,
-    /// The file name.
-    pub name: Arc<str>,
+    /// What its sender says about it.
+    pub description: Description,
     /// The receivers that this record names, including those that have acknowledged the image.
     pub receivers: Vec<InboxId>,
     /// The shards that have the bytes; none if the image is damaged.

@@ -20,6 +20,7 @@ use logic::group::state::{Outcome, State};
 use logic::image::store::slot::Slot;
 use logic::seam::io::{Extent, FileId, LogFile, SegmentId};
 use proto::codec::{Encoder, decode_record, encode_piece, encode_record};
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
@@ -108,7 +109,7 @@ fn record(index: u64) -> Option<Record> {
             image: image(index),
             low_water: Sequence(image(index).sequence.0.saturating_sub(5).max(1)),
             fingerprint: Fingerprint { length: 1000 + index, checksum: index * 0x0101_0101 },
-            name: format!("picture {index}.jpg"),
+            description: Description::named(&format!("picture {index}.jpg")),
             receivers: vec![InboxId(3), InboxId(5)],
             holders: vec![holder(1), holder(2)],
             origin: None,
@@ -176,7 +177,10 @@ fn check_state(state: &State) {
         state.ring().members().iter().filter(|member| !member.up).map(|member| member.node).collect();
     assert_eq!(down, [NodeId(3)]);
     let waiting = state.entries_after(InboxId(3), InboxSeq(2), 100);
-    assert_eq!((waiting[0].seq, waiting[0].image, &*waiting[0].name), (InboxSeq(3), image(13), "picture 13.jpg"));
+    assert_eq!(
+        (waiting[0].seq, waiting[0].image, waiting[0].description.name()),
+        (InboxSeq(3), image(13), "picture 13.jpg")
+    );
     assert_eq!((waiting[0].index, &waiting[0].holders[..]), (LogIndex(13), &[holder(1), holder(2)][..]));
     // The images are 9, 11, 13 to 24, 26 and 28 to 30. One of the two receivers has acknowledged the first two.
     assert_eq!(state.counts(), (2, 1, 18));

@@ -20,6 +20,7 @@
 use std::collections::VecDeque;
 
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, ImageHead, RelayStatus};
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
@@ -275,7 +276,7 @@ impl RelaySession {
             sender: head.sender.clone(),
             receivers: head.receivers.clone(),
             fingerprint: head.fingerprint,
-            name: head.name.clone(),
+            description: Description::named(&head.name),
             resumes,
             origin: Some(head.image),
             seals: 0, // It was judged in the own cluster.

@@ -94,7 +94,7 @@ impl Begin {
         client_name("sender", &self.sender)?;
         receiver_names(&self.receivers, self.origin.is_some())?;
         self.origin.map_or(Ok(()), image)?;
-        file_name(&self.name)
+        file_name(self.description.name())
     }
 }
 

@@ -162,7 +162,7 @@ impl LeaderRequest {
             LeaderRequest::Intent(intent) => {
                 image(intent.image)?;
                 fingerprint(intent.fingerprint)?;
-                file_name(&intent.name)?;
+                file_name(intent.description.name())?;
                 origin(intent.origin.as_ref())?;
                 receiver_names(&intent.receivers, intent.origin.is_some())
             }

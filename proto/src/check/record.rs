@@ -86,7 +86,7 @@ impl Ready {
     fn check(&self) -> Result<(), CheckError> {
         image(self.image)?;
         fingerprint(self.fingerprint)?;
-        file_name(&self.name)?;
+        file_name(self.description.name())?;
         length("receivers", self.receivers.len(), 1, READY_INBOXES_MAX)?;
         self.receivers.iter().try_for_each(|&id| inbox(id))?;
         distinct("receivers", self.receivers.iter())?;

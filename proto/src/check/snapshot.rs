@@ -72,7 +72,7 @@ impl UndeliveredItem {
         image(self.image)?;
         fingerprint(self.fingerprint)?;
         inner_name("undelivered.sender", &self.sender)?;
-        file_name(&self.name)?;
+        file_name(self.description.name())?;
         length("undelivered.receivers", self.receivers.len(), 1, READY_INBOXES_MAX)?;
         self.receivers.iter().try_for_each(|&id| inbox(id))?;
         distinct("undelivered.receivers", self.receivers.iter())?;

@@ -9,6 +9,7 @@ use super::parts::{
     take_places, take_refusal, take_text,
 };
 use super::{DecodeError, Encoder};
+use crate::description::Description;
 use crate::generated::{answer, ask, peer};
 use crate::ids::{InboxId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence, SessionId};
 use crate::inboxes::{InboxDrop, InboxDropped};
@@ -37,7 +38,7 @@ pub(super) fn put_leader_request(encoder: &mut Encoder, request: &LeaderRequest)
         }
         LeaderRequest::Intent(intent) => {
             let receivers = put_names(b, &mut encoder.offsets, &intent.receivers);
-            let name = b.create_string(&intent.name);
+            let name = b.create_string(intent.description.name());
             let origin_sender = intent.origin.as_ref().map(|origin| b.create_string(&origin.sender));
             let origin_image = intent.origin.as_ref().map(|origin| origin.image.into());
             let args = ask::IntentArgs {
@@ -138,7 +139,7 @@ pub(super) fn take_leader_request(m: peer::Request<'_>) -> Result<LeaderRequest,
                 image: body.image().into(),
                 low_water: Sequence(body.low_water()),
                 fingerprint: body.fingerprint().into(),
-                name: body.name().to_owned(),
+                description: Description::named(body.name()),
                 receivers: take_names(body.receivers()),
                 origin: take_origin(body.origin_sender(), body.origin_image())?,
                 seals: body.seals(),

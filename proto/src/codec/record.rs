@@ -11,6 +11,7 @@ use super::parts::{
     take_members, take_origin, take_places, take_refusal, take_seat, take_settings, take_text,
 };
 use super::{DecodeError, Encoder, root};
+use crate::description::Description;
 use crate::generated::record as wire;
 use crate::ids::{InboxId, Incarnation, NodeId, Sequence, SessionId};
 use crate::record::{Copies, Ready, Record, RecordBody};
@@ -203,7 +204,7 @@ fn put_ready(encoder: &mut Encoder, ready: &Ready) -> WIPOffset<UnionWIPOffset> 
     // The lists come first: after a string of odd length each would need padding.
     let receivers = b.create_vector_from_iter(ready.receivers.iter().map(|inbox| inbox.0));
     let holders = put_holders(b, &ready.holders);
-    let name = b.create_string(&ready.name);
+    let name = b.create_string(ready.description.name());
     let origin_sender = ready.origin.as_ref().map(|origin| b.create_string(&origin.sender));
     let origin_image = ready.origin.as_ref().map(|origin| origin.image.into());
     let args = wire::ReadyArgs {
@@ -256,7 +257,7 @@ fn take(m: wire::Record<'_>) -> Result<RecordBody, DecodeError> {
                 image: body.image().into(),
                 low_water: Sequence(body.low_water()),
                 fingerprint: body.fingerprint().into(),
-                name: body.name().to_owned(),
+                description: Description::named(body.name()),
                 receivers: body.receivers().iter().map(InboxId).collect(),
                 holders: take_holders(body.holders()),
                 origin: take_origin(body.origin_sender(), body.origin_image())?,

@@ -9,6 +9,7 @@ use super::parts::{
 };
 use super::{DecodeError, Encoder, body_of, check_meta, root};
 use crate::client::{Begin, ChunkHead, ClientRequest, Target};
+use crate::description::Description;
 use crate::frame::{BodyHead, FrameHeader, Kind};
 use crate::generated::request as wire;
 use crate::ids::{CoreId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
@@ -161,7 +162,7 @@ fn put(encoder: &mut Encoder, request: &ClientRequest) -> (Kind, WIPOffset<Union
 fn put_begin(encoder: &mut Encoder, begin: &Begin) -> WIPOffset<UnionWIPOffset> {
     let b = &mut encoder.builder;
     let receivers = put_names(b, &mut encoder.offsets, &begin.receivers);
-    let (name, sender) = (b.create_string(&begin.name), b.create_string(&begin.sender));
+    let (name, sender) = (b.create_string(begin.description.name()), b.create_string(&begin.sender));
     let origin = begin.origin.map(Into::into);
     let args = wire::BeginArgs {
         cluster: Some(&begin.cluster.into()),
@@ -213,7 +214,7 @@ fn take(header: &FrameHeader, meta: &[u8]) -> Result<ClientRequest, DecodeError>
                 low_water: Sequence(m.low_water()),
                 receivers: take_names(m.receivers()),
                 fingerprint: m.fingerprint().into(),
-                name: m.name().to_owned(),
+                description: Description::named(m.name()),
                 resumes: m.resumes(),
                 sender: m.sender().to_owned(),
                 origin: m.origin().map(Into::into),

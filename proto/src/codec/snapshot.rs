@@ -9,6 +9,7 @@ use super::parts::{
     put_grant, put_holders, put_link, put_ring, take_grant, take_holders, take_link, take_refusal, take_ring,
 };
 use super::{Builder, DecodeError, Encoder, root};
+use crate::description::Description;
 use crate::error::Refusal;
 use crate::generated::snapshot as wire;
 use crate::ids::{InboxId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence, SessionId};
@@ -120,7 +121,7 @@ fn put_undelivered(b: &mut Builder, item: &UndeliveredItem) -> WIPOffset<wire::U
     let receivers = b.create_vector_from_iter(item.receivers.iter().map(|inbox| inbox.0));
     let holders = put_holders(b, &item.holders);
     let coming = (!item.coming.is_empty()).then(|| put_holders(b, &item.coming));
-    let (sender, name) = (b.create_string(&item.sender), b.create_string(&item.name));
+    let (sender, name) = (b.create_string(&item.sender), b.create_string(item.description.name()));
     let args = wire::UndeliveredArgs {
         index: item.index.0,
         image: Some(&item.image.into()),
@@ -216,7 +217,7 @@ fn take_undelivered(m: wire::Undelivered<'_>) -> UndeliveredItem {
         image: m.image().into(),
         fingerprint: m.fingerprint().into(),
         sender: m.sender().into(),
-        name: m.name().into(),
+        description: Description::named(m.name()),
         receivers: m.receivers().iter().map(InboxId).collect(),
         holders: take_holders(m.holders()),
         accepted_s: m.accepted_s(),

@@ -7,6 +7,7 @@ use client::{Client, Options, Routing};
 use cluster::Cluster;
 use proto::checksum::{crc32, crc64};
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, Target};
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, Fingerprint, ImageId, LogIndex, RequestId, Sequence, SessionId};
 
@@ -73,7 +74,7 @@ fn attempt_on(connection: &mut Connection, id: ClusterId, image: ImageId, receiv
         low_water: Sequence(1),
         receivers: receivers.iter().map(|name| (*name).to_owned()).collect(),
         fingerprint,
-        name: "retried.png".into(),
+        description: Description::named("retried.png"),
         resumes: true,
         sender: "camera".into(),
         origin: None,
@@ -192,7 +193,7 @@ fn upload_to_a_name_that_is_unregistered_is_refused_at_once_and_stays_refused() 
         low_water: Sequence(1),
         receivers: vec!["gallery".into()],
         fingerprint: Fingerprint { length: bytes.len() as u64, checksum: crc64(&bytes) },
-        name: "large.png".into(),
+        description: Description::named("large.png"),
         resumes: true,
         sender: "camera".into(),
         origin: None,

@@ -17,6 +17,7 @@ use client::{Credentials, MemorySource, Sender};
 use cluster::{Problem, problem};
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, Target};
 use proto::codec::{Encoder, encode_client_request};
+use proto::description::Description;
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::tunnel::ANY_NODE;
@@ -180,7 +181,7 @@ fn begin(session: u64, key: u128, sequence: u64, receiver: String, cluster: Clus
         sender: "attacker".to_owned(),
         receivers: vec![receiver],
         fingerprint: Fingerprint { length: 1000, checksum: sequence },
-        name: "a.png".to_owned(),
+        description: Description::named("a.png"),
         resumes: true,
         origin: None,
         seals: 0,

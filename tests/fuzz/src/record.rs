@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use logic::group::state::{Outcome, State};
+use proto::description::Description;
 use proto::codec::{Encoder, decode_record, encode_record, encode_record_with};
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
@@ -159,7 +160,7 @@ fn ready(script: &mut Script<'_>, model: &Model) -> Ready {
         image: ImageId { session: model.some_session(script), sequence: Sequence(script.number(SEQUENCE_MAX)) },
         low_water: Sequence(script.number(u64::MAX)),
         fingerprint: Fingerprint { length: script.number(1 << 31), checksum: u64::from(script.byte() % 2) },
-        name: name(script),
+        description: Description::named(&name(script)),
         receivers: (0..1 + script.below(3)).map(|_| model.some_inbox(script)).collect(),
         holders: (0..1 + script.below(2)).map(|_| some_holder(script.byte())).collect(),
         origin: None,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use logic::seam::io::ConnId;
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, Target};
+use proto::description::Description;
 use proto::ids::{Address, ClusterId, ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, SESSION_WINDOW, UPLOAD_CREDIT_BYTES};
 use proto::ring::core_of;
@@ -154,7 +155,7 @@ impl Rude {
             low_water,
             receivers: vec![NAME.to_owned()],
             fingerprint: fingerprint(CONTENT + sequence.0, length),
-            name: format!("{}.img", CONTENT + sequence.0),
+            description: Description::named(&format!("{}.img", CONTENT + sequence.0)),
             resumes: random.chance(50),
             sender: "rude".to_owned(),
             origin: None,

@@ -9,6 +9,7 @@ use client::session::{
 };
 use logic::seam::io::ConnId;
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, ImageHead, Target};
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, CoreId, Fingerprint, InboxId, InboxSeq, LogIndex, NodeId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
@@ -288,7 +289,7 @@ impl SenderUser {
                 Action::Close { link } => self.links.close(world, link),
                 Action::Send { link, request } => {
                     if let ClientRequest::Begin(begin) = &request
-                        && let Ok(content) = begin.name.trim_end_matches(".img").parse()
+                        && let Ok(content) = begin.description.name().trim_end_matches(".img").parse()
                     {
                         self.begun.insert(Key(content), begin.clone());
                     }
@@ -577,8 +578,8 @@ pub fn impostor(world: &mut World, begin: Begin, content: u64) -> ConnId {
     let conn = world.connect(Address { node, core: CoreId(0) }, hello(Target::Any));
     let length = begin.fingerprint.length;
     let image = begin.image;
-    let (fingerprint, name) = (fingerprint(content, length), format!("{content}.img"));
-    world.request(conn, ClientRequest::Begin(Begin { fingerprint, name, resumes: false, ..begin }), None);
+    let (fingerprint, description) = (fingerprint(content, length), Description::named(&format!("{content}.img")));
+    world.request(conn, ClientRequest::Begin(Begin { fingerprint, description, resumes: false, ..begin }), None);
     for offset in (0..length.min(UPLOAD_CREDIT_BYTES)).step_by(CHUNK_BYTES_MAX) {
         let part = (length - offset).min(CHUNK_BYTES_MAX as u64) as u32;
         let facts = chunk_facts(content, offset, part);

@@ -125,11 +125,12 @@ impl Desk for LeaderDesk<'_> {
             }
             LeaderRequest::Intent(intent) => self.want(asker, intent),
             LeaderRequest::Withdraw { image, low_water, fingerprint, refusal, text, key } => {
-                let (name, receivers) = (String::new(), Vec::new());
+                let (description, receivers) = Default::default();
                 if key.is_some_and(|key| !self.state.is_key_of(image.session, key)) {
                     return refuse(self.out, asker, Refusal::NotPermitted, TEXT_OF_OTHERS);
                 }
-                let intent = Intent { key: 0, image, low_water, fingerprint, name, receivers, origin: None, seals: 0 };
+                let intent =
+                    Intent { key: 0, image, low_water, fingerprint, description, receivers, origin: None, seals: 0 };
                 if key.is_none() && (self.admission.undecided.is_wanted(image) || self.is_of_link(image)) {
                     return answer(self.out, asker, LeaderAnswer::Noted);
                 }

@@ -1,3 +1,4 @@
+use proto::description::Description;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
     Address, CoreId, Fingerprint, ImageId, Incarnation, LogIndex, NodeId, RequestId, Sequence, SessionId, Term,
@@ -34,7 +35,7 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
         image,
         low_water,
         fingerprint,
-        name: "a.png".into(),
+        description: Description::named("a.png"),
         receivers: vec!["a".into()],
         origin: None,
         seals: 0,
@@ -94,7 +95,7 @@ fn image_in_the_session_of_somebody_else_is_refused() {
         image: ImageId { session: cluster().1, sequence: Sequence(1) },
         low_water: Sequence(1),
         fingerprint: Fingerprint { length: 10, checksum: 1 },
-        name: "a.png".into(),
+        description: Description::named("a.png"),
         receivers: vec!["a".into()],
         origin: None,
         seals: 0,

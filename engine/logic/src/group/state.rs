@@ -4,7 +4,7 @@
 //! leader's admission only saves work. Nothing here depends on the node it runs on, on time or on chance; log time is
 //! carried by the records.
 //!
-//! Memory. An undelivered image costs one `ReadyState`, its file name, and 8 bytes in each receiver's inbox; lists of
+//! Memory. An undelivered image costs one `ReadyState`, its description, and 8 bytes in each receiver's inbox; lists of
 //! holders are shared. A finished one costs only its place in the sender's window (`SESSION_WINDOW`) until the sender's
 //! low-water mark passes it. A client costs its name and an `Inbox`.
 
@@ -23,6 +23,7 @@ mod versions;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use proto::description::Description;
 use proto::ids::{
     ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RingEpoch,
     Sequence, SessionId,
@@ -64,7 +65,7 @@ struct ReadyState {
     image: ImageId,
     fingerprint: Fingerprint,
     sender: Arc<str>,
-    name: Arc<str>,
+    description: Description,
     holders: Arc<Holders>,
     receivers: Receivers, // those that the record names
     left: u32,            // of them, those that have not acknowledged; at least 1
@@ -272,7 +273,7 @@ impl State {
                     image: ready.image,
                     fingerprint: ready.fingerprint,
                     sender: self.shown_sender(&ready.sender),
-                    name: ready.name.clone(),
+                    description: ready.description.clone(),
                     receivers: link.map_or_else(Vec::new, |link| self.receivers_over(link, ready)),
                     holders: ready.holders.whole.clone(),
                     index,

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
@@ -66,7 +67,7 @@ impl Feed {
             image: ImageId { session, sequence: Sequence(sequence) },
             low_water: Sequence(low_water),
             fingerprint: BYTES,
-            name: "a.png".into(),
+            description: Description::named("a.png"),
             receivers: receivers.to_vec(),
             holders: holders.to_vec(),
             origin: None,
@@ -86,7 +87,7 @@ impl Feed {
 
     /// How an image stands for a sender that asks with the same name and these receivers.
     fn standing(&self, session: SessionId, sequence: u64, fingerprint: Fingerprint, receivers: &[&str]) -> Standing {
-        let content = content_of("a.png", receivers.iter().copied(), None);
+        let content = content_of(&Description::named("a.png"), receivers.iter().copied(), None);
         let image = ImageId { session, sequence: Sequence(sequence) };
         self.state.standing(image, Sequence(1), fingerprint, Some(content))
     }

@@ -76,9 +76,10 @@ impl Undecided {
         let open = self.images.entry(image).or_default();
         open.heard_us = now_us;
         let is_same = |wanted: &&mut Wanted| {
-            let Intent { key: _, image: _, low_water: _, fingerprint, name, receivers, origin, seals } = &wanted.intent;
-            (fingerprint, name, receivers, origin, seals)
-                == (&intent.fingerprint, &intent.name, &intent.receivers, &intent.origin, &intent.seals)
+            let Intent { key: _, image: _, low_water: _, fingerprint, description, receivers, origin, seals } =
+                &wanted.intent;
+            (fingerprint, description, receivers, origin, seals)
+                == (&intent.fingerprint, &intent.description, &intent.receivers, &intent.origin, &intent.seals)
         };
         let count = open.wanted.len();
         match open.wanted.iter_mut().find(is_same) {
@@ -216,7 +217,7 @@ impl Open {
         // Who only wants the image refused names no receivers.
         let mut wanted = self.wanted.iter().filter(|wanted| !wanted.intent.receivers.is_empty());
         wanted.find_map(|wanted| {
-            let Intent { image, fingerprint, ref name, ref receivers, ref origin, seals, .. } = wanted.intent;
+            let Intent { image, fingerprint, ref description, ref receivers, ref origin, seals, .. } = wanted.intent;
             let is_its =
                 |known: &&(Fingerprint, Holder)| known.0 == fingerprint || Mutant::GatherDifferentBytes.is_planted();
             let mut holders = state.living(self.holders.iter().filter(is_its).map(|(_, holder)| holder));
@@ -226,8 +227,9 @@ impl Open {
             holders.truncate(state.copies_needed()); // The others free theirs.
             match state.inboxes_for(image.session, receivers, fingerprint.length, seals) {
                 Ok(receivers) => {
-                    let (name, origin) = (name.clone(), origin.clone());
-                    Some(RecordBody::Ready(Ready { image, low_water, fingerprint, name, receivers, holders, origin }))
+                    let (description, origin) = (description.clone(), origin.clone());
+                    let ready = Ready { image, low_water, fingerprint, description, receivers, holders, origin };
+                    Some(RecordBody::Ready(ready))
                 }
                 Err(_) if state.is_of_link(image.session) => None, // Its ingest is told when it asks again.
                 Err((refusal, text)) => Some(RecordBody::Refused { image, low_water, fingerprint, refusal, text }),
@@ -238,10 +240,10 @@ impl Open {
 
 /// What to tell whoever wants this image, if it is decided. `reason` explains a refusal of this moment.
 pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) -> Option<LeaderAnswer> {
-    let Intent { image, low_water, fingerprint, ref name, ref receivers, ref origin, .. } = *intent;
+    let Intent { image, low_water, fingerprint, ref description, ref receivers, ref origin, .. } = *intent;
     // Who only wants it refused does not name them.
     let names = receivers.iter().map(String::as_str);
-    let content = (!receivers.is_empty()).then(|| content_of(name, names, origin.as_ref()));
+    let content = (!receivers.is_empty()).then(|| content_of(description, names, origin.as_ref()));
     match state.standing(image, low_water, fingerprint, content) {
         Standing::Open => None,
         Standing::Ready { index, holders } => {

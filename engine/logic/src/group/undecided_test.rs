@@ -1,3 +1,4 @@
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, RequestId, Sequence,
@@ -49,7 +50,7 @@ fn intent(session: SessionId, sequence: u64, low_water: u64, receivers: &[&str])
         image: ImageId { session, sequence: Sequence(sequence) },
         low_water: Sequence(low_water),
         fingerprint: BYTES,
-        name: "a.png".into(),
+        description: Description::named("a.png"),
         receivers: receivers.iter().map(|&name| name.into()).collect(),
         origin: None,
         seals: 0,

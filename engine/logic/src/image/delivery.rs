@@ -467,7 +467,7 @@ impl Delivery {
                     image,
                     fingerprint: entry.fingerprint,
                     sender: entry.sender.to_string(),
-                    name: entry.name.to_string(),
+                    name: entry.description.name().to_owned(),
                     index: entry.index,
                     is_damaged,
                     receivers: entry.receivers.clone(),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use proto::client::{Begin, ClientReply, ClientRequest, Target};
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
@@ -156,7 +157,7 @@ fn entry(seq: u64) -> InboxEntry {
         image: ImageId { session: SessionId(7), sequence: Sequence(seq) },
         fingerprint: Fingerprint { length: 10, checksum: 1 },
         sender: Arc::from("camera"),
-        name: Arc::from("x.png"),
+        description: Description::named("x.png"),
         holders: vec![Holder { address: OTHER, incarnation: Incarnation(1) }],
         index: LogIndex(seq),
         receivers: Vec::new(),
@@ -222,7 +223,7 @@ fn image_without_room_is_withdrawn_once() {
         image,
         low_water: Sequence(1),
         fingerprint,
-        name: "a.png".to_owned(),
+        description: Description::named("a.png"),
         receivers: vec![home.name.clone()],
         resumes: false,
         sender: "cam".to_owned(),

@@ -466,14 +466,14 @@ impl Passing {
 
 fn ask_leader(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
     let Begin { image, low_water, fingerprint, .. } = *begin;
-    let (name, receivers) = (begin.name.clone(), begin.receivers.clone());
+    let (description, receivers) = (begin.description.clone(), begin.receivers.clone());
     let origin = begin.origin.map(|image| Origin { sender: begin.sender.clone(), image });
     let intent = LeaderRequest::Intent(Intent {
         key: begin.key,
         image,
         low_water,
         fingerprint,
-        name,
+        description,
         receivers,
         origin,
         seals: begin.seals,
@@ -506,6 +506,6 @@ fn check(cx: &Context<'_>, begin: &Begin) -> Option<(Refusal, String)> {
 }
 
 fn is_same(one: &Begin, other: &Begin) -> bool {
-    (one.image, one.fingerprint, &one.name, &one.receivers, one.origin)
-        == (other.image, other.fingerprint, &other.name, &other.receivers, other.origin)
+    (one.image, one.fingerprint, &one.description, &one.receivers, one.origin)
+        == (other.image, other.fingerprint, &other.description, &other.receivers, other.origin)
 }

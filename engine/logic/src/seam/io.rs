@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use proto::client::{ClientReply, ClientRequest, CoreStatus, RelayStatus};
 use proto::counts::Counts;
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
@@ -727,8 +728,8 @@ pub struct InboxEntry {
     pub fingerprint: Fingerprint,
     /// Who sent it.
     pub sender: Arc<str>,
-    /// The file name.
-    pub name: Arc<str>,
+    /// What its sender says about it.
+    pub description: Description,
     /// In an outbox: for whom it is in the other cluster.
     pub receivers: Vec<String>,
     /// Who has the bytes.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use proto::description::Description;
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     RequestId, Sequence, SessionId, Term,
@@ -47,7 +48,7 @@ fn ready(sequence: u64, receivers: &[InboxId]) -> RecordBody {
         image: ImageId { session: SESSION, sequence: Sequence(sequence) },
         low_water: Sequence(1),
         fingerprint: Fingerprint { length: 10, checksum: 1 },
-        name: "a.png".into(),
+        description: Description::named("a.png"),
         receivers: receivers.to_vec(),
         holders: vec![holder(1), holder(2)],
         origin: None,
@@ -71,7 +72,7 @@ fn intent(key: u128) -> Intent {
         image: ImageId { session: SESSION, sequence: Sequence(1) },
         low_water: Sequence(1),
         fingerprint: Fingerprint { length: 10, checksum: 1 },
-        name: "a.png".into(),
+        description: Description::named("a.png"),
         receivers: vec!["a".into()],
         origin: None,
         seals: 0,

@@ -16,6 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use proto::client::{Begin, ClientReply, ClientRequest};
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{ImageId, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, RECEIVERS_MAX, SESSION_WINDOW};
@@ -599,7 +600,7 @@ impl SenderSession {
             low_water: self.low_water(),
             receivers: job.receivers.clone(),
             fingerprint: job.fingerprint,
-            name: job.name.clone(),
+            description: Description::named(&job.name),
             resumes,
             sender: self.sender.clone(),
             origin: None,

@@ -696,7 +696,7 @@ fn accept(state: &mut State, image: ImageId) -> Option<ClientReply> {
     let sender = state.sessions[&image.session].clone();
     for receiver in &begin.receivers {
         let inbox = state.names[receiver];
-        push(state, inbox, image, begin.fingerprint, &sender, &begin.name, bytes.clone());
+        push(state, inbox, image, begin.fingerprint, &sender, begin.description.name(), bytes.clone());
     }
     if state.faults.silent_accepts > 0 {
         state.faults.silent_accepts -= 1;

@@ -229,7 +229,9 @@ impl<'a> Entry<'a> {
                 let (length, checksum) = (ready.fingerprint.length, ready.fingerprint.checksum);
                 format!(
                     "ready {} {:?} {length} bytes {checksum:016x} for {receivers} on {holders}, low water {}",
-                    ready.image, ready.name, ready.low_water
+                    ready.image,
+                    ready.description.name(),
+                    ready.low_water
                 )
             }
             RecordBody::Acked { upto } => format!("acked {}", list(upto, acknowledged)),
@@ -310,7 +312,7 @@ impl<'a> Entry<'a> {
             RecordBody::Register { name, seal } => json!({ "name": name, "key": seal }),
             RecordBody::OpenSession { sender, key } => json!({ "sender": sender, "key": format!("{key:032x}") }),
             RecordBody::Ready(ready) => json!({
-                "image": ready.image.to_string(), "name": ready.name, "low_water": ready.low_water.0,
+                "image": ready.image.to_string(), "name": ready.description.name(), "low_water": ready.low_water.0,
                 "length": ready.fingerprint.length, "checksum": format!("{:016x}", ready.fingerprint.checksum),
                 "receivers": ready.receivers.iter().map(|inbox| inbox.0).collect::<Vec<_>>(),
                 "holders": ready.holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>(),

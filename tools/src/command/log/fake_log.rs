@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use logic::group::log::layout::{SEGMENT_HEADER_BYTES, encode_entry};
 use logic::group::log::{EntryHeader, EntryKind, Position, SegmentHeader, StoreId};
 use logic::seam::io::SegmentId;
+use proto::description::Description;
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, Sequence,
     SessionId, Term,
@@ -107,7 +108,7 @@ pub fn ready(session: u64, sequence: u64, receivers: &[u64]) -> RecordBody {
         image: ImageId { session: SessionId(session), sequence: Sequence(sequence) },
         low_water: Sequence(1),
         fingerprint: Fingerprint { length: 10, checksum: 5 },
-        name: "cat.png".to_owned(),
+        description: Description::named("cat.png"),
         receivers: receivers.iter().copied().map(InboxId).collect(),
         holders: vec![Holder { address, incarnation: Incarnation(1) }],
         origin: None,

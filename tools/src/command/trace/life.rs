@@ -219,12 +219,13 @@ impl Life {
             self.notes.push(format!("{gone}: a snapshot covers them"));
         }
         self.last = at.index;
-        let Remembered { sender, is_finished, fingerprint, name, waiting, decided } = state.remembered(self.image);
+        let Remembered { sender, is_finished, fingerprint, description, waiting, decided } =
+            state.remembered(self.image);
         if self.sender.is_none() {
             self.sender = sender.map(|sender| sender.to_string());
         }
         if let (None, Some(fingerprint)) = (&self.portrait, fingerprint) {
-            self.portrait = Some(Portrait { name: name.map(|name| name.to_string()), fingerprint });
+            self.portrait = Some(Portrait { name: description.map(|known| known.name().to_owned()), fingerprint });
         }
         let receiver = |inbox, seq| Receiver { inbox, name: state.name_of(inbox).map(str::to_owned), seq };
         let waiting: Vec<Waiting> = waiting
@@ -307,8 +308,10 @@ impl Life {
         if outcome == Some(Outcome::Ignored) || (outcome.is_none() && is_known) {
             return self.tell(at, What::Ignored { receivers });
         }
-        self.portrait
-            .get_or_insert_with(|| Portrait { name: Some(ready.name.clone()), fingerprint: ready.fingerprint });
+        self.portrait.get_or_insert_with(|| Portrait {
+            name: Some(ready.description.name().to_owned()),
+            fingerprint: ready.fingerprint,
+        });
         if self.sender.is_none() {
             self.sender = self.names.of_session(ready.image.session).map(str::to_owned);
         }

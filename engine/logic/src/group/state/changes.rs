@@ -67,7 +67,7 @@ impl State {
         for ready in only_here {
             count += 1;
             if names.len() < NAMES_SHOWN {
-                names.push(format!("{:?} from {}", ready.name, ready.sender));
+                names.push(format!("{:?} from {}", ready.description.name(), ready.sender));
             }
         }
         if count > names.len() {

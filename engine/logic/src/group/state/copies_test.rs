@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
+use proto::description::Description;
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     Sequence, SessionId,
@@ -26,7 +27,7 @@ fn with_image() -> State {
             image: ImageId { session: SESSION, sequence: Sequence(1) },
             low_water: Sequence(1),
             fingerprint: Fingerprint { length: 9, checksum: 1 },
-            name: "a".to_owned(),
+            description: Description::named("a"),
             receivers: vec![INBOX],
             holders: vec![holder(1), holder(2)],
             origin: None,

@@ -247,7 +247,7 @@ impl State {
             image: ready.image,
             fingerprint: ready.fingerprint,
             sender: ready.sender.clone(),
-            name: ready.name.clone(),
+            description: ready.description.clone(),
             receivers: ready.receivers.as_slice().to_vec(),
             holders: ready.holders.whole.clone(),
             coming: ready.holders.coming.clone(),

@@ -1,3 +1,4 @@
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
@@ -136,7 +137,7 @@ impl Life {
             image: ImageId { session, sequence },
             low_water,
             fingerprint: Fingerprint { length: 10, checksum: sequence.0 },
-            name: format!("{}.png", sequence.0),
+            description: Description::named(&format!("{}.png", sequence.0)),
             receivers,
             holders,
             origin: None,

@@ -93,7 +93,7 @@ impl State {
             image: entry.image,
             fingerprint: entry.fingerprint,
             sender: entry.sender.to_string(),
-            name: entry.name.to_string(),
+            name: entry.description.name().to_owned(),
             accepted_ms: u64::from(self.readies[&entry.index].accepted_s) * 1000,
             is_damaged: entry.holders.is_empty(),
         };

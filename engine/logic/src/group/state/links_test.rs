@@ -1,3 +1,4 @@
+use proto::description::Description;
 use proto::ids::{Fingerprint, Holder, ImageId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence};
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
@@ -61,7 +62,7 @@ impl Feed {
             image: ImageId { session, sequence: Sequence(sequence) },
             low_water: Sequence(1),
             fingerprint: Fingerprint { length: 10, checksum: 1 },
-            name: "a.png".to_owned(),
+            description: Description::named("a.png"),
             receivers,
             holders: vec![Holder { address, incarnation: Incarnation(1) }],
             origin,
@@ -148,8 +149,8 @@ fn session_of_a_link_outlives_all_others_and_shows_where_its_images_come_from() 
     // The same bytes as another image of the sending cluster, after that was restored from an old copy.
     let names = || ["gallery"].into_iter();
     let (one, other) = (
-        super::super::content_of("a.png", names(), Some(&origin(5))),
-        super::super::content_of("a.png", names(), Some(&origin(6))),
+        super::super::content_of(&Description::named("a.png"), names(), Some(&origin(5))),
+        super::super::content_of(&Description::named("a.png"), names(), Some(&origin(6))),
     );
     assert_ne!(one, other);
     feed.change(LinkAction::Forget, "east", EAST);

@@ -100,6 +100,7 @@ impl State {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use proto::description::Description;
     use proto::ids::{Address, ClusterId, CoreId, Fingerprint, ImageId, InboxId, Sequence, SessionId};
     use proto::record::{Ready, Record};
 
@@ -161,7 +162,7 @@ mod tests {
                     image: ImageId { session, sequence: Sequence(sequence) },
                     low_water: Sequence(1),
                     fingerprint: Fingerprint { length: 1, checksum: sequence },
-                    name: "a".to_owned(),
+                    description: Description::named("a"),
                     receivers: vec![inbox],
                     holders,
                     origin: None,

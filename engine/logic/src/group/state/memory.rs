@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex};
 
@@ -16,8 +17,8 @@ pub struct Remembered {
     pub is_finished: bool,
     /// Length and checksum, unless nothing but `is_finished` is known.
     pub fingerprint: Option<Fingerprint>,
-    /// What it is called; known while a receiver waits for it.
-    pub name: Option<Arc<str>>,
+    /// Known while a receiver waits for it.
+    pub description: Option<Description>,
     /// Its records with receivers that have not acknowledged, ascending.
     pub waiting: Vec<Waiting>,
     /// The record that accepted it, or refused it with this reason. Known until the sender says that the image is finished.
@@ -53,7 +54,7 @@ impl State {
         };
         for (&index, ready) in self.readies.iter().filter(|(_, ready)| ready.image == image) {
             found.fingerprint = Some(ready.fingerprint);
-            found.name = Some(ready.name.clone());
+            found.description = Some(ready.description.clone());
             found.sender.get_or_insert_with(|| ready.sender.clone());
             let inboxes = ready.receivers.as_slice().iter();
             let receivers = inboxes.filter_map(|&inbox| Some((inbox, self.place_of(inbox, index)?))).collect();

@@ -204,7 +204,7 @@ impl Rebuild {
             image: item.image,
             fingerprint: item.fingerprint,
             sender: self.known_sender(item.image.session, item.sender),
-            name: item.name,
+            description: item.description,
             holders: self.state.holder_sets.intern(Holders { whole: item.holders, coming: item.coming }),
             receivers: Receivers::new(&item.receivers),
             left,

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::checksum::crc64;
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, InboxId, LogIndex, Sequence, SessionId};
 use proto::limits::SESSION_WINDOW;
@@ -56,7 +57,11 @@ pub enum Standing {
 
 /// Checksum of what an image id stands for beside its bytes: the file name and the receivers. If it came over a link, also who
 /// sent it there, as which image: a cluster restored from an old copy uses its ids again.
-pub fn content_of<'a>(name: &'a str, receivers: impl Iterator<Item = &'a str>, origin: Option<&Origin>) -> u64 {
+pub fn content_of<'a>(
+    description: &'a Description,
+    receivers: impl Iterator<Item = &'a str>,
+    origin: Option<&Origin>,
+) -> u64 {
     let mut ended = Vec::with_capacity(256);
     if let Some(Origin { sender, image }) = origin {
         ended.extend_from_slice(&image.session.0.to_le_bytes());
@@ -64,7 +69,7 @@ pub fn content_of<'a>(name: &'a str, receivers: impl Iterator<Item = &'a str>, o
         ended.extend_from_slice(sender.as_bytes());
         ended.push(0);
     }
-    for text in [name].into_iter().chain(receivers) {
+    for text in [description.name()].into_iter().chain(receivers) {
         ended.extend_from_slice(text.as_bytes());
         ended.push(0);
     }
@@ -191,7 +196,7 @@ impl State {
             return Outcome::Ignored;
         };
         let named = inboxes.iter().map(|inbox| &*inbox.name).filter(|name| !is_outbox(name));
-        let content = content_of(&record.name, named, record.origin.as_ref());
+        let content = content_of(&record.description, named, record.origin.as_ref());
         let queues = record.receivers.iter().zip(&inboxes).filter(|(_, inbox)| inbox.is_queue());
         let queues: Vec<InboxId> = queues.map(|(id, _)| *id).collect();
         let session =
@@ -200,7 +205,7 @@ impl State {
             image: record.image,
             fingerprint: record.fingerprint,
             sender: sender_of(&session.sender, record.origin.as_ref()),
-            name: record.name.as_str().into(),
+            description: record.description.clone(),
             holders: self.holder_sets.intern(Holders { whole: self.of_members(&record.holders), coming: Vec::new() }),
             receivers: Receivers::new(&record.receivers),
             left: queues.len() as u32,
