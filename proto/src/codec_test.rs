@@ -6,6 +6,7 @@ use flatbuffers::FlatBufferBuilder;
 
 use super::rules_tests::{begin, raft, status};
 use super::{DecodeError, Encoder, decode_piece, decode_record, encode_piece, encode_record, voters_in};
+use crate::checksum::crc32;
 use crate::client::{ClientReply, ClientRequest};
 use crate::description::Description;
 use crate::error::Refusal;
@@ -119,6 +120,26 @@ fn every_record_survives_a_round_trip() {
         assert_eq!(decode_record(&encode_record(&record)).expect("a record"), record);
         assert_eq!(super::encode_record_with(&mut encoder, &record), encode_record(&record), "with a reused encoder");
     }
+}
+
+/// Each line of the file is the CRC-32 of a sample's bytes. A new field gets a new sample, so no line ever changes.
+#[test]
+fn samples_keep_their_bytes() {
+    let mut encoder = Encoder::new();
+    let mut found: Vec<String> = Vec::new();
+    for message in Message::samples() {
+        let frame = message.encode(&mut encoder);
+        found.push(format!("{:08x} {:?}", crc32(&frame[..60]), split(&frame).0.kind()));
+    }
+    found.extend(sample_records().iter().map(|bytes| format!("{:08x} record", crc32(bytes))));
+    found.extend(
+        samples::pieces().iter().map(|piece| format!("{:08x} piece", crc32(encode_piece(&mut encoder, piece)))),
+    );
+    let known: Vec<&str> = include_str!("samples.crc32").lines().collect();
+    let changed: Vec<_> = known.iter().filter(|line| !found.iter().any(|other| other == *line)).collect();
+    assert!(changed.is_empty(), "these have other bytes: {changed:#?}");
+    found.retain(|line| !known.contains(&line.as_str()));
+    assert!(found.is_empty(), "add these to samples.crc32:\n{}\n", found.join("\n"));
 }
 
 #[test]
