@@ -28,7 +28,6 @@ mod format1;
 mod logging;
 mod moment;
 mod table;
-mod units;
 
 use std::process::ExitCode;
 
@@ -67,7 +66,7 @@ struct Arguments {
 #[derive(Subcommand, Debug)]
 enum Command {
     /// Run a node until SIGTERM or SIGINT
-    Node(Box<command::node::NodeArguments>),
+    Node(command::node::NodeArguments),
     /// Serve programs that speak HTTP, on a machine without a node
     Gateway(command::gateway::GatewayArguments),
     /// Register names, so that they can receive images
@@ -131,7 +130,7 @@ fn main() -> ExitCode {
 /// `log` is the filter from the command line, if any.
 fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
     match command {
-        Command::Node(arguments) => command::node::run(*arguments),
+        Command::Node(arguments) => command::node::run(&arguments),
         Command::Gateway(arguments) => command::gateway::run(&arguments),
         Command::Register(arguments) => command::register::run(&arguments),
         Command::Peek(arguments) => command::peek::run(&arguments),

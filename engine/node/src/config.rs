@@ -1,19 +1,11 @@
 //! The configuration of a node: a TOML file, command-line flags, or both.
 //!
+//! A setting is one field of `NodeConfig`: it is the key in the file and the flag, and its comment is the flag's help. An empty
+//! text or path means that it is not set, and so does 0 for `cores` and `copies`.
+//!
 //! Every field has a default except the node's id and its data directory. An unknown key is an error that names the key
 //! and its line, since silently ignoring a misspelt limit is worse than not starting. After `NodeConfig::check` the
 //! rest of the node relies on these values.
-//!
-//! ```toml
-//! node = 1
-//! data = "/var/lib/heliograph"
-//! client = "127.0.0.1:7400"
-//! peer = "127.0.0.1:7500"
-//! [[members]] # the same list on every node
-//! node = 1
-//! client = "127.0.0.1:7400"
-//! peer = "127.0.0.1:7500"
-//! ```
 
 pub(crate) mod advertise;
 
@@ -21,12 +13,15 @@ use std::collections::HashSet;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
+use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
 use disk::DataDirView;
 use serde::{Deserialize, Serialize};
 
 use proto::ids::{ClusterId, NodeId};
-use proto::limits::{CHUNK_BYTES_MAX, CORES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, IMAGE_BYTES_MAX_DEFAULT, NODES_MAX};
+use proto::limits::{CORES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, IMAGE_BYTES_MAX_DEFAULT, NODES_MAX};
 use proto::name::is_address;
+
+use crate::units::parse_size;
 
 /// Default address for clients. Without keys, only programs on this machine may connect.
 pub const CLIENT_ADDRESS_DEFAULT: &str = "127.0.0.1:7400";
@@ -41,39 +36,25 @@ pub const SEGMENT_BYTES_MIN: u32 = 1 << 20;
 pub const SEGMENT_BYTES_MAX: u32 = 1 << 30;
 /// Default size of a log segment.
 pub const SEGMENT_BYTES_DEFAULT: u32 = 64 << 20;
-/// Default memory of one core for recent chunks. Connected receivers are served from it.
-pub const CACHE_BYTES_DEFAULT: u64 = 64 << 20;
 /// Largest cache of one core. More would endanger the system's memory and not speed up the node.
 pub const CACHE_BYTES_MAX: u64 = 64 << 30;
-/// Default of `NodeConfig::reserve_bytes`: four segments of the log.
-pub const RESERVE_BYTES_DEFAULT: u64 = 4 * SEGMENT_BYTES_DEFAULT as u64;
-/// Default time after which incomplete uploads without progress are dropped.
-pub const UPLOAD_IDLE_SECONDS_DEFAULT: u64 = 3600;
-/// Default time after which unused sessions end: seven days.
-pub const SESSION_IDLE_SECONDS_DEFAULT: u64 = 7 * 24 * 3600;
-/// Default of `NodeConfig::scrub_seconds`.
-pub const SCRUB_SECONDS_DEFAULT: u64 = 24 * 3600;
 /// Longest idle time that can be set: ten years, so that no sum of times overflows.
 pub const IDLE_SECONDS_MAX: u64 = 10 * 366 * 24 * 3600;
-/// Default of `NodeConfig::connections_max`.
-pub const CONNECTIONS_MAX_DEFAULT: u32 = 4096;
-/// Default of `NodeConfig::client_percent`.
-pub const CLIENT_PERCENT_DEFAULT: u8 = 25;
 /// Upper limit of `NodeConfig::connections_max`, given by the ports and descriptors of one process.
 pub const CONNECTIONS_MAX_BOUND: u32 = 1 << 20;
 
-const _: () = assert!(CACHE_BYTES_DEFAULT >= CHUNK_BYTES_MAX as u64 && SEGMENT_BYTES_DEFAULT >= SEGMENT_BYTES_MIN);
+const _: () = assert!(SEGMENT_BYTES_DEFAULT >= SEGMENT_BYTES_MIN);
 
 /// How the log's tail becomes durable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum FlushChoice {
-    /// The faster method in our measurements: `direct` (engine/notes).
+    /// The method that measured faster.
     #[default]
     Auto,
-    /// Threads of the log write into a map and call fdatasync.
+    /// Writes through a memory map, then fdatasync.
     Mmap,
-    /// The executor writes with O_DIRECT and O_DSYNC.
+    /// Writes with O_DIRECT and O_DSYNC.
     Direct,
 }
 
@@ -90,143 +71,114 @@ pub struct MemberConfig {
 }
 
 /// What a node needs to know to run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Args)]
+#[serde(default, deny_unknown_fields)]
 pub struct NodeConfig {
-    /// This node's id, at least 1, unique in the cluster and the same for the life of the data directory.
+    /// This node's id, at least 1.
+    #[arg(long = "id", value_name = "N", required_unless_present = "config")]
     pub node: u64,
     /// The data directory.
+    #[arg(long, value_name = "DIR", required_unless_present = "config")]
     pub data: PathBuf,
-    /// Where to listen for clients.
-    #[serde(default = "client_address_default")]
+    /// Where to listen for clients [default: from this node's --member, else 127.0.0.1:7400]
+    #[arg(long, value_name = "HOST:PORT")]
     pub client: String,
-    /// Where to listen for other nodes.
-    #[serde(default = "peer_address_default")]
+    /// Where to listen for other nodes [default: from this node's --member, else 127.0.0.1:7500]
+    #[arg(long, value_name = "HOST:PORT")]
     pub peer: String,
-    /// Where clients reach this node, "host:port". Empty: as in its entry of `members`, or else where it listens.
-    #[serde(default)]
+    /// Where clients reach this node [default: from this node's --member, else where it listens]
+    #[arg(long, value_name = "HOST:PORT")]
     pub advertise_client: String,
-    /// Where other nodes reach this node, "host:port". Empty: as in its entry of `members`, or else where it listens.
-    #[serde(default)]
+    /// Where other nodes reach this node [default: from this node's --member, else where it listens]
+    #[arg(long, value_name = "HOST:PORT")]
     pub advertise_peer: String,
-    /// The initial members, this node among them. Later it only says where to look for nodes that have moved. Empty: a cluster of this node alone.
-    #[serde(default)]
+    /// An initial member of the cluster. Repeat this for each member, this node included, with the same list on every
+    /// node. Without it, node 1 forms a cluster alone.
+    #[arg(long = "member", value_name = "ID=CLIENT,PEER", value_parser = parse_member)]
     pub members: Vec<MemberConfig>,
-    /// Cores to use; 0: see `cores_or_default`.
-    #[serde(default)]
+    /// Add this node to a cluster that runs: where clients reach any of its nodes. Then it needs no --member. It may stay
+    /// in the command for later starts.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub join: String,
+    /// Cores to use [default: half of the CPUs, at most 4]
+    #[arg(long, value_name = "N")]
     pub cores: u16,
-    /// Copies that an image needs to be accepted; 0: one more than the voters that may fail. Used only at bootstrap.
-    #[serde(default)]
+    /// Nodes that must store an image before it is accepted [default: one more than the nodes that may fail]
+    #[arg(long, value_name = "N")]
     pub copies: u8,
-    /// Largest image. Used only at bootstrap.
-    #[serde(default = "image_bytes_max_default")]
+    /// Largest image, in bytes or with K, M, G [default: 64M]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub image_bytes_max: u64,
-    /// Bytes of one log segment.
-    #[serde(default = "segment_bytes_default")]
+    /// Size of a log segment [default: 64M]
+    #[arg(long, value_name = "SIZE", value_parser = parse_segment_bytes)]
     pub segment_bytes: u32,
-    /// Bytes of recent chunks that each core keeps in memory.
-    #[serde(default = "cache_bytes_default")]
+    /// Recent image bytes each core keeps in memory [default: 64M]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub cache_bytes: u64,
-    /// Bytes of the filesystem that images never take.
-    #[serde(default = "reserve_bytes_default")]
+    /// Disk space that images never take [default: 256M]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub reserve_bytes: u64,
-    /// How the log becomes durable.
-    #[serde(default)]
+    /// How the log becomes durable [default: auto]
+    #[arg(long)]
     pub flush: FlushChoice,
-    /// Incomplete uploads without progress for this long may be dropped.
-    #[serde(default = "upload_idle_default")]
+    /// Drop incomplete uploads after this long without progress [default: 3600]
+    #[arg(long, value_name = "SECONDS")]
     pub upload_idle_seconds: u64,
-    /// Sessions unused for this long end.
-    #[serde(default = "session_idle_default")]
+    /// End a sender's session after this long without use [default: 604800]
+    #[arg(long, value_name = "SECONDS")]
     pub session_idle_seconds: u64,
-    /// Shortest time between two scrubs of all stored images, the log and the snapshots; 0 for no scrubs.
-    #[serde(default = "scrub_default")]
+    /// Shortest time between two checks of all stored data; 0 for never [default: 86400]
+    #[arg(long, value_name = "SECONDS")]
     pub scrub_seconds: u64,
-    /// Maximum client connections at a time; further ones are closed at once.
-    #[serde(default = "connections_max_default")]
+    /// Maximum client connections at a time [default: 4096]
+    #[arg(long, value_name = "N")]
     pub connections_max: u32,
-    /// How much of the connections and of the memory for uploads one client may take, all its connections together. Only with keys.
-    #[serde(default = "client_percent_default")]
+    /// How much of the connections and of the memory for uploads one client may take; only with keys [default: 25]
+    #[arg(long, value_name = "PERCENT")]
     pub client_percent: u8,
-    /// The key file of this node; empty for none. With it, connections are encrypted, and only those get in who have a key of the
-    /// same cluster.
-    #[serde(default)]
+    /// This node's key file, from `helio keys`. With it, only those who have a key of the same cluster can connect.
+    #[arg(long, value_name = "FILE")]
     pub key: PathBuf,
-    /// Where programs that speak HTTP are served, by whoever runs the node: "host:port", "off", or empty for the first free one of the
-    /// usual ports.
-    #[serde(default)]
+    /// Where to serve HTTP and HTTPS, or `off`. Other machines must use HTTPS [default: the first free port of 127.0.0.1 from 7480 to 7499]
+    #[arg(long, value_name = "HOST:PORT")]
     pub http: String,
-    /// Host names under which browsers may use it, beside addresses.
-    #[serde(default)]
+    /// Host names under which browsers may use it, beside addresses
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub http_names: Vec<String>,
-    /// A PEM file with the certificate for HTTPS and its chain; empty for the certificate in `key`.
-    #[serde(default)]
+    /// PEM file with the certificate for HTTPS and its chain. It is read again every second [default: the certificate in a node's key file]
+    #[arg(long, value_name = "FILE")]
     pub https_cert: PathBuf,
-    /// A PEM file with its private key; empty if `https_cert` has that, too.
-    #[serde(default)]
+    /// PEM file with its private key [default: the file of --https-cert]
+    #[arg(long, value_name = "FILE")]
     pub https_key: PathBuf,
-    /// Programs on this machine must use HTTPS, too.
-    #[serde(default)]
+    /// Refuse plain HTTP from this machine, too. Probes are still answered.
+    #[arg(long)]
     pub https_only: bool,
-    /// Other machines may connect although the node has no key.
-    #[serde(default)]
+    /// Let other machines use plain HTTP, and connect although this node has no key. Without one, whoever reaches it can read and delete all images.
+    #[arg(long)]
     pub insecure: bool,
-    /// The node lost its data directory for good, and asks to rejoin with a new one. Set by a flag, never in a file.
+    /// Rejoin the cluster with a new data directory, because the old one is lost for good. Remains of the old one are
+    /// moved into a folder before-rejoin-N inside it. They must never be used again.
+    #[arg(long)]
     #[serde(skip)]
     pub rejoin: bool,
-    /// Where clients reach any node of the cluster that this node joins if it is new. Then it needs no list of members. Empty for none.
-    #[serde(default)]
-    pub join: String,
-    /// The cluster that `join` leads to, once it is known.
-    #[serde(skip)]
-    pub cluster: ClusterId,
-    /// The node is new: an empty directory does not mean that a volume is not mounted. Set by a flag, never in a file.
+    /// Start a new node in an empty data directory. Without this flag, an empty directory counts as a volume that is
+    /// not mounted. A directory that does not exist yet is created and needs no flag.
+    #[arg(long, conflicts_with = "rejoin")]
     #[serde(skip)]
     pub new: bool,
+    /// The cluster that `join` leads to, once it is known.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub cluster: ClusterId,
 }
 
-fn client_address_default() -> String {
-    CLIENT_ADDRESS_DEFAULT.to_owned()
-}
-
-fn peer_address_default() -> String {
-    PEER_ADDRESS_DEFAULT.to_owned()
-}
-
-fn image_bytes_max_default() -> u64 {
-    IMAGE_BYTES_MAX_DEFAULT
-}
-
-fn segment_bytes_default() -> u32 {
-    SEGMENT_BYTES_DEFAULT
-}
-
-fn cache_bytes_default() -> u64 {
-    CACHE_BYTES_DEFAULT
-}
-
-fn reserve_bytes_default() -> u64 {
-    RESERVE_BYTES_DEFAULT
-}
-
-fn upload_idle_default() -> u64 {
-    UPLOAD_IDLE_SECONDS_DEFAULT
-}
-
-fn session_idle_default() -> u64 {
-    SESSION_IDLE_SECONDS_DEFAULT
-}
-
-fn scrub_default() -> u64 {
-    SCRUB_SECONDS_DEFAULT
-}
-
-fn client_percent_default() -> u8 {
-    CLIENT_PERCENT_DEFAULT
-}
-
-fn connections_max_default() -> u32 {
-    CONNECTIONS_MAX_DEFAULT
+/// The keys that a file must have.
+#[derive(Deserialize)]
+#[expect(dead_code, reason = "only their presence is checked")]
+struct Required {
+    node: u64,
+    data: PathBuf,
 }
 
 /// What is wrong with a configuration, in one line, with the remedy.
@@ -270,14 +222,13 @@ pub enum ConfigError {
     },
 }
 
-impl NodeConfig {
-    /// The defaults, for a cluster of one node. Without a file, command-line flags change these.
-    pub fn new(node: u64, data: impl Into<PathBuf>) -> NodeConfig {
+impl Default for NodeConfig {
+    fn default() -> NodeConfig {
         NodeConfig {
-            node,
-            data: data.into(),
-            client: client_address_default(),
-            peer: peer_address_default(),
+            node: 0,
+            data: PathBuf::new(),
+            client: CLIENT_ADDRESS_DEFAULT.to_owned(),
+            peer: PEER_ADDRESS_DEFAULT.to_owned(),
             advertise_client: String::new(),
             advertise_peer: String::new(),
             members: Vec::new(),
@@ -285,14 +236,14 @@ impl NodeConfig {
             copies: 0,
             image_bytes_max: IMAGE_BYTES_MAX_DEFAULT,
             segment_bytes: SEGMENT_BYTES_DEFAULT,
-            cache_bytes: CACHE_BYTES_DEFAULT,
-            reserve_bytes: RESERVE_BYTES_DEFAULT,
+            cache_bytes: 64 << 20,
+            reserve_bytes: 4 * u64::from(SEGMENT_BYTES_DEFAULT),
             flush: FlushChoice::default(),
-            upload_idle_seconds: UPLOAD_IDLE_SECONDS_DEFAULT,
-            session_idle_seconds: SESSION_IDLE_SECONDS_DEFAULT,
-            scrub_seconds: SCRUB_SECONDS_DEFAULT,
-            connections_max: CONNECTIONS_MAX_DEFAULT,
-            client_percent: CLIENT_PERCENT_DEFAULT,
+            upload_idle_seconds: 3600,
+            session_idle_seconds: 7 * 24 * 3600,
+            scrub_seconds: 24 * 3600,
+            connections_max: 4096,
+            client_percent: 25,
             key: PathBuf::new(),
             http: String::new(),
             http_names: Vec::new(),
@@ -306,6 +257,30 @@ impl NodeConfig {
             new: false,
         }
     }
+}
+
+impl NodeConfig {
+    /// The defaults, for a cluster of one node.
+    pub fn new(node: u64, data: impl Into<PathBuf>) -> NodeConfig {
+        NodeConfig { node, data: data.into(), ..NodeConfig::default() }
+    }
+
+    /// Replaces the values for which the command line has a flag.
+    pub fn apply(&mut self, Flags(flags): &Flags) {
+        let file = self.clone();
+        self.update_from_arg_matches(flags).expect("clap has checked the flags");
+        // A switch that is missing on the command line reads as false, and names add up.
+        self.https_only |= file.https_only;
+        self.insecure |= file.insecure;
+        if flags.contains_id("http_names") {
+            self.http_names.splice(..0, file.http_names);
+        }
+        let own = self.members.iter().find(|member| member.node == self.node).filter(|_| flags.contains_id("members"));
+        if let Some(own) = own {
+            self.client = flags.get_one("client").unwrap_or(&own.client).clone();
+            self.peer = flags.get_one("peer").unwrap_or(&own.peer).clone();
+        }
+    }
 
     /// Reads a TOML file. Does not check the values yet, since flags may change them.
     pub fn load(path: &Path) -> Result<NodeConfig, ConfigError> {
@@ -316,7 +291,8 @@ impl NodeConfig {
 
     /// Reads TOML; `origin` names it in errors.
     pub fn parse(text: &str, origin: &str) -> Result<NodeConfig, ConfigError> {
-        toml::from_str(text).map_err(|error| ConfigError::Syntax {
+        let config = toml::from_str(text).and_then(|config| toml::from_str(text).map(|_: Required| config));
+        config.map_err(|error| ConfigError::Syntax {
             origin: origin.to_owned(),
             line: error.span().map_or(1, |span| line_of(text, span.start)),
             message: error.message().split_whitespace().collect::<Vec<_>>().join(" "),
@@ -419,6 +395,44 @@ impl NodeConfig {
             |address: &&str| resolve(address).is_ok_and(|found| found.iter().any(|socket| !socket.ip().is_loopback()));
         [self.client.as_str(), self.peer.as_str()].into_iter().filter(is_open).collect()
     }
+}
+
+/// The flags of `NodeConfig` that a command line has. The command needs an argument `config`, which can replace the required ones.
+#[derive(Debug)]
+pub struct Flags(ArgMatches);
+
+impl Args for Flags {
+    fn augment_args(command: Command) -> Command {
+        NodeConfig::augment_args_for_update(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        NodeConfig::augment_args_for_update(command)
+    }
+}
+
+impl FromArgMatches for Flags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Flags, clap::Error> {
+        Ok(Flags(matches.clone()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0.clone_from(matches);
+        Ok(())
+    }
+}
+
+fn parse_member(text: &str) -> Result<MemberConfig, String> {
+    let shape = "expected ID=CLIENT,PEER, for example 1=127.0.0.1:7401,127.0.0.1:7501";
+    let (node, addresses) = text.split_once('=').ok_or(shape)?;
+    let (client, peer) = addresses.split_once(',').ok_or(shape)?;
+    let node = node.trim().parse().map_err(|_| shape)?;
+    Ok(MemberConfig { node, client: client.trim().to_owned(), peer: peer.trim().to_owned() })
+}
+
+/// A value that does not fit is too large anyway, and `check` refuses it.
+fn parse_segment_bytes(text: &str) -> Result<u32, String> {
+    parse_size(text).map(|bytes| u32::try_from(bytes).unwrap_or(u32::MAX))
 }
 
 /// The socket addresses of "host:port".

@@ -2,10 +2,11 @@
 
 #![allow(clippy::unwrap_used)]
 
+use clap::{Args, Command, FromArgMatches};
 use disk::DataDir;
 use proto::ids::NodeId;
 
-use super::{ConfigError, FlushChoice, MemberConfig, NodeConfig};
+use super::{ConfigError, Flags, FlushChoice, MemberConfig, NodeConfig, parse_member};
 
 const SMALLEST: &str = "node = 1\ndata = \"/tmp/a\"\n";
 
@@ -131,4 +132,36 @@ fn directory_keeps_its_number_of_cores_unless_another_one_is_configured() {
     assert_eq!(config.cores_or_default(), 7);
     config.cores = 2;
     assert_eq!(config.cores_or_default(), 2);
+}
+
+#[test]
+fn members_are_read_or_refused() {
+    let member = parse_member("2=a:1,b:2").unwrap();
+    assert_eq!((member.node, member.client.as_str(), member.peer.as_str()), (2, "a:1", "b:2"));
+    assert!(parse_member("a:1,b:2").is_err());
+    assert!(parse_member("1=a:1").is_err());
+}
+
+#[test]
+fn flags_replace_only_the_keys_that_they_name() {
+    let applied = |file: &str, flags: &str| {
+        let command = Flags::augment_args(Command::new("node").arg(clap::arg!(--config <FILE>)));
+        let matches = command.try_get_matches_from(format!("node --config f {flags}").split_whitespace()).unwrap();
+        let mut config = NodeConfig::parse(&with(file), "node.toml").unwrap();
+        config.apply(&Flags::from_arg_matches(&matches).unwrap());
+        config
+    };
+    let file = "cores = 3\ninsecure = true\nhttps_only = true\nhttp_names = [\"a\"]\nclient = \"c:1\"";
+    let unchanged = NodeConfig::parse(&with(file), "node.toml").unwrap();
+    assert_eq!(applied(file, ""), unchanged);
+    let http_names = vec!["a".to_owned(), "b".to_owned()];
+    let changed = NodeConfig { node: 2, cores: 0, http_names, new: true, ..unchanged };
+    assert_eq!(applied(file, "--id 2 --cores 0 --http-names b --new"), changed);
+    let listens = |config: NodeConfig| format!("{} {}", config.client, config.peer);
+    assert_eq!(listens(applied(file, "--member 1=m:1,m:2")), "m:1 m:2");
+    assert_eq!(listens(applied(file, "--member 1=m:1,m:2 --peer p:2")), "m:1 p:2");
+    assert_eq!(
+        listens(applied("[[members]]\nnode = 1\nclient = \"m:1\"\npeer = \"m:2\"", "")),
+        "127.0.0.1:7400 127.0.0.1:7500"
+    );
 }

@@ -35,6 +35,7 @@ mod run;
 mod setup;
 mod stop;
 mod storage;
+pub mod units;
 
 pub use clients::guests::Guests;
 pub use config::{ConfigError, FlushChoice, MemberConfig, NodeConfig};

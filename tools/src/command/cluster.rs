@@ -1,6 +1,7 @@
 //! `helio cluster`: changes a running cluster.
 
 mod arguments;
+pub mod settings;
 
 use std::sync::Arc;
 use std::thread;
@@ -49,14 +50,7 @@ fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
     let _watch = Watch::start(nodes, |text| note!("{text}"))?;
     let failed = |error| connect::failure(&error);
     let mut client = Client::new(connect::options(nodes)?).map_err(failed)?;
-    let wanted = Settings {
-        copies: arguments.copies,
-        image_bytes_max: arguments.image_bytes_max,
-        gone_s: arguments.gone_seconds,
-        voters: arguments.voters,
-        inbox_images_max: arguments.inbox_images_max,
-        inbox_bytes_max: arguments.inbox_bytes_max,
-    };
+    let wanted = arguments.settings.over(&Settings::default());
     if wanted != Settings::default() {
         client.change_cluster(ClusterChange::Set(wanted)).map_err(failed)?;
     }
@@ -66,20 +60,12 @@ fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
     }
     let NodeStatus { settings: known, .. } = client.status().map_err(failed)?;
     // The node that answers may not have applied the change yet.
-    let shown = [
-        ("copies", wanted.copies.or(known.copies).map(u64::from)),
-        ("voters", wanted.voters.or(known.voters).map(u64::from)),
-        ("image-bytes-max", wanted.image_bytes_max.or(known.image_bytes_max)),
-        ("gone-seconds", wanted.gone_s.or(known.gone_s).map(u64::from)),
-        ("inbox-images-max", wanted.inbox_images_max.or(known.inbox_images_max)),
-        ("inbox-bytes-max", wanted.inbox_bytes_max.or(known.inbox_bytes_max)),
-    ];
+    let shown = settings::named(&arguments.settings.over(&known));
+    let shown = shown.into_iter().map(|(name, value)| (name, value.unwrap_or_default()));
     if *json {
-        let all: serde_json::Map<String, Value> =
-            shown.into_iter().map(|(name, value)| (name.replace('-', "_"), json!(value.unwrap_or_default()))).collect();
-        say!("{}", Value::Object(all));
+        say!("{}", Value::from_iter(shown));
     } else {
-        shown.into_iter().for_each(|(name, value)| say!("{name:<17}{}", value.unwrap_or_default()));
+        shown.for_each(|(name, value)| say!("{:<17}{value}", name.replace('_', "-")));
     }
     Ok(())
 }

@@ -10,7 +10,6 @@ use clap::Args;
 use disk::machine::{self, Finding, Severity};
 use disk::{DataDir, DataDirView, DirError, descriptors};
 use node::NodeConfig;
-use node::config::RESERVE_BYTES_DEFAULT;
 use serde_json::json;
 
 use super::gateway;
@@ -54,7 +53,7 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
     // As a node does. If the limit cannot be raised, the current one is judged.
     let _ = descriptors::raise();
     let bytes = match file {
-        None => RESERVE_BYTES_DEFAULT,
+        None => config.reserve_bytes,
         Some(_) if node::is_new(data) => 2 * u64::from(config.segment_bytes),
         // It starts on a full disk, too.
         Some(_) => 0,

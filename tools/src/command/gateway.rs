@@ -28,20 +28,6 @@ const DESCRIPTORS_ALONE: u64 = 3;
 /// The same beside a node, which needs most of them itself and ends if it gets none for its log.
 const DESCRIPTORS_BESIDE: u64 = 16;
 
-/// What `helio node` and `helio gateway` need for HTTPS.
-#[derive(Args, Debug)]
-pub struct HttpsArguments {
-    /// PEM file with the certificate for HTTPS and its chain. It is read again every second [default: the certificate in a node's key file]
-    #[arg(long, value_name = "FILE")]
-    pub https_cert: Option<PathBuf>,
-    /// PEM file with its private key [default: the file of --https-cert]
-    #[arg(long, value_name = "FILE")]
-    pub https_key: Option<PathBuf>,
-    /// Refuse plain HTTP from this machine, too. Probes are still answered.
-    #[arg(long)]
-    pub https_only: bool,
-}
-
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Every node does the same by itself. GUIDE.md, section HTTP, lists the requests.
@@ -58,8 +44,15 @@ pub struct GatewayArguments {
     /// Host names under which browsers may use it, beside addresses
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub http_names: Vec<String>,
-    #[command(flatten)]
-    pub https: HttpsArguments,
+    /// PEM file with the certificate for HTTPS and its chain. It is read again every second [default: the certificate in a node's key file]
+    #[arg(long, value_name = "FILE")]
+    pub https_cert: Option<PathBuf>,
+    /// PEM file with its private key [default: the file of --https-cert]
+    #[arg(long, value_name = "FILE")]
+    pub https_key: Option<PathBuf>,
+    /// Refuse plain HTTP from this machine, too. Probes are still answered.
+    #[arg(long)]
+    pub https_only: bool,
     /// Let other machines use plain HTTP, and connect although the cluster has no keys.
     #[arg(long)]
     pub insecure: bool,
@@ -90,9 +83,9 @@ pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
     }
     let port = Port {
         address: arguments.http.as_deref().unwrap_or_default(),
-        certificate: arguments.https.https_cert.as_deref(),
-        private: arguments.https.https_key.as_deref(),
-        is_https_only: arguments.https.https_only,
+        certificate: arguments.https_cert.as_deref(),
+        private: arguments.https_key.as_deref(),
+        is_https_only: arguments.https_only,
         is_insecure: arguments.insecure,
         has_node: false,
     };

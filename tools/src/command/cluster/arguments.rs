@@ -1,10 +1,9 @@
 //! The command line of `helio cluster`.
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, Subcommand};
 
+use super::settings::SettingFlags;
 use crate::connect::Nodes;
-use crate::units::parse_size;
 
 #[derive(Subcommand, Debug)]
 pub enum ClusterCommand {
@@ -50,24 +49,8 @@ Examples:
   helio cluster set --node 3 --weight 2 --zone cellar")]
 #[command(group(ArgGroup::new("seat").args(["weight", "zone"]).multiple(true).requires("node")))]
 pub struct ClusterSetArguments {
-    /// How many nodes must store an image before it is accepted.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
-    pub copies: Option<u8>,
-    /// How many nodes vote, if there are as many. With 3, the cluster goes on when one of them is lost; with 5, two.
-    #[arg(long, value_name = "N", value_parser = PossibleValuesParser::new(["3", "5", "7"]).map(|text| text.as_bytes()[0] - b'0'))]
-    pub voters: Option<u8>,
-    /// Largest image that is accepted.
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
-    pub image_bytes_max: Option<u64>,
-    /// After how long a node that is down counts as gone: other nodes then copy its images.
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
-    pub gone_seconds: Option<u32>,
-    /// Images that may wait for one receiver; more are refused.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-    pub inbox_images_max: Option<u64>,
-    /// The same in bytes.
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
-    pub inbox_bytes_max: Option<u64>,
+    #[command(flatten)]
+    pub settings: SettingFlags,
     /// The node to which --weight and --zone apply.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..), requires = "seat")]
     pub node: Option<u64>,

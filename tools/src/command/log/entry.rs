@@ -10,6 +10,7 @@ use proto::record::{Copies, Record, RecordBody};
 use proto::versions::{Report, Span};
 use serde_json::{Value, json};
 
+use crate::command::cluster::settings::named;
 use crate::command::keys::{self, rights};
 
 /// The kind of an entry, for `--kind`. The aliases are the names in the output.
@@ -348,19 +349,7 @@ impl<'a> Entry<'a> {
             RecordBody::Leave { node, leaving } => {
                 json!({ "node": node.0, "leaving": format!("{leaving:?}").to_lowercase() })
             }
-            RecordBody::Set(Settings {
-                copies,
-                image_bytes_max,
-                gone_s,
-                voters,
-                inbox_images_max,
-                inbox_bytes_max,
-            }) => {
-                json!({
-                    "copies": copies, "image_bytes_max": image_bytes_max, "gone_seconds": gone_s, "voters": voters,
-                    "inbox_images_max": inbox_images_max, "inbox_bytes_max": inbox_bytes_max,
-                })
-            }
+            RecordBody::Set(settings) => Value::from_iter(named(settings)),
             RecordBody::Seat(Seat { node, weight, zone }) => json!({ "node": node.0, "weight": weight, "zone": zone }),
             RecordBody::Dropped { inbox, upto, unregister } => {
                 json!({ "inbox": inbox.0, "upto": upto.0, "unregister": unregister })

@@ -1,0 +1,49 @@
+//! The settings of a cluster, as users set and see them.
+
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use node::units::parse_size;
+use proto::members::Settings;
+
+/// Declares each setting: its flag, which is also its name in the output, and its field in `Settings`.
+macro_rules! settings {
+    ($($(#[$attribute:meta])* $name:ident: $type:ty => $field:ident,)*) => {
+        #[derive(Args, Debug)]
+        pub struct SettingFlags {
+            $($(#[$attribute])* $name: Option<$type>,)*
+        }
+
+        impl SettingFlags {
+            /// The settings that have a flag, and the others as in `known`.
+            pub fn over(&self, known: &Settings) -> Settings {
+                Settings { $($field: self.$name.or(known.$field),)* }
+            }
+        }
+
+        /// Each setting with its name.
+        pub fn named(settings: &Settings) -> Vec<(&'static str, Option<u64>)> {
+            vec![$((stringify!($name), settings.$field.map(u64::from)),)*]
+        }
+    };
+}
+
+settings! {
+    /// How many nodes must store an image before it is accepted.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
+    copies: u8 => copies,
+    /// How many nodes vote, if there are as many. With 3, the cluster goes on when one of them is lost; with 5, two.
+    #[arg(long, value_name = "N", value_parser = PossibleValuesParser::new(["3", "5", "7"]).map(|text| text.as_bytes()[0] - b'0'))]
+    voters: u8 => voters,
+    /// Largest image that is accepted.
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    image_bytes_max: u64 => image_bytes_max,
+    /// After how long a node that is down counts as gone: other nodes then copy its images.
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    gone_seconds: u32 => gone_s,
+    /// Images that may wait for one receiver; more are refused.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    inbox_images_max: u64 => inbox_images_max,
+    /// The same in bytes.
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    inbox_bytes_max: u64 => inbox_bytes_max,
+}
