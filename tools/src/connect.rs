@@ -1,4 +1,4 @@
-//! Connects the command line to the client library: options, exit codes of errors, and messages while a command waits.
+//! Connects the command line to the client library: options, and messages while a command waits.
 
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -8,13 +8,12 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use client::session::SessionFailure;
-use client::{ClientError, KeySource, Options, SendError};
-use proto::error::Refusal;
+use client::{Client, KeySource, Options};
 use proto::ids::ClusterId;
 
-use crate::command::status;
 use crate::exit::{Cause, Failure};
+pub use crate::exit::{failure, send_failure};
+use crate::survey;
 
 /// A command checks the state of the cluster after this long without progress.
 const QUIET: Duration = Duration::from_millis(300);
@@ -95,7 +94,7 @@ fn watch(options: &Options, news: &Receiver<Option<Line>>, tell: impl Fn(&str)) 
             Err(RecvTimeoutError::Timeout) if has_moved() => (since, wait) = (Instant::now(), TOLD_AGAIN),
             // The command gives up now, or has no deadline for what it does.
             Err(RecvTimeoutError::Timeout) if since.elapsed() >= patience => wait = Duration::MAX,
-            Err(RecvTimeoutError::Timeout) => match status::trouble(options).filter(|_| !has_moved()) {
+            Err(RecvTimeoutError::Timeout) => match survey::trouble(options).filter(|_| !has_moved()) {
                 Some(failure) => {
                     let left = patience.saturating_sub(since.elapsed()).as_secs_f64().ceil();
                     if left > 0.0 {
@@ -117,7 +116,7 @@ pub fn options(nodes: &Nodes) -> Result<Options, Failure> {
     let named = std::env::var_os("HELIO_KNOWN_RECEIVERS").filter(|path| !path.is_empty()).map(PathBuf::from);
     options.seals.known = named.or_else(|| Some(own_folder("XDG_CONFIG_HOME", ".config")?.join("known-receivers")));
     options.seals.kept = own_folder("XDG_STATE_HOME", ".local/state").map(|folder| folder.join("sealed"));
-    options.check().map_err(|error| failure(&error))?;
+    options.check()?;
     if let Some(text) = &nodes.cluster {
         let id = u128::from_str_radix(text, 16).ok().filter(|&id| id != 0 && text.len() == 32);
         let Some(id) = id else {
@@ -153,54 +152,12 @@ pub fn seal_key_path(receiver: &str) -> Result<PathBuf, Failure> {
     folder.map(|folder| folder.join(format!("{receiver}.seal-key"))).ok_or_else(missing)
 }
 
-/// The failure for a call that failed.
-pub fn failure(error: &ClientError) -> Failure {
-    Failure::new(cause_of(error), error)
+/// A client of the cluster.
+pub fn client(nodes: &Nodes) -> Result<Client, Failure> {
+    Ok(Client::new(options(nodes)?)?)
 }
 
-/// The failure for an image that was not accepted.
-pub fn send_failure(error: &SendError) -> Failure {
-    let cause = match error {
-        SendError::Refused { refusal, .. } => cause_of_refusal(*refusal),
-        SendError::Unconfirmed { troubles, .. } => troubles.cause().map_or(Cause::Unreachable, cause_of_refusal),
-        SendError::Source { .. } | SendError::SourceChanged { .. } => Cause::File,
-        SendError::KeyChanged { .. } | SendError::KeyNotPinned { .. } | SendError::MixedSeals { .. } => Cause::Refused,
-        SendError::Client(error) => cause_of(error),
-    };
-    Failure::new(cause, error)
-}
-
-fn cause_of(error: &ClientError) -> Cause {
-    match error {
-        ClientError::NoNodes
-        | ClientError::AddressInvalid { .. }
-        | ClientError::NameInvalid { .. }
-        | ClientError::KeyUnusable { .. }
-        | ClientError::SealKeyUnusable { .. } => Cause::Usage,
-        ClientError::Unopened { .. } => Cause::Sealed,
-        ClientError::Session(failure) => match failure {
-            SessionFailure::Refused { refusal, .. } => cause_of_refusal(*refusal),
-            SessionFailure::WrongCluster { .. }
-            | SessionFailure::VersionUnsupported { .. }
-            | SessionFailure::SessionUnknown { .. }
-            | SessionFailure::Superseded { .. }
-            | SessionFailure::UnknownReceiver { .. }
-            | SessionFailure::InboxChanged { .. } => Cause::Refused,
-        },
-        ClientError::TimedOut { troubles, .. } => troubles.cause().map_or(Cause::Unreachable, cause_of_refusal),
-        ClientError::Refused { refusal, .. } => cause_of_refusal(*refusal),
-        ClientError::DirectoryOfOtherCluster { .. } => Cause::Refused,
-        ClientError::Connection { .. } => Cause::Unreachable,
-        ClientError::File { .. } | ClientError::DirectoryOfOtherReceiver { .. } => Cause::File,
-        ClientError::Closed | ClientError::Resources(_) | ClientError::ThreadEnded => Cause::Failed,
-    }
-}
-
-fn cause_of_refusal(refusal: Refusal) -> Cause {
-    match refusal {
-        Refusal::NoSpace | Refusal::Busy => Cause::NoRoom,
-        Refusal::NoLeader | Refusal::NotReady | Refusal::NotHome => Cause::Unreachable,
-        Refusal::NameInvalid => Cause::Usage,
-        _ => Cause::Refused,
-    }
+/// A client, and a `Watch` for what it does.
+pub fn watched(nodes: &Nodes) -> Result<(Watch, Client), Failure> {
+    Ok((Watch::start(nodes, |text| note!("{text}"))?, client(nodes)?))
 }

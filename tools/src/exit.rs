@@ -4,6 +4,10 @@ use std::fmt;
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
+use client::session::SessionFailure;
+use client::{ClientError, SendError};
+use proto::error::Refusal;
+
 /// Why a command did not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
@@ -95,6 +99,14 @@ pub fn note(text: fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr(), "{text}");
 }
 
+/// Turns the result of printing into that of the command. A closed output is not an error.
+pub fn printed(outcome: io::Result<()>) -> Result<(), Failure> {
+    match outcome {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+        other => other.map_err(|error| Failure::new(Cause::Failed, format!("cannot print: {error}"))),
+    }
+}
+
 /// A command that failed: one line for people, with the remedy, and the cause for scripts.
 #[derive(Debug)]
 pub struct Failure {
@@ -127,6 +139,64 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Failure {
+        failure(&error)
+    }
+}
+
+/// The failure for a call that failed.
+pub fn failure(error: &ClientError) -> Failure {
+    Failure::new(cause_of(error), error)
+}
+
+/// The failure for an image that was not accepted.
+pub fn send_failure(error: &SendError) -> Failure {
+    let cause = match error {
+        SendError::Refused { refusal, .. } => cause_of_refusal(*refusal),
+        SendError::Unconfirmed { troubles, .. } => troubles.cause().map_or(Cause::Unreachable, cause_of_refusal),
+        SendError::Source { .. } | SendError::SourceChanged { .. } => Cause::File,
+        SendError::KeyChanged { .. } | SendError::KeyNotPinned { .. } | SendError::MixedSeals { .. } => Cause::Refused,
+        SendError::Client(error) => cause_of(error),
+    };
+    Failure::new(cause, error)
+}
+
+fn cause_of(error: &ClientError) -> Cause {
+    match error {
+        ClientError::NoNodes
+        | ClientError::AddressInvalid { .. }
+        | ClientError::NameInvalid { .. }
+        | ClientError::KeyUnusable { .. }
+        | ClientError::SealKeyUnusable { .. } => Cause::Usage,
+        ClientError::Unopened { .. } => Cause::Sealed,
+        ClientError::Session(failure) => match failure {
+            SessionFailure::Refused { refusal, .. } => cause_of_refusal(*refusal),
+            SessionFailure::WrongCluster { .. }
+            | SessionFailure::VersionUnsupported { .. }
+            | SessionFailure::SessionUnknown { .. }
+            | SessionFailure::Superseded { .. }
+            | SessionFailure::UnknownReceiver { .. }
+            | SessionFailure::InboxChanged { .. } => Cause::Refused,
+        },
+        ClientError::TimedOut { troubles, .. } => troubles.cause().map_or(Cause::Unreachable, cause_of_refusal),
+        ClientError::Refused { refusal, .. } => cause_of_refusal(*refusal),
+        ClientError::DirectoryOfOtherCluster { .. } => Cause::Refused,
+        ClientError::Connection { .. } => Cause::Unreachable,
+        ClientError::File { .. } | ClientError::DirectoryOfOtherReceiver { .. } => Cause::File,
+        ClientError::Closed | ClientError::Resources(_) | ClientError::ThreadEnded => Cause::Failed,
+    }
+}
+
+fn cause_of_refusal(refusal: Refusal) -> Cause {
+    match refusal {
+        Refusal::NoSpace | Refusal::Busy => Cause::NoRoom,
+        Refusal::NoLeader | Refusal::NotReady | Refusal::NotHome => Cause::Unreachable,
+        Refusal::NameInvalid => Cause::Usage,
+        _ => Cause::Refused,
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use tracing_subscriber::EnvFilter;
 
@@ -117,7 +117,7 @@ fn write(lines: &Receiver<Vec<u8>>, counts: &Counts, out: &mut impl Write) {
 
 fn tell_lost(lost: u64, is_torn: bool) -> Vec<u8> {
     let start = if is_torn { "\n" } else { "" };
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    let now = moment::now_ms();
     let why = "nobody read it, or its disk was full";
     format!("{start}{}  WARN helio: {lost} lines of this log are lost: {why}\n", moment::show(now)).into_bytes()
 }

@@ -27,6 +27,8 @@ mod exit;
 mod format1;
 mod logging;
 mod moment;
+mod signals;
+mod survey;
 mod table;
 
 use std::process::ExitCode;

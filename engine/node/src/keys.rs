@@ -99,7 +99,7 @@ impl KeyFile {
 }
 
 /// By what the replicated state knows a token or a certificate.
-pub(crate) fn key_id(secret: &[u8]) -> KeyId {
+pub fn key_id(secret: &[u8]) -> KeyId {
     let hash = digest(&SHA256, secret);
     KeyId(hash.as_ref().try_into().expect("SHA-256 has 32 bytes"))
 }

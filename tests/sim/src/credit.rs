@@ -1,4 +1,4 @@
-//! Credit: bytes that came over a connection count against it while they are in transit, as in `engine/node/src/buffers.rs`.
+//! Credit: bytes that came over a connection count against it while they are in transit, as in `engine/node/src/core/buffers.rs`.
 //!
 //! Everything that keeps bytes in transit has a clone of their `Dues`: logic until it releases or caches them, a write, and a chunk
 //! on its way to a holder. A lane without credit lets its messages wait, in order.

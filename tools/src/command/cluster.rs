@@ -16,13 +16,10 @@ use proto::versions::Version;
 use serde_json::{Value, json};
 
 pub use self::arguments::ClusterCommand;
-use self::arguments::{
-    ClusterDrainArguments, ClusterGoneArguments, ClusterListArguments, ClusterPlanArguments, ClusterRemoveArguments,
-    ClusterSetArguments, ClusterUpgradedArguments,
-};
-use crate::command::status;
+use self::arguments::ClusterSetArguments;
 use crate::connect::{self, Nodes, Watch};
 use crate::exit::Failure;
+use crate::survey;
 use crate::table::{Table, counted};
 
 /// Between two looks at how far a drain is.
@@ -31,34 +28,31 @@ const DRAIN_LOOK: Duration = Duration::from_millis(500);
 /// Runs the subcommand.
 pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
     match command {
-        ClusterCommand::List(ClusterListArguments { nodes, json }) => {
-            list(&status_of(nodes)?, *json);
-            Ok(())
-        }
+        ClusterCommand::List { nodes, json } => status_of(nodes).map(|status| list(&status, *json)),
         ClusterCommand::Set(arguments) => set(arguments),
-        ClusterCommand::Plan(arguments) => plan(arguments),
-        ClusterCommand::Drain(arguments) => drain(arguments),
-        ClusterCommand::Remove(arguments) => remove(arguments),
-        ClusterCommand::Gone(arguments) => gone(arguments),
-        ClusterCommand::Upgraded(ClusterUpgradedArguments { nodes }) => upgraded(nodes),
+        ClusterCommand::Plan { node, weight, nodes, json } => {
+            status_of(nodes).map(|status| plan(&status, NodeId(*node), *weight, *json))
+        }
+        ClusterCommand::Drain { node, nodes } => drain(nodes, NodeId(*node)),
+        ClusterCommand::Remove { node, lose, nodes } => remove(nodes, NodeId(*node), *lose),
+        ClusterCommand::Gone { node, nodes } => gone(nodes, NodeId(*node)),
+        ClusterCommand::Upgraded { nodes } => upgraded(nodes),
     }
 }
 
 /// Changes settings, if any are given, and shows them all.
 fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
     let ClusterSetArguments { node, weight, zone, nodes, json, .. } = arguments;
-    let _watch = Watch::start(nodes, |text| note!("{text}"))?;
-    let failed = |error| connect::failure(&error);
-    let mut client = Client::new(connect::options(nodes)?).map_err(failed)?;
+    let (_watch, mut client) = connect::watched(nodes)?;
     let wanted = arguments.settings.over(&Settings::default());
     if wanted != Settings::default() {
-        client.change_cluster(ClusterChange::Set(wanted)).map_err(failed)?;
+        client.change_cluster(ClusterChange::Set(wanted))?;
     }
     if let Some(node) = *node {
         let seat = Seat { node: NodeId(node), weight: *weight, zone: zone.clone() };
-        client.change_cluster(ClusterChange::Seat(seat)).map_err(failed)?;
+        client.change_cluster(ClusterChange::Seat(seat))?;
     }
-    let NodeStatus { settings: known, .. } = client.status().map_err(failed)?;
+    let NodeStatus { settings: known, .. } = client.status()?;
     // The node that answers may not have applied the change yet.
     let shown = settings::named(&arguments.settings.over(&known));
     let shown = shown.into_iter().map(|(name, value)| (name, value.unwrap_or_default()));
@@ -73,12 +67,11 @@ fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
 /// Prints the members, their places, and how many images they store.
 fn list(status: &NodeStatus, is_json: bool) {
     let rows = status.ring.members().iter().zip(status.ring.shares());
-    let images = |node| status.stored.iter().find(|(other, _)| *other == node).map_or(0, |&(_, images)| images);
     if is_json {
         let node = |(member, (node, share)): (&Arc<Member>, (NodeId, f64))| {
             json!({
                 "node": node.0, "up": member.up, "leaving": member.leaving != Leaving::No, "voter": member.voter,
-                "weight": member.weight, "zone": member.zone, "share": share, "images": images(node),
+                "weight": member.weight, "zone": member.zone, "share": share, "images": stored(status, node),
                 "client": member.client_address, "peer": member.peer_address,
             })
         };
@@ -99,11 +92,16 @@ fn list(status: &NodeStatus, is_json: bool) {
             member.weight.to_string(),
             if member.zone.is_empty() { "-".to_owned() } else { member.zone.clone() },
             percent(share),
-            images(node).to_string(),
+            stored(status, node).to_string(),
             member.client_address.clone(),
         ]);
     }
     say!("{}", table.render());
+}
+
+/// How many images a node stores.
+fn stored(status: &NodeStatus, node: NodeId) -> u64 {
+    status.stored.iter().find(|(other, _)| *other == node).map_or(0, |&(_, images)| images)
 }
 
 fn percent(share: f64) -> String {
@@ -111,27 +109,23 @@ fn percent(share: f64) -> String {
 }
 
 /// Shows what a change of a node's weight would move, or of a node that joins or leaves.
-fn plan(arguments: &ClusterPlanArguments) -> Result<(), Failure> {
-    let ClusterPlanArguments { node, weight, nodes, json } = arguments;
-    let status = status_of(nodes)?;
-    let (node, ring) = (NodeId(*node), &status.ring);
+fn plan(status: &NodeStatus, node: NodeId, weight: u8, is_json: bool) {
+    let ring = &status.ring;
     let member = ring.member(node).cloned().unwrap_or_else(|| Member { weight: 0, ..Member::new(node) });
-    let then = ring.with(ring.epoch(), Member { weight: *weight, ..member });
+    let then = ring.with(ring.epoch(), Member { weight, ..member });
     let now = |node| ring.shares().find(|(other, _)| *other == node).map_or(0.0, |(_, share)| share);
     let moved: f64 = then.shares().map(|(node, share)| (share - now(node)).max(0.0)).sum();
-    let stored = status.stored.iter().find(|(other, _)| *other == node).map_or(0, |&(_, images)| images);
-    let copied = if *weight == 0 { stored } else { 0 };
-    if *json {
+    let copied = if weight == 0 { stored(status, node) } else { 0 };
+    if is_json {
         let row = |(node, share): (NodeId, f64)| json!({ "node": node.0, "share": now(node), "share_then": share });
         let rows: Vec<_> = then.shares().map(row).collect();
         say!("{}", json!({ "nodes": rows, "clients_moved": moved, "images_copied": copied }));
-        return Ok(());
+        return;
     }
     let mut table = Table::new(&["node", "share", "then"]);
     then.shares().for_each(|(node, share)| table.row(vec![node.to_string(), percent(now(node)), percent(share)]));
     say!("{}", table.render());
     say!("{} of the clients move to another node, and {} to be copied", percent(moved), are_counted(copied, "image"));
-    Ok(())
 }
 
 fn are_counted(count: u64, what: &str) -> String {
@@ -139,31 +133,24 @@ fn are_counted(count: u64, what: &str) -> String {
 }
 
 fn status_of(nodes: &Nodes) -> Result<NodeStatus, Failure> {
-    let _watch = Watch::start(nodes, |text| note!("{text}"))?;
-    Client::new(connect::options(nodes)?)
-        .and_then(|mut client| client.status())
-        .map_err(|error| connect::failure(&error))
+    let (_watch, mut client) = connect::watched(nodes)?;
+    Ok(client.status()?)
 }
 
 /// Removes a node, and waits until it is no member any more.
-fn remove(arguments: &ClusterRemoveArguments) -> Result<(), Failure> {
-    let ClusterRemoveArguments { node, lose, nodes } = arguments;
-    let _watch = Watch::start(nodes, |text| note!("{text}"))?;
-    let failed = |error| connect::failure(&error);
-    let mut client = Client::new(connect::options(nodes)?).map_err(failed)?;
-    let node = NodeId(*node);
-    let leaving = if *lose { Leaving::Anyway } else { Leaving::Safely };
-    client.change_cluster(ClusterChange::Leave(node, leaving)).map_err(failed)?;
+fn remove(nodes: &Nodes, node: NodeId, lose: bool) -> Result<(), Failure> {
+    let (_watch, mut client) = connect::watched(nodes)?;
+    let leaving = if lose { Leaving::Anyway } else { Leaving::Safely };
+    client.change_cluster(ClusterChange::Leave(node, leaving))?;
     let mut told = String::new();
     loop {
-        let status = client.status().map_err(failed)?;
+        let status = client.status()?;
         let Some(member) = status.ring.member(node) else {
             say!("node {node} is removed");
             return Ok(());
         };
-        let images = status.stored.iter().find(|(other, _)| *other == node).map_or(0, |&(_, images)| images);
         // The node that answers may not have applied the change yet.
-        let text = match images {
+        let text = match stored(&status, node) {
             _ if member.leaving == Leaving::No => String::new(),
             0 if member.voter => "another node gets its vote".to_owned(),
             0 => String::new(),
@@ -177,18 +164,15 @@ fn remove(arguments: &ClusterRemoveArguments) -> Result<(), Failure> {
     }
 }
 
-fn drain(arguments: &ClusterDrainArguments) -> Result<(), Failure> {
-    let ClusterDrainArguments { node, nodes } = arguments;
-    let _watch = Watch::start(nodes, |text| note!("{text}"))?;
-    let failed = |error| connect::failure(&error);
-    let mut client = Client::new(connect::options(nodes)?).map_err(failed)?;
-    let seat = Seat { node: NodeId(*node), weight: Some(0), zone: None };
-    client.change_cluster(ClusterChange::Seat(seat)).map_err(failed)?;
+fn drain(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
+    let (_watch, mut client) = connect::watched(nodes)?;
+    let seat = Seat { node, weight: Some(0), zone: None };
+    client.change_cluster(ClusterChange::Seat(seat))?;
     let mut told = 0;
     loop {
-        let NodeStatus { ring, few_copies, .. } = client.status().map_err(failed)?;
+        let NodeStatus { ring, few_copies, .. } = client.status()?;
         // The node that answers may not have applied the change yet.
-        let is_known = ring.member(NodeId(*node)).is_some_and(|member| member.weight == 0);
+        let is_known = ring.member(node).is_some_and(|member| member.weight == 0);
         if is_known && few_copies == 0 {
             say!("node {node} is drained: other nodes serve its receivers and store its images; it can be stopped");
             return Ok(());
@@ -205,21 +189,16 @@ fn upgraded(nodes: &Nodes) -> Result<(), Failure> {
     let _watch = Watch::start(nodes, |text| note!("{text}"))?;
     let options = connect::options(nodes)?;
     // Older nodes do not know the request.
-    let options = Options { nodes: status::nodes_with(&options, Version::GATE)?, routing: Routing::Fixed, ..options };
-    Client::new(options)
-        .and_then(|mut client| client.change_cluster(ClusterChange::Require(Version::OWN)))
-        .map_err(|error| connect::failure(&error))?;
+    let options = Options { nodes: survey::nodes_with(&options, Version::GATE)?, routing: Routing::Fixed, ..options };
+    Client::new(options)?.change_cluster(ClusterChange::Require(Version::OWN))?;
     say!("version {} is enabled", Version::OWN);
     Ok(())
 }
 
-fn gone(arguments: &ClusterGoneArguments) -> Result<(), Failure> {
-    let ClusterGoneArguments { node, nodes } = arguments;
-    let _watch = Watch::start(nodes, |text| note!("{text}"))?;
-    let failed = |error| connect::failure(&error);
-    let mut client = Client::new(connect::options(nodes)?).map_err(failed)?;
-    client.change_cluster(ClusterChange::Gone(NodeId(*node))).map_err(failed)?;
-    let left = client.status().map_err(failed)?.few_copies;
+fn gone(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
+    let (_watch, mut client) = connect::watched(nodes)?;
+    client.change_cluster(ClusterChange::Gone(node))?;
+    let left = client.status()?.few_copies;
     say!("node {node} is not expected back; {} to be copied, see `helio status`", counted(left, "image"));
     Ok(())
 }

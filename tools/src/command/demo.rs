@@ -17,11 +17,12 @@ use std::time::{Duration, Instant};
 use client::{Client, MemorySource, Options, PendingImage, Receipt, Routing, Sender};
 use cluster::{Cluster, Ledger, Problem, Received, Setup};
 use serde_json::json;
-use signal_hook::consts::{SIGINT, SIGTERM};
 
 pub use self::arguments::DemoArguments;
+use self::arguments::{PATIENCE, SENDER};
 use crate::command::{gateway, node_names};
 use crate::exit::{Cause, Failure};
+use crate::signals::{Second, on_stop};
 use crate::table::{Table, counted, grouped};
 
 use images::Photograph;
@@ -29,9 +30,6 @@ use live::LiveInbox;
 
 /// Receivers: the first is connected all the time, the second at the end.
 const RECEIVERS: [&str; 2] = ["gallery", "archive"];
-const SENDER: &str = "camera";
-/// A step of the demo fails after this long without progress.
-const PATIENCE: Duration = Duration::from_secs(20);
 /// Time between two checks while waiting.
 const POLL: Duration = Duration::from_millis(1);
 /// Small settings for the nodes, so that the demo needs little memory and disk space.
@@ -44,7 +42,7 @@ const NODE_SETTINGS: [&str; 5] =
 pub fn run(arguments: &DemoArguments, log: Option<&str>) -> Result<(), Failure> {
     let start = Instant::now();
     let photographs = images::load(arguments)?;
-    let interrupt = interrupt()?;
+    let interrupt = on_stop(Arc::default(), Second::IsIgnored)?;
     let mut cluster =
         prepare(arguments, log, interrupt.clone()).map_err(|problem| Failure::new(Cause::Failed, problem))?;
     let outcome = if arguments.clusters == 1 {
@@ -89,15 +87,6 @@ fn stay(cluster: &Cluster, photographs: &[Photograph], interrupt: &AtomicBool) -
         std::thread::sleep(POLL * 50);
     }
     Ok(())
-}
-
-fn interrupt() -> Result<Arc<AtomicBool>, Failure> {
-    let flag = Arc::new(AtomicBool::new(false));
-    for signal in [SIGINT, SIGTERM] {
-        signal_hook::flag::register(signal, flag.clone())
-            .map_err(|error| Failure::new(Cause::Failed, format!("cannot handle signal {signal}: {error}")))?;
-    }
-    Ok(flag)
 }
 
 fn prepare(arguments: &DemoArguments, log: Option<&str>, interrupt: Arc<AtomicBool>) -> Result<Cluster, Problem> {

@@ -3,13 +3,12 @@
 use std::io::IsTerminal;
 
 use clap::Args;
-use client::Client;
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
 use serde_json::json;
 
-use crate::connect::{self, Nodes, Watch};
+use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::table::counted;
 
@@ -68,9 +67,8 @@ pub struct DropArguments {
 /// Deletes the images of one inbox up to a place.
 pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
     let name = &arguments.name;
-    let _watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
-    let mut client = Client::new(connect::options(&arguments.nodes)?).map_err(|error| connect::failure(&error))?;
-    let inbox = client.inbox(name).map_err(|error| connect::failure(&error))?;
+    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let inbox = client.inbox(name)?;
     // Images that arrive while this runs have later places, and stay.
     let upto = InboxSeq(arguments.place.min(inbox.acked.0 + inbox.images));
     let images = upto.0.saturating_sub(inbox.acked.0);
@@ -86,7 +84,7 @@ pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
     let bar = bar(images);
     let dropped = client.drop_images(&inbox, upto, |done| bar.set_position(done.images));
     bar.finish_and_clear();
-    let dropped = dropped.map_err(|error| connect::failure(&error))?;
+    let dropped = dropped?;
     if arguments.json {
         say!("{}", json!({ "name": name, "images": dropped.images, "bytes": dropped.bytes, "upto": upto.0 }));
     } else {
@@ -97,14 +95,13 @@ pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
 
 /// Removes names, one after the other.
 pub fn run_unregister(arguments: &UnregisterArguments) -> Result<(), Failure> {
-    let _watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
-    let mut client = Client::new(connect::options(&arguments.nodes)?).map_err(|error| connect::failure(&error))?;
+    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     for name in &arguments.names {
-        let inbox = client.inbox(name).map_err(|error| connect::failure(&error))?;
+        let inbox = client.inbox(name)?;
         let bar = bar(inbox.images);
         let dropped = client.unregister(&inbox, arguments.yes, |done| bar.set_position(done.images));
         bar.finish_and_clear();
-        let dropped = dropped.map_err(|error| connect::failure(&error))?;
+        let dropped = dropped?;
         let InboxStatus { images, bytes, .. } = dropped.left;
         if images > 0 {
             let text = format!(

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, TcpListener, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
@@ -12,11 +12,12 @@ use clap::Args;
 use client::{KeySource, Options};
 use disk::descriptors;
 use node::NodeConfig;
-use signal_hook::consts::{SIGINT, SIGTERM};
 
-use super::{metrics, status};
+use super::metrics;
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
+use crate::signals::{Second, on_stop};
+use crate::survey;
 
 /// Ports that are tried if the user names none.
 const PORTS: std::ops::RangeInclusive<u16> = 7480..=7499;
@@ -76,11 +77,7 @@ pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
     // Huge pages help a node's disk. Here they would only round up the memory of each thread. A failure costs nothing else.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let options = connect::options(&arguments.nodes)?;
-    let is_over = Arc::new(AtomicBool::new(false));
-    for signal in [SIGINT, SIGTERM] {
-        signal_hook::flag::register(signal, is_over.clone())
-            .map_err(|error| Failure::new(Cause::Failed, format!("cannot handle signal {signal}: {error}")))?;
-    }
+    let is_over = on_stop(Arc::default(), Second::IsIgnored)?;
     let port = Port {
         address: arguments.http.as_deref().unwrap_or_default(),
         certificate: arguments.https_cert.as_deref(),
@@ -150,7 +147,7 @@ fn options_of(config: &NodeConfig) -> Options {
 
 fn gateway(options: Options, spool: PathBuf, names: Vec<String>) -> Gateway {
     let asked = options.clone();
-    Gateway { options, spool, names, report: Arc::new(move || status::report(&asked)), node: None, metrics: None }
+    Gateway { options, spool, names, report: Arc::new(move || survey::report(&asked)), node: None, metrics: None }
 }
 
 fn start(listener: TcpListener, gateway: Gateway, mut settings: Settings) -> Result<Running, Failure> {

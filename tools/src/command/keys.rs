@@ -3,54 +3,51 @@
 mod arguments;
 mod twin;
 
-use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::path::{Path, PathBuf};
 
 use client::{Client, Credentials, Options};
+use node::keys::key_id;
 use proto::client::ClientRequest;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{NodeId, RequestId};
 use proto::members::ClusterChange;
 use proto::name::check_name;
-use ring::digest::{SHA256, digest};
 use serde_json::json;
 
 pub use self::arguments::KeysCommand;
-use self::arguments::{
-    AuthorityStep, KeysClientArguments, KeysGatewayArguments, KeysInitArguments, KeysListArguments, KeysNodeArguments,
-    KeysRenewArguments, KeysRevokeArguments,
-};
+use self::arguments::{AuthorityStep, KeysClientArguments};
 use self::twin::twin_of;
 use crate::authority::{Folder, KeysError, client_file, write_secret};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
-use crate::moment;
+use crate::moment::{self, now_ms};
 use crate::table::Table;
 
 /// Runs the subcommand.
 pub fn run(command: &KeysCommand) -> Result<(), Failure> {
     match command {
-        KeysCommand::Init(arguments) => init(arguments),
-        KeysCommand::Node(arguments) => node(arguments),
-        KeysCommand::Gateway(arguments) => gateway(arguments),
+        KeysCommand::Init { nodes, hosts, dir, days } => init(dir, *nodes, hosts, *days),
+        KeysCommand::Node { nodes, hosts, dir, days } => node(&Folder::open(dir)?, nodes, hosts.as_deref(), *days),
+        KeysCommand::Gateway { hosts, dir, days } => gateway(&Folder::open(dir)?, hosts, *days),
         KeysCommand::Client(arguments) => client(arguments),
-        KeysCommand::List(arguments) => list(arguments),
-        KeysCommand::Revoke(arguments) => revoke(arguments),
-        KeysCommand::Renew(arguments) => renew(arguments),
+        KeysCommand::List { nodes, json } => list(nodes, *json),
+        KeysCommand::Revoke { keys, file, nodes } => revoke(nodes, keys, file),
+        KeysCommand::Renew { authority, dir, days } => renew(Folder::open(dir)?, *authority, *days),
     }
 }
 
-fn failed(error: KeysError) -> Failure {
-    Failure::new(Cause::File, error)
+impl From<KeysError> for Failure {
+    fn from(error: KeysError) -> Failure {
+        Failure::new(Cause::File, error)
+    }
 }
 
-fn init(arguments: &KeysInitArguments) -> Result<(), Failure> {
-    let KeysInitArguments { nodes, hosts, dir, days } = arguments;
-    let folder = Folder::create(dir).map_err(failed)?;
-    for node in 1..=*nodes {
-        tell(&folder.make_node(NodeId(node), Some(hosts), *days).map_err(failed)?);
+fn init(dir: &Path, nodes: u64, hosts: &[String], days: u32) -> Result<(), Failure> {
+    let folder = Folder::create(dir)?;
+    for node in 1..=nodes {
+        tell(&folder.make_node(NodeId(node), Some(hosts), days)?);
     }
-    let administrator = folder.make_administrator(*days).map_err(failed)?;
+    let administrator = folder.make_administrator(days)?;
     tell(&administrator);
     let dir = dir.display();
     say!(
@@ -62,27 +59,24 @@ fn init(arguments: &KeysInitArguments) -> Result<(), Failure> {
     Ok(())
 }
 
-fn node(arguments: &KeysNodeArguments) -> Result<(), Failure> {
-    let folder = Folder::open(&arguments.dir).map_err(failed)?;
-    for &node in &arguments.nodes {
-        tell(&folder.make_node(NodeId(node), arguments.hosts.as_deref(), arguments.days).map_err(failed)?);
+fn node(folder: &Folder, nodes: &[u64], hosts: Option<&[String]>, days: u32) -> Result<(), Failure> {
+    for &node in nodes {
+        tell(&folder.make_node(NodeId(node), hosts, days)?);
     }
     Ok(())
 }
 
-fn gateway(arguments: &KeysGatewayArguments) -> Result<(), Failure> {
-    let folder = Folder::open(&arguments.dir).map_err(failed)?;
-    tell(&folder.make_gateway(&arguments.hosts, arguments.days).map_err(failed)?);
+fn gateway(folder: &Folder, hosts: &[String], days: u32) -> Result<(), Failure> {
+    tell(&folder.make_gateway(hosts, days)?);
     say!("\nCopy it to the gateway's machine, and name it there with --https-cert.");
     Ok(())
 }
 
-fn renew(arguments: &KeysRenewArguments) -> Result<(), Failure> {
-    let mut folder = Folder::open(&arguments.dir).map_err(failed)?;
-    let next = match arguments.authority {
+fn renew(mut folder: Folder, authority: Option<AuthorityStep>, days: u32) -> Result<(), Failure> {
+    let next = match authority {
         None => "",
         Some(AuthorityStep::Add) => {
-            folder.add_authority().map_err(failed)?;
+            folder.add_authority()?;
             "When all nodes and clients have them, run `helio keys renew --authority use`."
         }
         Some(step) if folder.trusted() < 2 => {
@@ -90,15 +84,15 @@ fn renew(arguments: &KeysRenewArguments) -> Result<(), Failure> {
             return Err(Failure::new(Cause::Usage, text));
         }
         Some(AuthorityStep::Use) => {
-            folder.use_newest().map_err(failed)?;
+            folder.use_newest()?;
             "When all nodes and administrators have them, run `helio keys renew --authority drop`."
         }
         Some(AuthorityStep::Drop) => {
-            folder.drop_others().map_err(failed)?;
+            folder.drop_others()?;
             "Keys that the former authority signed are worthless once all nodes have these."
         }
     };
-    let renewed = folder.renew(arguments.days).map_err(failed)?;
+    let renewed = folder.renew(days)?;
     renewed.iter().for_each(|path| tell(path));
     say!("\nCopy these files over the former ones. Nodes and clients use them within a second, without a restart.");
     if !next.is_empty() {
@@ -109,11 +103,6 @@ fn renew(arguments: &KeysRenewArguments) -> Result<(), Failure> {
 
 fn tell(path: &Path) {
     say!("{}", path.display());
-}
-
-/// By what the cluster knows a secret.
-fn key_id(secret: &[u8]) -> KeyId {
-    KeyId(digest(&SHA256, secret).as_ref().try_into().expect("SHA-256 has 32 bytes"))
 }
 
 /// The options of an administrator, and its own key.
@@ -159,20 +148,20 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
         )
     })?;
     let (options, own) = administrator(nodes)?;
-    let mut administrator = Client::new(options.clone()).map_err(|error| connect::failure(&error))?;
-    administrator.change_cluster(change).map_err(|error| connect::failure(&error))?;
+    let mut administrator = Client::new(options.clone())?;
+    administrator.change_cluster(change)?;
     let path = out.clone().unwrap_or_else(|| format!("{name}.pem").into());
-    write_secret(&path, &client_file(name, &token, own.authorities())).map_err(failed)?;
+    write_secret(&path, &client_file(name, &token, own.authorities()))?;
     say!("{}: the key of {name}, who {}", path.display(), rights(&grant));
     say!("Copy it to ~/.config/heliograph/key.pem on the client's machine, or name it there in HELIO_KEY.");
     Ok(())
 }
 
-fn list(arguments: &KeysListArguments) -> Result<(), Failure> {
-    let mut client = Client::new(administrator(&arguments.nodes)?.0).map_err(|error| connect::failure(&error))?;
-    let mut grants = client.grants().map_err(|error| connect::failure(&error))?;
+fn list(nodes: &Nodes, is_json: bool) -> Result<(), Failure> {
+    let mut client = Client::new(administrator(nodes)?.0)?;
+    let mut grants = client.grants()?;
     grants.sort_by(|one, other| one.name.cmp(&other.name));
-    if arguments.json {
+    if is_json {
         grants.iter().for_each(|grant| say!("{}", json_of(grant)));
         return Ok(());
     }
@@ -193,12 +182,11 @@ fn short(key: &KeyId) -> String {
     key.to_string()[..16].to_owned()
 }
 
-fn revoke(arguments: &KeysRevokeArguments) -> Result<(), Failure> {
-    let KeysRevokeArguments { keys, file, nodes } = arguments;
-    let mut client = Client::new(administrator(nodes)?.0).map_err(|error| connect::failure(&error))?;
+fn revoke(nodes: &Nodes, keys: &[String], files: &[PathBuf]) -> Result<(), Failure> {
+    let mut client = Client::new(administrator(nodes)?.0)?;
     // Fails without a leader. A node that has one lists every key that was made before.
-    client.probe(&[]).map_err(|error| connect::failure(&error))?;
-    let known = client.grants().map_err(|error| connect::failure(&error))?;
+    client.probe(&[])?;
+    let known = client.grants()?;
     let mut revocations: Vec<(String, Vec<ClusterChange>)> = Vec::new();
     for wanted in keys {
         let is_meant =
@@ -213,12 +201,12 @@ fn revoke(arguments: &KeysRevokeArguments) -> Result<(), Failure> {
             revocations.push((format!("{} {}", grant.name, short(&grant.key)), changes));
         }
     }
-    for path in file {
+    for path in files {
         revocations.push(revocation_of(path)?);
     }
     for (name, changes) in revocations {
         for change in changes {
-            client.change_cluster(change).map_err(|error| connect::failure(&error))?;
+            client.change_cluster(change)?;
         }
         say!("{name}: revoked");
     }
@@ -263,9 +251,4 @@ pub fn json_of(grant: &Grant) -> serde_json::Value {
         "receive": grant.receive, "administer": grant.administer,
         "expires_ms": (grant.until_ms > 0).then_some(grant.until_ms),
     })
-}
-
-fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }

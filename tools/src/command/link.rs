@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use client::{Client, ClientError, find_link, warn_if_public};
@@ -16,9 +16,10 @@ use serde_json::json;
 
 use crate::command::drop::{self, DropArguments};
 use crate::command::list::age;
-use crate::command::status;
-use crate::connect::{self, Nodes, Watch};
+use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
+use crate::moment::now_ms;
+use crate::survey;
 use crate::table::{Table, counted, grouped};
 
 /// While images wait, their rate is measured for so long.
@@ -112,31 +113,25 @@ pub fn run(command: &LinkCommand) -> Result<(), Failure> {
     }
 }
 
-fn client(nodes: &Nodes) -> Result<Client, Failure> {
-    Client::new(connect::options(nodes)?).map_err(|error| connect::failure(&error))
-}
-
 /// Adds a link, or resets it.
 fn add(arguments: &LinkAddArguments, action: LinkAction) -> Result<(), Failure> {
     let LinkAddArguments { name, address, access, nodes, json } = arguments;
     let unreadable = |error| Failure::new(Cause::File, format!("--access: {error}"));
     access.iter().for_each(|path| warn_if_public(path));
     let access = access.as_ref().map(std::fs::read_to_string).transpose().map_err(unreadable)?.unwrap_or_default();
-    let _watch = Watch::start(nodes, |text| note!("{text}"))?;
-    let mut client = client(nodes)?;
-    let failed = |error| connect::failure(&error);
+    let (_watch, mut client) = connect::watched(nodes)?;
     let link = find_link(name, address, &access, Duration::from_secs(nodes.timeout.max(1))).map_err(|error| match error {
         ClientError::Refused { refusal: Refusal::NotPermitted, .. } if access.is_empty() => {
             let text = format!("{name} admits only clusters with a key: make one there with `helio keys client NAME --link`, and name its file with --access");
             Failure::new(Cause::Refused, text)
         }
-        error => failed(error),
+        error => error.into(),
     })?;
     let waiting: u64 = match action {
         LinkAction::Reset => outboxes(&mut client, name)?.iter().map(|outbox| outbox.images).sum(),
         _ => 0,
     };
-    client.change_link(action, link.clone()).map_err(failed)?;
+    client.change_link(action, link.clone())?;
     if *json {
         say!("{}", json_of(&link));
         return Ok(());
@@ -152,9 +147,9 @@ fn add(arguments: &LinkAddArguments, action: LinkAction) -> Result<(), Failure> 
 }
 
 fn remove(arguments: &LinkNameArguments) -> Result<(), Failure> {
-    let mut client = client(&arguments.nodes)?;
+    let mut client = connect::client(&arguments.nodes)?;
     let link = Link { name: arguments.name.clone(), ..Link::default() };
-    client.change_link(LinkAction::Remove, link).map_err(|error| connect::failure(&error))?;
+    client.change_link(LinkAction::Remove, link)?;
     let images: u64 = outboxes(&mut client, &arguments.name)?.iter().map(|outbox| outbox.images).sum();
     let left = if images == 0 { String::new() } else { format!("; {} still to be sent", counted(images, "image")) };
     say!("{}: no new images are accepted{left}", arguments.name);
@@ -164,15 +159,15 @@ fn remove(arguments: &LinkNameArguments) -> Result<(), Failure> {
 /// Ends the sessions of a cluster that sent images to this one.
 fn forget(arguments: &LinkNameArguments) -> Result<(), Failure> {
     let LinkNameArguments { name, nodes } = arguments;
-    let mut client = client(nodes)?;
-    let known = client.link(name).map_err(|error| connect::failure(&error))?;
+    let mut client = connect::client(nodes)?;
+    let known = client.link(name)?;
     let id = u128::from_str_radix(name, 16).ok().filter(|_| name.len() == 32).map(ClusterId);
     let Some(cluster) = known.map(|link| link.cluster).or(id) else {
         let text = format!("there is no link {name:?}; a cluster without one is named by its id, 32 hex digits");
         return Err(Failure::new(Cause::Usage, text));
     };
     let link = Link { name: "forgotten".to_owned(), cluster, ..Link::default() };
-    client.change_link(LinkAction::Forget, link).map_err(|error| connect::failure(&error))?;
+    client.change_link(LinkAction::Forget, link)?;
     say!("{name}: its sessions have ended. If it sends again, images may arrive twice");
     Ok(())
 }
@@ -182,7 +177,7 @@ fn outboxes(client: &mut Client, link: &str) -> Result<Vec<InboxStatus>, Failure
     let prefix = if link.is_empty() { "@".to_owned() } else { format!("@{link}/") };
     let (mut all, mut after) = (Vec::new(), String::new());
     loop {
-        let page = client.inboxes(&prefix, &after).map_err(|error| connect::failure(&error))?;
+        let page = client.inboxes(&prefix, &after)?;
         after = page.inboxes.last().map(|last| last.name.clone()).unwrap_or_default();
         all.extend(page.inboxes.into_iter().filter(|inbox| is_outbox(&inbox.name)));
         if !page.more {
@@ -192,15 +187,15 @@ fn outboxes(client: &mut Client, link: &str) -> Result<Vec<InboxStatus>, Failure
 }
 
 fn list(arguments: &LinkListArguments) -> Result<(), Failure> {
-    let mut client = client(&arguments.nodes)?;
-    let links = client.links().map_err(|error| connect::failure(&error))?;
+    let mut client = connect::client(&arguments.nodes)?;
+    let links = client.links()?;
     let (before, began) = (outboxes(&mut client, "")?, Instant::now());
     if before.iter().any(|outbox| outbox.images > 0) {
         thread::sleep(RATE_TIME);
     }
     let outboxes = outboxes(&mut client, "")?;
     let seconds = began.elapsed().as_secs_f64();
-    let relays = status::relays(&connect::options(&arguments.nodes)?);
+    let relays = survey::relays(&connect::options(&arguments.nodes)?);
     for link in &links {
         let its: Vec<&InboxStatus> =
             outboxes.iter().filter(|outbox| link_of(&outbox.name) == Some(link.name.as_str())).collect();
@@ -284,9 +279,4 @@ fn link_json(
     value["images_per_s"] = rate.into();
     value["outboxes"] = outboxes.iter().map(outbox_json).collect();
     value
-}
-
-fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }

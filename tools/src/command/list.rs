@@ -1,7 +1,7 @@
 //! `helio list`: the registered names, and the images that wait for each.
 
 use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use clap::Args;
 use client::Client;
@@ -11,8 +11,9 @@ use proto::inboxes::{InboxPage, InboxStatus};
 use proto::name::check_prefix;
 use serde_json::json;
 
-use crate::connect::{self, Nodes, Watch};
+use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
+use crate::moment::now_ms;
 use crate::table::{Table, counted, grouped};
 
 /// Maximum lines of one table. A longer list is printed as several tables, so that any number of names fits into memory.
@@ -48,8 +49,7 @@ pub struct ListArguments {
 /// Asks page by page, and prints.
 pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
     let prefix = prefix_of(&arguments.pattern)?;
-    let _watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
-    let mut client = Client::new(connect::options(&arguments.nodes)?).map_err(|error| connect::failure(&error))?;
+    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     let mut page = first_page(&mut client, prefix)?;
     let (mut names, mut images, mut bytes) = (0, 0, 0);
     let mut table = Rows::new();
@@ -63,7 +63,7 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
             }
         }
         let Some(last) = page.inboxes.last().filter(|_| page.more) else { break };
-        page = client.inboxes(prefix, &last.name).map_err(|error| connect::failure(&error))?;
+        page = client.inboxes(prefix, &last.name)?;
     }
     if !arguments.json {
         table.print();
@@ -81,12 +81,12 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
 fn first_page(client: &mut Client, prefix: &str) -> Result<InboxPage, Failure> {
     let mut mark = None;
     loop {
-        let page = client.inboxes(prefix, "").map_err(|error| connect::failure(&error))?;
+        let page = client.inboxes(prefix, "")?;
         if !page.contact || mark.is_some_and(|mark: LogIndex| page.applied >= mark) {
             return Ok(page);
         }
         match mark {
-            None => mark = Some(client.probe(&[]).map_err(|error| connect::failure(&error))?),
+            None => mark = Some(client.probe(&[])?),
             Some(_) => thread::sleep(LAG_WAIT),
         }
     }
@@ -118,8 +118,7 @@ struct Rows {
 
 impl Rows {
     fn new() -> Rows {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Rows { table: empty(), count: 0, now_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX) }
+        Rows { table: empty(), count: 0, now_ms: now_ms() }
     }
 
     fn add(&mut self, inbox: &InboxStatus) {

@@ -15,7 +15,7 @@ pub mod segments;
 mod stat;
 mod verify;
 
-use std::io::{self, BufWriter, ErrorKind, Write};
+use std::io::{self, BufWriter, Write};
 
 use logic::group::log::EntryKind;
 use logic::group::log::layout::{ENTRY_ALIGN_BYTES, SEGMENT_HEADER_BYTES};
@@ -25,7 +25,7 @@ pub use self::arguments::LogCommand;
 use self::filter::Filter;
 use self::print::Printer;
 use self::segments::{Segment, segments};
-use crate::exit::{Cause, Failure};
+use crate::exit::{Failure, printed};
 
 /// Dump, stat, verify or repair.
 pub fn run(command: &LogCommand) -> Result<(), Failure> {
@@ -35,14 +35,6 @@ pub fn run(command: &LogCommand) -> Result<(), Failure> {
         LogCommand::Dump(arguments) if arguments.follow => follow::run(arguments),
         LogCommand::Dump(arguments) => printed(dump(&segments(&arguments.path)?, arguments)),
         LogCommand::Stat(arguments) => printed(stat::stat(&segments(&arguments.path)?, arguments.json)),
-    }
-}
-
-/// Turns the result of printing into that of the command. A closed output is not an error.
-pub fn printed(outcome: io::Result<()>) -> Result<(), Failure> {
-    match outcome {
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        other => other.map_err(|error| Failure::new(Cause::Failed, format!("cannot print: {error}"))),
     }
 }
 

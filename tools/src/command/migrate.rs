@@ -17,10 +17,10 @@ use serde_json::json;
 
 pub use self::arguments::MigrateArguments;
 use self::progress::Progress;
-use self::transfer::Transfer;
+use self::transfer::{Outcome, Transfer, bytes_of, place, title, unread};
 use crate::connect::{self, Watch};
 use crate::exit::{Cause, Failure};
-use crate::format1::{self, Image, Inbox, OldCluster};
+use crate::format1::OldCluster;
 use crate::table::{Table, counted, grouped};
 
 /// Inboxes that are migrated at a time. Each has one image under way, and one chunk in memory.
@@ -36,17 +36,6 @@ What receivers must do:
 - Compare the first images with the old folder. A file there whose number is at least the first old place above was received
   but not acknowledged, so it comes again.
 Never start the old nodes again: they would deliver the same images. Keep their directories until the receivers have everything.";
-
-/// What became of an image.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Outcome {
-    /// A dry run found all its bytes.
-    Intact,
-    /// The new cluster has accepted it.
-    Migrated,
-    /// No directory has all its bytes.
-    Lost,
-}
 
 /// Migrates every inbox as far as it can, and says what is left.
 pub fn run(arguments: &MigrateArguments) -> Result<(), Failure> {
@@ -115,7 +104,7 @@ fn migrate(old: &OldCluster, arguments: &MigrateArguments, report: &Report<'_>) 
     // Each image has a connection of its own, so looking for the best node would cost more than it saves.
     let mut options = Options { routing: Routing::Any, ..connect::options(&arguments.nodes)? };
     let status = Client::new(options.clone()).and_then(|mut client| client.probe(&[]).and_then(|_| client.status()));
-    options.cluster = status.map_err(|error| connect::failure(&error))?.cluster;
+    options.cluster = status?.cluster;
     drop(watch);
     let progress = Progress::open(&folder.join(format!("{:032x}-{}", old.id, options.cluster)))?;
     options.seals.kept = Some(progress.sealed_folder());
@@ -161,25 +150,6 @@ fn progress_folder(old: &OldCluster, arguments: &MigrateArguments) -> Result<Pat
         )),
         None => Ok(folder),
     }
-}
-
-/// The bytes that the receiver is to get, if they exist.
-fn bytes_of(old: &OldCluster, image: &Image) -> Result<Option<format1::Bytes>, Failure> {
-    if image.is_notice { Ok(None) } else { old.bytes_of(image).map_err(unread) }
-}
-
-/// Names an image for people.
-fn title(inbox: &Inbox, position: usize) -> String {
-    let Image { name, sender, length, .. } = &inbox.waiting[position];
-    format!("{name:?} from {sender} ({} bytes, old place {})", grouped(*length), place(inbox, position))
-}
-
-fn place(inbox: &Inbox, position: usize) -> u64 {
-    inbox.acked + 1 + position as u64
-}
-
-fn unread(error: format1::Error) -> Failure {
-    Failure::new(if matches!(error, format1::Error::System { .. }) { Cause::File } else { Cause::Data }, error)
 }
 
 /// Prints and counts what becomes of the images.

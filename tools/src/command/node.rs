@@ -8,10 +8,10 @@ use clap::Args;
 use disk::DataDir;
 use node::config::Flags;
 use node::{ErrorKind, NodeConfig, NodeError, StopHandle};
-use signal_hook::consts::{SIGINT, SIGTERM};
 
 use super::{gateway, service};
 use crate::exit::{Cause, Failure};
+use crate::signals::{Second, on_stop};
 
 const NODE_KEYS: &str = "\
 Examples:
@@ -81,12 +81,7 @@ pub fn run(arguments: &NodeArguments) -> Result<(), Failure> {
     // A directory of format 1 is refused first: no other remedy would help, and the checks of the machine write into it.
     super::data_dir_at(&config.data)?;
     let stop = StopHandle::new();
-    for signal in [SIGINT, SIGTERM] {
-        // A second signal while the node is still stopping ends it at once.
-        signal_hook::flag::register_conditional_shutdown(signal, 128 + signal, stop.flag())
-            .and_then(|_| signal_hook::flag::register(signal, stop.flag()))
-            .map_err(|error| Failure::new(Cause::Failed, format!("cannot handle signal {signal}: {error}")))?;
-    }
+    on_stop(stop.flag(), Second::Exits)?;
     if arguments.exit_with_parent {
         end_with_parent();
     }

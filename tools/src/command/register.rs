@@ -11,7 +11,7 @@ use proto::name::{check_name, check_receiver};
 use seal::Keys;
 use serde_json::json;
 
-use crate::connect::{self, Nodes, Watch};
+use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 
 #[derive(Args, Debug)]
@@ -48,17 +48,16 @@ pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {
     for name in &arguments.names {
         // A receiver in another cluster gets its key there.
         let checked = if arguments.seal { check_name(name) } else { check_receiver(name) };
-        checked.map_err(|reason| connect::failure(&ClientError::NameInvalid { name: name.clone(), reason }))?;
+        checked.map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
     }
-    let watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
-    let mut client = Client::new(connect::options(&arguments.nodes)?).map_err(|error| connect::failure(&error))?;
+    let (watch, mut client) = connect::watched(&arguments.nodes)?;
     for name in &arguments.names {
         if arguments.seal {
             register_sealed(&mut client, arguments, name)?;
             watch.on_news();
             continue;
         }
-        let inbox = client.register(name).map_err(|error| connect::failure(&error))?;
+        let inbox = client.register(name)?;
         watch.on_news();
         if arguments.json {
             say!("{}", json!({ "name": name, "inbox": inbox.0 }));
@@ -76,8 +75,8 @@ fn register_sealed(client: &mut Client, arguments: &RegisterArguments, name: &st
     };
     let keys = load_or_make(&path)?;
     let public = keys.public();
-    let before = client.seals(&[name.to_owned()]).map_err(|error| connect::failure(&error))?;
-    let inbox = client.register_sealed(name, &public).map_err(|error| connect::failure(&error))?;
+    let before = client.seals(&[name.to_owned()])?;
+    let inbox = client.register_sealed(name, &public)?;
     if arguments.json {
         say!("{}", json!({ "name": name, "inbox": inbox.0, "key": public, "key_file": path }));
         return Ok(());

@@ -11,7 +11,7 @@ use proto::ids::NodeId;
 use proto::versions::Version;
 use serde_json::{Value, json};
 
-use crate::exit::{Cause, Failure};
+use crate::exit::{Cause, Failure, printed};
 use crate::table::grouped;
 
 #[derive(Subcommand, Debug)]
@@ -37,13 +37,7 @@ pub struct SnapshotArguments {
 pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
     let SnapshotCommand::Inspect(arguments) = command;
     let looks: Vec<Look> = files(&arguments.path)?.iter().map(|path| Look::at(path)).collect::<Result<_, _>>()?;
-    let printed = if arguments.json { print_json(&looks) } else { print(&looks) };
-    match printed {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
-            return Err(Failure::new(Cause::Failed, format!("cannot print: {error}")));
-        }
-        _ => {}
-    }
+    printed(if arguments.json { print_json(&looks) } else { print(&looks) })?;
     match looks.iter().find_map(|look| look.found.as_ref().err().map(|error| (look, error))) {
         None => Ok(()),
         Some((look, error)) => {

@@ -1,32 +1,16 @@
-//! `helio status`: asks the given nodes and every member they name, all at once; a silent one is shown as such.
+//! `helio status`.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::collections::BTreeMap;
 
 use clap::Args;
-use client::{Client, ClientError, Look, Options, Routing};
-use node::keys::valid_until_ms;
-use proto::client::{NodeStatus, RelayStatus, RoleKind};
-use proto::error::Refusal;
-use proto::ids::{ClusterId, NodeId};
-use proto::links::link_of;
-use proto::ring::Ring;
+use proto::ids::NodeId;
 use proto::versions::Version;
-use serde_json::{Value, json};
 
 use crate::connect::{self, Nodes};
-use crate::exit::{Cause, Failure};
+use crate::exit::Failure;
+use crate::moment::now_ms;
+use crate::survey::{PATIENCE_MAX, Survey, look, role, room_bytes, sum};
 use crate::table::{Table, counted, grouped};
-
-/// A node that has not answered after this long is shown as silent. An unreachable one is shown as silent at once.
-const PATIENCE_MAX: Duration = Duration::from_secs(3);
-
-/// The shorter limit of `trouble`, which explains why another command has to wait.
-const TROUBLE_PATIENCE: Duration = Duration::from_secs(1);
-
-const NOT_FORMED: &str =
-    "the cluster has not formed yet: it begins when every initial member runs and reaches the others";
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -48,503 +32,150 @@ pub struct StatusArguments {
     pub json: bool,
 }
 
-/// The answer from one address.
-struct Told {
-    address: String,
-    answer: Result<Look, Silent>,
-}
-
-/// An address that did not give a status.
-struct Silent {
-    address: String,
-    failure: Failure,
-    is_forming: bool, // it runs, and waits for the others to form the cluster
-}
-
-/// All answers together.
-#[derive(Default)]
-struct Picture {
-    // An address of each cluster that answered.
-    clusters: BTreeMap<ClusterId, String>,
-    // By the id that the node gave itself.
-    nodes: BTreeMap<NodeId, (String, NodeStatus)>,
-    // When the keys of nodes expire, in milliseconds since the Unix epoch.
-    keys: BTreeMap<NodeId, u64>,
-    // Addresses that did not answer, with the reason.
-    silent: Vec<Silent>,
-    // The newest ring.
-    ring: Ring,
-    // Few voters answered, but a record was committed: the others are only out of this machine's reach.
-    commits: bool,
-}
-
 /// Asks and prints. Fails unless a majority of the voters runs.
 pub fn run(arguments: &StatusArguments) -> Result<(), Failure> {
     let mut options = connect::options(&arguments.nodes)?;
     options.deadline = options.deadline.map(|patience| patience.min(PATIENCE_MAX));
-    let picture = look(&options);
+    let survey = look(&options);
     if arguments.json {
-        say!("{:#}", picture.json());
+        say!("{:#}", survey.json());
     } else {
-        picture.print();
+        print(&survey);
     }
-    picture.verdict()
+    survey.verdict()
 }
 
-/// The state of the cluster, as `--json` prints it.
-pub fn report(options: &Options) -> Value {
-    look(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() }).json()
-}
-
-/// Why the cluster cannot serve requests, if its status shows a reason.
-pub fn trouble(options: &Options) -> Option<Failure> {
-    look(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() }).verdict().err()
-}
-
-/// How the images of each outbox get to their cluster, from all nodes that answer.
-pub fn relays(options: &Options) -> BTreeMap<String, RelayStatus> {
-    look(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() }).relays()
-}
-
-/// The addresses of the nodes that answer and run at least this version. Fails if there is none.
-pub fn nodes_with(options: &Options, version: Version) -> Result<Vec<String>, Failure> {
-    let picture = look(&Options { deadline: Some(PATIENCE_MAX), ..options.clone() });
-    picture.verdict()?;
-    let newer = picture.nodes.values().filter(|(_, status)| status.version >= version);
-    let addresses: Vec<String> = newer.map(|(address, _)| address.clone()).collect();
-    if addresses.is_empty() {
-        let names: Vec<String> = picture.nodes.keys().map(NodeId::to_string).collect();
-        let text = format!("this needs version {version} on every node: upgrade {}", names.join(" "));
-        return Err(Failure::new(Cause::Refused, text));
+/// Says which version is enabled, and which each node runs.
+fn versions(survey: &Survey, enabled: Version) -> String {
+    let mut nodes: BTreeMap<Option<Version>, Vec<String>> = BTreeMap::new();
+    survey.all().into_iter().for_each(|node| nodes.entry(survey.version(node)).or_default().push(node.to_string()));
+    if nodes.keys().eq([&Some(enabled)]) {
+        return format!("version {enabled} on all nodes");
     }
-    Ok(addresses)
+    let each = nodes.into_iter().rev().map(|(version, nodes)| {
+        let version = version.map_or("unknown".to_owned(), |version| version.to_string());
+        format!("{version} on {}", nodes.join(" "))
+    });
+    format!("version {}; the cluster uses {enabled}", each.collect::<Vec<_>>().join(", "))
 }
 
-fn look(options: &Options) -> Picture {
-    let mut picture = Picture::default();
-    let mut asked: BTreeSet<String> = BTreeSet::new();
-    let mut next: Vec<String> = options.nodes.clone();
-    // At most two rounds: those given, then the members they name.
-    for _ in 0..2 {
-        next.retain(|address| asked.insert(address.clone()));
-        for told in ask_all(options, &next) {
-            match told.answer {
-                Ok(Look { status, certificate }) => {
-                    let until_ms = certificate.and_then(|certificate| valid_until_ms(&certificate));
-                    picture.keys.extend(until_ms.map(|until_ms| (status.node, until_ms)));
-                    if status.ring.epoch() >= picture.ring.epoch() {
-                        picture.ring = status.ring.clone();
-                    }
-                    picture.clusters.entry(status.cluster).or_insert_with(|| told.address.clone());
-                    picture.nodes.entry(status.node).or_insert((told.address, status));
-                }
-                Err(silent) => picture.silent.push(silent),
-            }
+fn print(survey: &Survey) {
+    if let Some(newest) = survey.newest() {
+        let leader = survey.leader().map_or("none".to_owned(), |leader| leader.to_string());
+        say!("cluster {}  leader {leader}  term {}  committed {}", newest.cluster, newest.term.0, newest.committed);
+        if !survey.has_majority() {
+            say!("{}", minority(survey));
         }
-        let unseen = picture.ring.members().iter().filter(|member| !picture.nodes.contains_key(&member.node));
-        next = unseen.map(|member| member.client_address.clone()).filter(|address| !address.is_empty()).collect();
+        say!(
+            "{}, {}, {} accepted and not yet acknowledged",
+            counted(newest.clients, "registered name"),
+            counted(newest.sessions, "session"),
+            counted(newest.undelivered, "image")
+        );
+        say!("{}", versions(survey, survey.enabled().unwrap_or_default()));
+        if let Some((node, &until_ms)) = survey.keys.iter().min_by_key(|(_, until_ms)| **until_ms) {
+            let days = until_ms.saturating_sub(now_ms()) / 86_400_000;
+            let remedy = if days < 30 { ": make new ones with `helio keys renew`" } else { "" };
+            say!("keys expire in {days} days, that of {node} first{remedy}");
+        }
+        if newest.few_copies > 0 {
+            let copies = newest.settings.copies.unwrap_or_default();
+            say!("{} of them on fewer than {copies} nodes: being copied", grouped(newest.few_copies));
+        }
     }
-    picture.commits = !picture.has_majority() && commits(options, &picture);
-    picture
+    let mut table = Table::new(&[
+        "node",
+        "state",
+        "role",
+        "term",
+        "applied",
+        "committed",
+        "share",
+        "images",
+        "image bytes",
+        "room",
+        "segments",
+        "log bytes",
+        "address",
+    ]);
+    for node in survey.all() {
+        table.row(row(survey, node));
+    }
+    if !survey.all().is_empty() {
+        say!("{}", table.render());
+    }
+    for (link, trouble) in survey.links() {
+        let state =
+            if trouble.is_empty() { "accepts images".to_owned() } else { format!("{trouble}; see `helio link list`") };
+        say!("link {link}: {state}");
+    }
+    // Without any answer, the error lists them.
+    for silent in survey.silent.iter().filter(|_| !survey.nodes.is_empty()) {
+        say!("{} does not answer: {}", silent.address, silent.failure.text);
+    }
+    for member in survey.ring.members().iter().filter(|_| survey.has_majority()) {
+        let (node, client, peer) = (member.node, &member.client_address, &member.peer_address);
+        match (member.up, survey.nodes.contains_key(&node)) {
+            (true, false) => say!(
+                "{node} counts as up, but is not reached at {client} from here; if it should be, check its advertise_client"
+            ),
+            (false, true) => say!(
+                "{node} runs, but counts as down; if that lasts, the other nodes may not reach it at {peer}: check its \
+                 advertise_peer"
+            ),
+            _ => {}
+        }
+    }
 }
 
-/// Whether a node that answered and knows a leader gets a record committed.
-fn commits(options: &Options, picture: &Picture) -> bool {
-    let led = picture.nodes.values().filter(|(_, status)| status.leader.0 > 0);
-    let nodes: Vec<String> = led.map(|(address, _)| address.clone()).collect();
-    let options = Options { nodes, routing: Routing::Fixed, ..options.clone() };
-    !options.nodes.is_empty() && Client::new(options).and_then(|mut client| client.probe(&[])).is_ok()
+/// Says that only a minority answered, so the table may be out of date.
+fn minority(survey: &Survey) -> String {
+    let (answered, all) = survey.voters();
+    let names: Vec<String> = survey.nodes.keys().map(NodeId::to_string).collect();
+    let verb = if names.len() == 1 { "answers" } else { "answer" };
+    format!(
+        "no majority: {answered} of {}; only {} {verb}; the figures may be out of date",
+        counted(all as u64, "voter"),
+        names.join(" ")
+    )
 }
 
-fn ask_all(options: &Options, addresses: &[String]) -> Vec<Told> {
-    thread::scope(|scope| {
-        let asking: Vec<_> = addresses
-            .iter()
-            .map(|address| {
-                scope.spawn(move || {
-                    let patience = options.deadline.unwrap_or(PATIENCE_MAX);
-                    client::look_at(address, options.key.as_ref(), options.cluster, patience)
-                        .map_err(|error| silent(address, &error))
-                })
-            })
-            .collect();
-        addresses
-            .iter()
-            .zip(asking)
-            .map(|(address, thread)| Told {
-                address: address.clone(),
-                answer: thread.join().unwrap_or_else(|_| Err(silent(address, &ClientError::ThreadEnded))),
-            })
-            .collect()
-    })
-}
-
-fn silent(address: &str, error: &ClientError) -> Silent {
-    let Failure { cause, text } = connect::failure(error);
-    let is_forming =
-        matches!(error, ClientError::Refused { refusal: Refusal::NotReady, text } if text.contains("not formed"));
-    let failure = match error {
-        ClientError::Connection { text, .. } => Failure::new(cause, text), // The address is printed beside it.
-        ClientError::Refused { text, .. } if is_forming => Failure::new(cause, text),
-        _ => Failure { cause, text },
+fn row(survey: &Survey, node: NodeId) -> Vec<String> {
+    let member = survey.ring.member(node);
+    let state = match member {
+        // Without a majority the ring may be out of date, so the state of a silent node is unknown.
+        Some(_) if !survey.has_majority() && !survey.nodes.contains_key(&node) => "?",
+        Some(member) if member.up => "up",
+        Some(_) if survey.is_gone(node) => "gone",
+        Some(_) => "down",
+        None => "-",
     };
-    Silent { address: address.to_owned(), failure, is_forming }
-}
-
-fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
-}
-
-fn role(role: RoleKind) -> &'static str {
-    match role {
-        RoleKind::Follower => "follower",
-        RoleKind::Candidate => "candidate",
-        RoleKind::Leader => "leader",
-    }
-}
-
-fn sum(status: &NodeStatus, of: impl Fn(&proto::client::CoreStatus) -> u64) -> u64 {
-    status.cores.iter().map(of).sum()
-}
-
-/// The cores share the filesystem, so the room of one core is the room of all together.
-fn room_bytes(status: &NodeStatus) -> u64 {
-    status.cores.iter().map(|core| core.room_bytes).max().unwrap_or(0)
-}
-
-impl Picture {
-    /// The status of the node with the newest state.
-    fn newest(&self) -> Option<&NodeStatus> {
-        self.nodes.values().map(|(_, status)| status).max_by_key(|status| (status.term, status.applied))
-    }
-
-    /// The version whose records the cluster uses.
-    fn enabled(&self) -> Option<Version> {
-        self.nodes.values().map(|(_, status)| status.enabled).max()
-    }
-
-    /// The version that a node runs; of a silent one, what it reported last. Nodes of the first release do not know that.
-    fn version(&self, node: NodeId) -> Option<Version> {
-        if let Some((_, status)) = self.nodes.get(&node) {
-            return Some(status.version);
-        }
-        let knowing = self.nodes.values().map(|(_, status)| status).filter(|status| !status.versions.is_empty());
-        let versions = &knowing.max_by_key(|status| status.applied)?.versions;
-        versions.iter().find(|(other, _)| *other == node).map(|&(_, version)| version)
-    }
-
-    /// Says which version is enabled, and which each node runs.
-    fn versions(&self, enabled: Version) -> String {
-        let mut nodes: BTreeMap<Option<Version>, Vec<String>> = BTreeMap::new();
-        self.all().into_iter().for_each(|node| nodes.entry(self.version(node)).or_default().push(node.to_string()));
-        if nodes.keys().eq([&Some(enabled)]) {
-            return format!("version {enabled} on all nodes");
-        }
-        let each = nodes.into_iter().rev().map(|(version, nodes)| {
-            let version = version.map_or("unknown".to_owned(), |version| version.to_string());
-            format!("{version} on {}", nodes.join(" "))
-        });
-        format!("version {}; the cluster uses {enabled}", each.collect::<Vec<_>>().join(", "))
-    }
-
-    fn is_gone(&self, node: NodeId) -> bool {
-        self.newest().is_some_and(|newest| newest.gone.contains(&node))
-    }
-
-    fn share(&self, node: NodeId) -> f64 {
-        self.ring.shares().find(|(other, _)| *other == node).map_or(0.0, |(_, share)| share)
-    }
-
-    /// Members of the ring and nodes that answered without being in it, by id.
-    fn all(&self) -> BTreeSet<NodeId> {
-        self.ring.members().iter().map(|member| member.node).chain(self.nodes.keys().copied()).collect()
-    }
-
-    fn voters(&self) -> (usize, usize) {
-        let voters: Vec<NodeId> =
-            self.ring.members().iter().filter(|member| member.voter).map(|member| member.node).collect();
-        (voters.iter().filter(|node| self.nodes.contains_key(node)).count(), voters.len())
-    }
-
-    fn verdict(&self) -> Result<(), Failure> {
-        if self.nodes.is_empty() {
-            return Err(self.nobody());
-        }
-        if self.clusters.len() > 1 {
-            let each: Vec<String> = self.clusters.iter().map(|(id, address)| format!("{address}: {id}")).collect();
-            let text = format!(
-                "these nodes belong to different clusters [{}]. If one lost its data and began anew, stop it, move its new data \
-                 directory away, and start it with --rejoin and --join",
-                each.join(", ")
-            );
-            return Err(Failure::new(Cause::Refused, text));
-        }
-        match self.voters() {
-            (_, 0) => Err(Failure::new(Cause::Unreachable, NOT_FORMED)),
-            _ if self.has_majority() => Ok(()),
-            (answered, all) => Err(Failure::new(
-                Cause::Unreachable,
-                format!(
-                    "only {answered} of {all} voters answered: no majority, nothing can be accepted; start the others"
-                ),
-            )),
+    let share = format!("{:.1}%", survey.share(node) * 100.0);
+    let address = member.map(|member| member.client_address.clone()).unwrap_or_default();
+    let mut cells = vec![node.to_string(), state.to_owned()];
+    match survey.nodes.get(&node) {
+        Some((_, status)) => cells.extend([
+            match (status.healing, status.log_rotten) {
+                (true, _) => "heals".to_owned(),
+                (false, true) => format!("{}, rot", role(status.role)),
+                (false, false) => role(status.role).to_owned(),
+            },
+            status.term.0.to_string(),
+            status.applied.to_string(),
+            status.committed.to_string(),
+            share,
+            grouped(sum(status, |core| core.images)),
+            grouped(sum(status, |core| core.image_bytes)),
+            grouped(room_bytes(status)),
+            status.log_segments.to_string(),
+            grouped(status.log_bytes),
+        ]),
+        None => {
+            cells.extend(["silent", "-", "-", "-"].map(str::to_owned));
+            cells.push(share);
+            cells.extend(["-", "-", "-", "-", "-"].map(str::to_owned));
         }
     }
-
-    /// The failure if no node gave a status, with the answer of each address.
-    fn nobody(&self) -> Failure {
-        let told: Vec<String> =
-            self.silent.iter().map(|silent| format!("{}: {}", silent.address, silent.failure.text)).collect();
-        if self.silent.iter().any(|silent| silent.is_forming) {
-            let text = format!("{NOT_FORMED} [{}]", told.join(", "));
-            return Failure::new(Cause::Unreachable, text);
-        }
-        let mut causes = self.silent.iter().map(|silent| silent.failure.cause);
-        let first = causes.next().unwrap_or(Cause::Usage);
-        let cause = if causes.all(|cause| cause == first) { first } else { Cause::Unreachable };
-        if cause == Cause::Refused {
-            return Failure::new(cause, &told[0]);
-        }
-        let remedy = match told.len() {
-            0 => "no address given",
-            _ => "are the nodes running, and are these their client addresses (--nodes, HELIO_NODES)?",
-        };
-        Failure::new(cause, format!("no node answered: {remedy} [{}]", told.join(", ")))
-    }
-
-    /// Two nodes may send one outbox: the one that gets through counts.
-    fn relays(&self) -> BTreeMap<String, RelayStatus> {
-        let mut relays: BTreeMap<String, RelayStatus> = BTreeMap::new();
-        for relay in self.nodes.values().flat_map(|(_, status)| &status.relays) {
-            let known = relays.entry(relay.outbox.clone()).or_insert_with(|| relay.clone());
-            if relay.up && !known.up {
-                known.clone_from(relay);
-            }
-        }
-        relays
-    }
-
-    /// For each link, why its images do not get through, if they do not.
-    fn links(&self) -> BTreeMap<String, String> {
-        let mut links = BTreeMap::new();
-        for (outbox, relay) in self.relays() {
-            let text = links.entry(link_of(&outbox).unwrap_or_default().to_owned()).or_insert_with(String::new);
-            if text.is_empty() {
-                *text = relay.text;
-            }
-        }
-        links
-    }
-
-    fn has_majority(&self) -> bool {
-        let (answered, all) = self.voters();
-        answered * 2 > all || self.commits
-    }
-
-    /// The leader, if a majority answered. Otherwise the nodes that answered may be out of date, or there may be no leader.
-    fn leader(&self) -> Option<NodeId> {
-        self.newest().map(|newest| newest.leader).filter(|leader| leader.0 > 0 && self.has_majority())
-    }
-
-    fn json(&self) -> Value {
-        let nodes: Vec<Value> = self.all().into_iter().map(|node| self.node_json(node)).collect();
-        let newest = self.newest();
-        let told = |silent: &Silent| json!({ "address": silent.address, "error": silent.failure.text });
-        let silent: Vec<Value> = self.silent.iter().map(told).collect();
-        json!({
-            "cluster": newest.map(|status| status.cluster.to_string()),
-            "term": newest.map(|status| status.term.0),
-            "leader": self.leader().map(|leader| leader.0),
-            "majority": self.has_majority(),
-            "committed": newest.map(|status| status.committed.0),
-            "enabled_version": self.enabled().map(|version| version.0),
-            "ring_epoch": self.ring.epoch().0,
-            "clients": newest.map(|status| status.clients),
-            "sessions": newest.map(|status| status.sessions),
-            "undelivered": newest.map(|status| status.undelivered),
-            "few_copies": newest.map(|status| status.few_copies),
-            "answered": self.nodes.len(),
-            "links": self.links(),
-            "nodes": nodes,
-            "silent": silent,
-        })
-    }
-
-    fn node_json(&self, node: NodeId) -> Value {
-        let member = self.ring.member(node);
-        let mut value = json!({
-            "node": node.0,
-            "member": member.is_some(),
-            "up": member.is_some_and(|member| member.up),
-            "gone": self.is_gone(node),
-            "voter": member.is_some_and(|member| member.voter),
-            "client": member.map(|member| member.client_address.clone()),
-            "peer": member.map(|member| member.peer_address.clone()),
-            "ring_share": self.share(node),
-            "version": self.version(node).map(|version| version.0),
-            "answered": self.nodes.contains_key(&node),
-        });
-        let Some((address, status)) = self.nodes.get(&node) else { return value };
-        let more = json!({
-            "address": address,
-            "key_expires_ms": self.keys.get(&node),
-            "incarnation": status.incarnation.0,
-            "role": role(status.role),
-            "healing": status.healing,
-            "log_rotten": status.log_rotten,
-            "term": status.term.0,
-            "leader": status.leader.0,
-            "last": status.last.0,
-            "committed": status.committed.0,
-            "applied": status.applied.0,
-            "undelivered": status.undelivered,
-            "intents": status.undecided,
-            "log_segments": status.log_segments,
-            "log_bytes": status.log_bytes,
-            "snapshot_index": status.snapshot_index.0,
-            "snapshot_bytes": status.snapshot_bytes,
-            "snapshot_under_way": status.snapshot_under_way,
-            "connections": sum(status, |core| core.connections),
-            "uploads": sum(status, |core| core.uploads),
-            "images": sum(status, |core| core.images),
-            "image_bytes": sum(status, |core| core.image_bytes),
-            "chunk_files": sum(status, |core| core.chunk_files),
-            "repairs": sum(status, |core| core.repairs),
-            "room_bytes": room_bytes(status),
-            "cores": status.cores.iter().map(|core| json!({
-                "core": core.core.0, "connections": core.connections, "uploads": core.uploads, "images": core.images,
-                "image_bytes": core.image_bytes, "chunk_files": core.chunk_files, "room_bytes": core.room_bytes,
-                "repairs": core.repairs,
-            })).collect::<Vec<_>>(),
-        });
-        if let (Value::Object(value), Value::Object(more)) = (&mut value, more) {
-            value.extend(more);
-        }
-        value
-    }
-
-    fn print(&self) {
-        if let Some(newest) = self.newest() {
-            let leader = self.leader().map_or("none".to_owned(), |leader| leader.to_string());
-            say!("cluster {}  leader {leader}  term {}  committed {}", newest.cluster, newest.term.0, newest.committed);
-            if !self.has_majority() {
-                say!("{}", self.minority());
-            }
-            say!(
-                "{}, {}, {} accepted and not yet acknowledged",
-                counted(newest.clients, "registered name"),
-                counted(newest.sessions, "session"),
-                counted(newest.undelivered, "image")
-            );
-            say!("{}", self.versions(self.enabled().unwrap_or_default()));
-            if let Some((node, &until_ms)) = self.keys.iter().min_by_key(|(_, until_ms)| **until_ms) {
-                let days = until_ms.saturating_sub(now_ms()) / 86_400_000;
-                let remedy = if days < 30 { ": make new ones with `helio keys renew`" } else { "" };
-                say!("keys expire in {days} days, that of {node} first{remedy}");
-            }
-            if newest.few_copies > 0 {
-                let copies = newest.settings.copies.unwrap_or_default();
-                say!("{} of them on fewer than {copies} nodes: being copied", grouped(newest.few_copies));
-            }
-        }
-        let mut table = Table::new(&[
-            "node",
-            "state",
-            "role",
-            "term",
-            "applied",
-            "committed",
-            "share",
-            "images",
-            "image bytes",
-            "room",
-            "segments",
-            "log bytes",
-            "address",
-        ]);
-        for node in self.all() {
-            table.row(self.row(node));
-        }
-        if !self.all().is_empty() {
-            say!("{}", table.render());
-        }
-        for (link, trouble) in self.links() {
-            let state = if trouble.is_empty() {
-                "accepts images".to_owned()
-            } else {
-                format!("{trouble}; see `helio link list`")
-            };
-            say!("link {link}: {state}");
-        }
-        // Without any answer, the error lists them.
-        for silent in self.silent.iter().filter(|_| !self.nodes.is_empty()) {
-            say!("{} does not answer: {}", silent.address, silent.failure.text);
-        }
-        for member in self.ring.members().iter().filter(|_| self.has_majority()) {
-            let (node, client, peer) = (member.node, &member.client_address, &member.peer_address);
-            match (member.up, self.nodes.contains_key(&node)) {
-                (true, false) => say!(
-                    "{node} counts as up, but is not reached at {client} from here; if it should be, check its advertise_client"
-                ),
-                (false, true) => say!(
-                    "{node} runs, but counts as down; if that lasts, the other nodes may not reach it at {peer}: check its \
-                     advertise_peer"
-                ),
-                _ => {}
-            }
-        }
-    }
-
-    /// Says that only a minority answered, so the table may be out of date.
-    fn minority(&self) -> String {
-        let (answered, all) = self.voters();
-        let names: Vec<String> = self.nodes.keys().map(NodeId::to_string).collect();
-        let verb = if names.len() == 1 { "answers" } else { "answer" };
-        format!(
-            "no majority: {answered} of {}; only {} {verb}; the figures may be out of date",
-            counted(all as u64, "voter"),
-            names.join(" ")
-        )
-    }
-
-    fn row(&self, node: NodeId) -> Vec<String> {
-        let member = self.ring.member(node);
-        let state = match member {
-            // Without a majority the ring may be out of date, so the state of a silent node is unknown.
-            Some(_) if !self.has_majority() && !self.nodes.contains_key(&node) => "?",
-            Some(member) if member.up => "up",
-            Some(_) if self.is_gone(node) => "gone",
-            Some(_) => "down",
-            None => "-",
-        };
-        let share = format!("{:.1}%", self.share(node) * 100.0);
-        let address = member.map(|member| member.client_address.clone()).unwrap_or_default();
-        let mut cells = vec![node.to_string(), state.to_owned()];
-        match self.nodes.get(&node) {
-            Some((_, status)) => cells.extend([
-                match (status.healing, status.log_rotten) {
-                    (true, _) => "heals".to_owned(),
-                    (false, true) => format!("{}, rot", role(status.role)),
-                    (false, false) => role(status.role).to_owned(),
-                },
-                status.term.0.to_string(),
-                status.applied.to_string(),
-                status.committed.to_string(),
-                share,
-                grouped(sum(status, |core| core.images)),
-                grouped(sum(status, |core| core.image_bytes)),
-                grouped(room_bytes(status)),
-                status.log_segments.to_string(),
-                grouped(status.log_bytes),
-            ]),
-            None => {
-                cells.extend(["silent", "-", "-", "-"].map(str::to_owned));
-                cells.push(share);
-                cells.extend(["-", "-", "-", "-", "-"].map(str::to_owned));
-            }
-        }
-        cells.push(address);
-        cells
-    }
+    cells.push(address);
+    cells
 }

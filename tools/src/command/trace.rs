@@ -8,31 +8,12 @@ mod snapshots;
 mod witness;
 
 pub use self::arguments::TraceArguments;
-use self::life::{At, Life, What};
+use self::life::{At, Life};
 use self::merge::{Log, Ranges, merge};
+use self::print::{Directory, Report};
 use self::snapshots::Snapshots;
 use self::witness::Witness;
-use crate::command::log::printed;
-use crate::exit::{Cause, Failure};
-
-/// The results.
-struct Report {
-    life: Life,
-    directories: Vec<Directory>,
-    /// First and last entry that any log has.
-    indexes: Option<(u64, u64)>,
-}
-
-/// One data directory, compared with the others.
-struct Directory {
-    witness: Witness,
-    /// Entries that others have, and this one lacks.
-    lacks: Ranges,
-    /// Entries of its own that were replaced in the logs of others.
-    differs: Ranges,
-    /// Those of them that it knows to be committed. In one cluster this is impossible.
-    denies: Ranges,
-}
+use crate::exit::{Cause, Failure, printed};
 
 /// Prints the history. Fails if no directory knows the image.
 pub fn run(arguments: &TraceArguments) -> Result<(), Failure> {
@@ -118,17 +99,4 @@ fn logs(witnesses: &[Witness]) -> Vec<Log<'_>> {
         .iter()
         .map(|witness| Log { entries: Box::new(move |at| entries(witness, at)), commit: witness.commit })
         .collect()
-}
-
-impl Report {
-    /// Whether any record or slot concerns the image itself, and not only its session.
-    fn is_found(&self) -> bool {
-        let is_told = self
-            .life
-            .events
-            .iter()
-            .any(|event| !matches!(event.what, What::SessionOpened { .. } | What::SessionEnded { .. }));
-        let mut cores = self.directories.iter().flat_map(|directory| &directory.witness.cores);
-        is_told || cores.any(|core| !core.chunks.is_empty())
-    }
 }

@@ -19,8 +19,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crc_fast::CrcAlgorithm::Crc64Nvme;
 
-use super::Error;
-use super::directory::{self, Directory};
+use super::directory::{self, Directory, Error};
 use super::fields::{SECTOR_BYTES, is_whole, pair, u32_at, u64_at};
 use super::state::{Image, Inbox};
 

@@ -16,8 +16,24 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use super::Error;
 use super::fields::{SECTOR_BYTES, is_whole, sector, u16_at, u32_at, u64_at, u128_at};
+
+/// Why directories cannot be read. The text names the remedy.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{path}: cannot be read: {error}; check the path, and run this as the user of the old node")]
+    System { path: PathBuf, error: io::Error },
+    #[error("{path}: is not the data directory of a cluster's member in format 1: check the path, or leave it out")]
+    Foreign { path: PathBuf },
+    #[error("{path}: has a later format, which needs no migration: start a node on it")]
+    Newer { path: PathBuf },
+    #[error("{path}: its node is running: stop all nodes of the old cluster first")]
+    InUse { path: PathBuf },
+    #[error("{first} and {other} belong to different clusters: migrate one cluster at a time")]
+    Clusters { first: PathBuf, other: PathBuf },
+    #[error("log entry {index} is whole, but not of format 1: use the program that wrote these directories")]
+    Record { index: u64 },
+}
 
 /// Identity, vote and round identifiers are smaller than this.
 pub const SMALL_FILE_BYTES_MAX: u64 = 1 << 20;

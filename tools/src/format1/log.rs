@@ -18,8 +18,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Error;
-use super::directory::{self, Directory, SMALL_FILE_BYTES_MAX};
+use super::directory::{self, Directory, Error, SMALL_FILE_BYTES_MAX};
 use super::fields::{SECTOR_BYTES, crc32_from, sector, u32_at, u64_at, u128_at};
 
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;

@@ -20,32 +20,15 @@ mod snapshot;
 mod state;
 
 use std::collections::BTreeSet;
-use std::io;
 use std::path::PathBuf;
 
 pub use self::chunks::Bytes;
 use self::chunks::Chunks;
 use self::directory::Directory;
+pub use self::directory::Error;
 use self::log::{Ending, Logs};
 use self::state::State;
 pub use self::state::{Image, Inbox};
-
-/// Why directories cannot be read. The text names the remedy.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("{path}: cannot be read: {error}; check the path, and run this as the user of the old node")]
-    System { path: PathBuf, error: io::Error },
-    #[error("{path}: is not the data directory of a cluster's member in format 1: check the path, or leave it out")]
-    Foreign { path: PathBuf },
-    #[error("{path}: has a later format, which needs no migration: start a node on it")]
-    Newer { path: PathBuf },
-    #[error("{path}: its node is running: stop all nodes of the old cluster first")]
-    InUse { path: PathBuf },
-    #[error("{first} and {other} belong to different clusters: migrate one cluster at a time")]
-    Clusters { first: PathBuf, other: PathBuf },
-    #[error("log entry {index} is whole, but not of format 1: use the program that wrote these directories")]
-    Record { index: u64 },
-}
 
 /// Why images that the cluster accepted may be unknown.
 #[derive(Debug, thiserror::Error)]

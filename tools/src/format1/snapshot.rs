@@ -9,8 +9,7 @@
 use std::cmp::Reverse;
 use std::path::Path;
 
-use super::Error;
-use super::directory::{self, Directory};
+use super::directory::{self, Directory, Error};
 use super::fields::{SECTOR_BYTES, crc32_from, sector, u32_at, u64_at, u128_at};
 use super::log::EntryId;
 use super::state::State;

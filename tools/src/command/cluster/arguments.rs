@@ -8,31 +8,98 @@ use crate::connect::Nodes;
 #[derive(Subcommand, Debug)]
 pub enum ClusterCommand {
     /// List the nodes: who votes, and which share of the clients each serves
-    List(ClusterListArguments),
+    #[command(after_help = "\
+Example:
+  helio cluster list")]
+    List {
+        #[command(flatten)]
+        nodes: Nodes,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Show the cluster's settings, or change some
     Set(ClusterSetArguments),
     /// Show what would move if a node left, joined, or got another weight
-    Plan(ClusterPlanArguments),
-    /// Move the receivers and images of a node to others, so that it can be stopped
-    Drain(ClusterDrainArguments),
-    /// Remove a node for good
-    Remove(ClusterRemoveArguments),
-    /// Say that a node never comes back, so that its images get new copies at once
-    Gone(ClusterGoneArguments),
-    /// Check that an upgrade is finished, or name the nodes that lack it
-    Upgraded(ClusterUpgradedArguments),
-}
+    #[command(after_help = "\
+Changes nothing.
 
-#[derive(Args, Debug)]
-#[command(after_help = "\
+Examples:
+  helio cluster plan 3               what moves if node 3 is drained or removed
+  helio cluster plan 3 --weight 2    what moves if it gets this weight
+  helio cluster plan 9 --weight 1    what moves if a node 9 joins")]
+    Plan {
+        /// Id of the node; it may be new.
+        #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+        node: u64,
+        /// The weight that it would have.
+        #[arg(long, value_name = "0-16", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=16))]
+        weight: u8,
+        #[command(flatten)]
+        nodes: Nodes,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Move the receivers and images of a node to others, so that it can be stopped
+    #[command(after_help = "\
+Sets the node's weight to 0, and ends when enough other nodes store each of its images. It may be interrupted and repeated; the node goes \
+on being drained. To take the node back: `helio cluster set --node 3 --weight 1`.
+
 Example:
-  helio cluster list")]
-pub struct ClusterListArguments {
-    #[command(flatten)]
-    pub nodes: Nodes,
-    /// Print JSON.
-    #[arg(long)]
-    pub json: bool,
+  helio cluster drain 3")]
+    Drain {
+        /// Id of the node.
+        #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+        node: u64,
+        #[command(flatten)]
+        nodes: Nodes,
+    },
+    /// Remove a node for good
+    #[command(after_help = "\
+Other nodes get copies of its images, and its vote if it has one. Then it is no member any more, and its process ends. The command may be \
+interrupted and repeated; the node goes on leaving. To keep it after all: `helio cluster set --node 3 --weight 1`.
+
+A node that is down is removed, too, unless it has the only copy of an image: then those images are listed.
+
+Examples:
+  helio cluster remove 3
+  helio cluster remove 3 --lose    it burnt, and its last images with it")]
+    Remove {
+        /// Id of the node.
+        #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+        node: u64,
+        /// If the node is down, give up images that no other node stores. Their receivers and senders are told.
+        #[arg(long)]
+        lose: bool,
+        #[command(flatten)]
+        nodes: Nodes,
+    },
+    /// Say that a node never comes back, so that its images get new copies at once
+    #[command(after_help = "\
+Without this command, a node counts as gone when it was down for as long as `helio cluster set` shows. If it comes back after all, \
+it is a full member again.
+
+Example:
+  helio cluster gone 3")]
+    Gone {
+        /// Id of a node that is down.
+        #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+        node: u64,
+        #[command(flatten)]
+        nodes: Nodes,
+    },
+    /// Check that an upgrade is finished, or name the nodes that lack it
+    #[command(after_help = "\
+Succeeds if the cluster has enabled the version of this program. It does that by itself, a few seconds after the last node is \
+upgraded. From then on no node can go back to an older version.
+
+Example:
+  helio cluster upgraded")]
+    Upgraded {
+        #[command(flatten)]
+        nodes: Nodes,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -66,89 +133,4 @@ pub struct ClusterSetArguments {
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Changes nothing.
-
-Examples:
-  helio cluster plan 3               what moves if node 3 is drained or removed
-  helio cluster plan 3 --weight 2    what moves if it gets this weight
-  helio cluster plan 9 --weight 1    what moves if a node 9 joins")]
-pub struct ClusterPlanArguments {
-    /// Id of the node; it may be new.
-    #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
-    pub node: u64,
-    /// The weight that it would have.
-    #[arg(long, value_name = "0-16", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=16))]
-    pub weight: u8,
-    #[command(flatten)]
-    pub nodes: Nodes,
-    /// Print JSON.
-    #[arg(long)]
-    pub json: bool,
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Other nodes get copies of its images, and its vote if it has one. Then it is no member any more, and its process ends. The command may be \
-interrupted and repeated; the node goes on leaving. To keep it after all: `helio cluster set --node 3 --weight 1`.
-
-A node that is down is removed, too, unless it has the only copy of an image: then those images are listed.
-
-Examples:
-  helio cluster remove 3
-  helio cluster remove 3 --lose    it burnt, and its last images with it")]
-pub struct ClusterRemoveArguments {
-    /// Id of the node.
-    #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
-    pub node: u64,
-    /// If the node is down, give up images that no other node stores. Their receivers and senders are told.
-    #[arg(long)]
-    pub lose: bool,
-    #[command(flatten)]
-    pub nodes: Nodes,
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Sets the node's weight to 0, and ends when enough other nodes store each of its images. It may be interrupted and repeated; the node goes \
-on being drained. To take the node back: `helio cluster set --node 3 --weight 1`.
-
-Example:
-  helio cluster drain 3")]
-pub struct ClusterDrainArguments {
-    /// Id of the node.
-    #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
-    pub node: u64,
-    #[command(flatten)]
-    pub nodes: Nodes,
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Succeeds if the cluster has enabled the version of this program. It does that by itself, a few seconds after the last node is \
-upgraded. From then on no node can go back to an older version.
-
-Example:
-  helio cluster upgraded")]
-pub struct ClusterUpgradedArguments {
-    #[command(flatten)]
-    pub nodes: Nodes,
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Without this command, a node counts as gone when it was down for as long as `helio cluster set` shows. If it comes back after all, \
-it is a full member again.
-
-Example:
-  helio cluster gone 3")]
-pub struct ClusterGoneArguments {
-    /// Id of a node that is down.
-    #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
-    pub node: u64,
-    #[command(flatten)]
-    pub nodes: Nodes,
 }

@@ -1,8 +1,13 @@
-//! The command line of `helio demo`.
+//! The command line of `helio demo`, and what both demos have in common.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
+
+pub const SENDER: &str = "camera";
+/// A step of the demo fails after this long without progress.
+pub const PATIENCE: Duration = Duration::from_secs(20);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -8,9 +8,8 @@ use cluster::{Cluster, Ledger, Problem};
 use proto::links::LinkAction;
 use serde_json::json;
 
-use super::arguments::DemoArguments;
+use super::arguments::{DemoArguments, PATIENCE, SENDER};
 use super::images::Photograph;
-use super::{PATIENCE, SENDER};
 use crate::table::counted;
 
 /// The receiver in the other cluster, and the one in the sender's own.

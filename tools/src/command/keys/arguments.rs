@@ -10,82 +10,118 @@ use crate::connect::Nodes;
 #[derive(Subcommand, Debug)]
 pub enum KeysCommand {
     /// Make the first keys of a cluster: for its nodes, and for an administrator
-    Init(KeysInitArguments),
-    /// Make keys for further nodes
-    Node(KeysNodeArguments),
-    /// Make a certificate with which `helio gateway` serves HTTPS
-    Gateway(KeysGatewayArguments),
-    /// Make a key for a client, and tell the cluster what it allows
-    Client(KeysClientArguments),
-    /// List the clients' keys
-    List(KeysListArguments),
-    /// Make keys worthless, at once
-    Revoke(KeysRevokeArguments),
-    /// Make all keys in a folder anew, before they expire
-    Renew(KeysRenewArguments),
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
+    #[command(after_help = "\
 Nodes with keys encrypt all connections, and admit only those who have a key of the same cluster. Start all nodes of a cluster with \
 keys, or none.
 
 Examples, for three nodes:
   helio keys init --nodes 3
   helio keys init --nodes 3 --hosts 10.0.0.1,10.0.0.2,10.0.0.3,pictures.example")]
-pub struct KeysInitArguments {
-    /// How many nodes the cluster has. `helio keys node` makes keys for more.
-    #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
-    pub nodes: u64,
-    /// Names and addresses at which clients of HTTPS reach the nodes. Each node's certificate gets all of them.
-    #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = parse_host)]
-    pub hosts: Vec<String>,
-    /// The folder for the keys.
-    #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
-    pub dir: PathBuf,
-    /// How long the keys are valid.
-    #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
-    pub days: u32,
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
+    Init {
+        /// How many nodes the cluster has. `helio keys node` makes keys for more.
+        #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
+        nodes: u64,
+        /// Names and addresses at which clients of HTTPS reach the nodes. Each node's certificate gets all of them.
+        #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = parse_host)]
+        hosts: Vec<String>,
+        /// The folder for the keys.
+        #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
+        dir: PathBuf,
+        /// How long the keys are valid.
+        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+        days: u32,
+    },
+    /// Make keys for further nodes
+    #[command(after_help = "\
 A key that the folder has already is replaced. Copy the new file over the node's old one; it needs no restart.
 
 Examples:
   helio keys node 4 5
   helio keys node 1 --hosts 10.0.0.1,n1.example")]
-pub struct KeysNodeArguments {
-    /// The ids of the nodes.
-    #[arg(required = true, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
-    pub nodes: Vec<u64>,
-    /// Names and addresses at which clients of HTTPS reach them [default: those of the node's former key]
-    #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = parse_host)]
-    pub hosts: Option<Vec<String>>,
-    /// The folder that `helio keys init` made.
-    #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
-    pub dir: PathBuf,
-    /// How long the keys are valid.
-    #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
-    pub days: u32,
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
+    Node {
+        /// The ids of the nodes.
+        #[arg(required = true, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
+        nodes: Vec<u64>,
+        /// Names and addresses at which clients of HTTPS reach them [default: those of the node's former key]
+        #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = parse_host)]
+        hosts: Option<Vec<String>>,
+        /// The folder that `helio keys init` made.
+        #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
+        dir: PathBuf,
+        /// How long the keys are valid.
+        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+        days: u32,
+    },
+    /// Make a certificate with which `helio gateway` serves HTTPS
+    #[command(after_help = "\
 Clients that have a key of the cluster trust this certificate. It opens nothing in the cluster, and cannot pose as a node.
 
 Example:
   helio keys gateway pictures.example 10.0.0.9")]
-pub struct KeysGatewayArguments {
-    /// Names and addresses at which clients reach the gateway. The first one names the file.
-    #[arg(required = true, value_name = "HOST", value_delimiter = ',', value_parser = parse_host)]
-    pub hosts: Vec<String>,
-    /// The folder that `helio keys init` made.
-    #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
-    pub dir: PathBuf,
-    /// How long the certificate is valid.
-    #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
-    pub days: u32,
+    Gateway {
+        /// Names and addresses at which clients reach the gateway. The first one names the file.
+        #[arg(required = true, value_name = "HOST", value_delimiter = ',', value_parser = parse_host)]
+        hosts: Vec<String>,
+        /// The folder that `helio keys init` made.
+        #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
+        dir: PathBuf,
+        /// How long the certificate is valid.
+        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+        days: u32,
+    },
+    /// Make a key for a client, and tell the cluster what it allows
+    Client(KeysClientArguments),
+    /// List the clients' keys
+    #[command(after_help = "\
+Example:
+  helio keys list --json | jq 'select(.name == \"camera-1\")'")]
+    List {
+        #[command(flatten)]
+        nodes: Nodes,
+        /// Print one JSON object for each key.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Make keys worthless, at once
+    #[command(after_help = "\
+Connections that use such a key are closed within a second.
+
+Examples:
+  helio keys revoke camera-1                 all keys of that client
+  helio keys revoke 5f1c09ab                 one key, by the beginning of its id in `helio keys list`
+  helio keys revoke --file node-3.pem        a node's or administrator's key, or a client's")]
+    Revoke {
+        /// Names of clients, or ids of keys.
+        #[arg(value_name = "NAME|ID", required_unless_present = "file")]
+        keys: Vec<String>,
+        /// The key in this file.
+        #[arg(long, value_name = "FILE")]
+        file: Vec<PathBuf>,
+        #[command(flatten)]
+        nodes: Nodes,
+    },
+    /// Make all keys in a folder anew, before they expire
+    #[command(after_help = "\
+Copy the new files over the former ones: nodes and clients use them at once, without a restart.
+
+Example, in the folder where `helio keys init` was run:
+  helio keys renew
+
+To replace the authority, too, because somebody else may have its file, take three steps. Copy all files after each:
+  helio keys renew --authority add      everybody trusts the new authority
+  helio keys renew --authority use      it signs the keys
+  helio keys renew --authority drop     nobody trusts the former one")]
+    Renew {
+        /// A step towards a new authority.
+        #[arg(long, value_name = "STEP")]
+        authority: Option<AuthorityStep>,
+        /// The folder that `helio keys init` made.
+        #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
+        dir: PathBuf,
+        /// How long the keys are valid.
+        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+        days: u32,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -125,60 +161,6 @@ pub struct KeysClientArguments {
     pub out: Option<PathBuf>,
     #[command(flatten)]
     pub nodes: Nodes,
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Example:
-  helio keys list --json | jq 'select(.name == \"camera-1\")'")]
-pub struct KeysListArguments {
-    #[command(flatten)]
-    pub nodes: Nodes,
-    /// Print one JSON object for each key.
-    #[arg(long)]
-    pub json: bool,
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Connections that use such a key are closed within a second.
-
-Examples:
-  helio keys revoke camera-1                 all keys of that client
-  helio keys revoke 5f1c09ab                 one key, by the beginning of its id in `helio keys list`
-  helio keys revoke --file node-3.pem        a node's or administrator's key, or a client's")]
-pub struct KeysRevokeArguments {
-    /// Names of clients, or ids of keys.
-    #[arg(value_name = "NAME|ID", required_unless_present = "file")]
-    pub keys: Vec<String>,
-    /// The key in this file.
-    #[arg(long, value_name = "FILE")]
-    pub file: Vec<PathBuf>,
-    #[command(flatten)]
-    pub nodes: Nodes,
-}
-
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Copy the new files over the former ones: nodes and clients use them at once, without a restart.
-
-Example, in the folder where `helio keys init` was run:
-  helio keys renew
-
-To replace the authority, too, because somebody else may have its file, take three steps. Copy all files after each:
-  helio keys renew --authority add      everybody trusts the new authority
-  helio keys renew --authority use      it signs the keys
-  helio keys renew --authority drop     nobody trusts the former one")]
-pub struct KeysRenewArguments {
-    /// A step towards a new authority.
-    #[arg(long, value_name = "STEP")]
-    pub authority: Option<AuthorityStep>,
-    /// The folder that `helio keys init` made.
-    #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
-    pub dir: PathBuf,
-    /// How long the keys are valid.
-    #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
-    pub days: u32,
 }
 
 /// See `helio keys renew`.

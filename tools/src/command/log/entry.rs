@@ -1,5 +1,7 @@
 //! One entry of the log as the inspector shows it: decodes its record once, and formats it as a line or as JSON.
 
+use std::sync::LazyLock;
+
 use clap::ValueEnum;
 use logic::group::log::{EntryKind, Found, SegmentHeader};
 use proto::codec::decode_record;
@@ -134,35 +136,13 @@ impl<'a> Entry<'a> {
 
     /// The name of the kind in the output.
     pub fn kind_name(&self) -> &'static str {
+        static NAMES: LazyLock<Vec<String>> = LazyLock::new(|| {
+            let name = |kind: &Kind| Some(kind.to_possible_value()?.get_name_and_aliases().last()?.to_owned());
+            Kind::value_variants().iter().map(|kind| name(kind).expect("no kind is skipped")).collect()
+        });
         match self.kind() {
-            Some(Kind::Genesis) => "genesis",
-            Some(Kind::Register) => "register",
-            Some(Kind::OpenSession) => "session",
-            Some(Kind::Ready) => "ready",
-            Some(Kind::Acked) => "acked",
-            Some(Kind::RingChange) => "ring",
-            Some(Kind::ExpireSessions) => "expire",
-            Some(Kind::Probe) => "probe",
-            Some(Kind::Lost) => "lost",
-            Some(Kind::Dropped) => "dropped",
-            Some(Kind::Refused) => "refused",
-            Some(Kind::EndSession) => "end",
             Some(Kind::ChangeLink) => "link",
-            Some(Kind::Copying) => "copying",
-            Some(Kind::Copied) => "copied",
-            Some(Kind::Gone) => "gone",
-            Some(Kind::Set) => "set",
-            Some(Kind::Grant) => "grant",
-            Some(Kind::Revoke) => "revoke",
-            Some(Kind::Seat) => "seat",
-            Some(Kind::Voters) => "voters",
-            Some(Kind::Leave) => "leave",
-            Some(Kind::Released) => "released",
-            Some(Kind::Removed) => "removed",
-            Some(Kind::Version) => "version",
-            Some(Kind::Enable) => "enable",
-            Some(Kind::Empty) => "term",
-            Some(Kind::Seal) => "seal",
+            Some(kind) => &NAMES[kind as usize],
             None => "unknown",
         }
     }

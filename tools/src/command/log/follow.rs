@@ -17,16 +17,15 @@ use logic::group::log::layout::SEGMENT_HEADER_BYTES;
 use logic::group::log::{Position, Reason};
 use logic::seam::io::SegmentId;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use signal_hook::consts::{SIGINT, SIGTERM};
 
 use super::arguments::DumpArguments;
 use super::filter::Filter;
 use super::live_segment::{LiveSegment, Shown};
 use super::print::Printer;
-use super::printed;
 use super::segments::{no_segment, unread};
 use crate::command::data_dir_at;
-use crate::exit::{Cause, Failure};
+use crate::exit::{Cause, Failure, printed};
+use crate::signals::{Second, on_stop};
 
 /// Time between two turns.
 const POLL: Duration = Duration::from_millis(200);
@@ -35,13 +34,8 @@ const SHOWN_MAX: usize = 1 << 20;
 
 /// Shows existing and new entries, until interrupted or until nobody reads the output any more.
 pub fn run(arguments: &DumpArguments) -> Result<(), Failure> {
-    let stop = Arc::new(AtomicBool::new(false));
-    for signal in [SIGINT, SIGTERM] {
-        // A second signal ends it at once, should the output be stuck.
-        signal_hook::flag::register_conditional_shutdown(signal, 128 + signal, stop.clone())
-            .and_then(|_| signal_hook::flag::register(signal, stop.clone()))
-            .map_err(|error| Failure::new(Cause::Failed, format!("cannot handle signal {signal}: {error}")))?;
-    }
+    // A second signal ends it at once, should the output be stuck.
+    let stop = on_stop(Arc::default(), Second::Exits)?;
     let mut follower = Follower::new(folder(&arguments.path)?);
     let filter = Filter::new(&arguments.filter);
     let mut printer = Printer::new(BufWriter::new(io::stdout().lock()), arguments.json, filter, true);

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::arguments::RepairArguments;
 use super::verify::cause;
-use crate::exit::{Cause, Failure};
+use crate::exit::{Cause, Failure, printed};
 
 /// Lists the repairs, or makes them.
 pub fn run(arguments: &RepairArguments) -> Result<(), Failure> {
@@ -18,7 +18,7 @@ pub fn run(arguments: &RepairArguments) -> Result<(), Failure> {
     if let Some(in_use) = DataDir::in_use(path) {
         return Err(Failure::new(Cause::Data, in_use));
     }
-    let outlook = || Ok(forecast(path).map_err(|error| Failure::new(Cause::File, error))?.outlook);
+    let outlook = || forecast(path).map(|found| found.outlook).map_err(|error| Failure::new(Cause::File, error));
     let before = outlook()?;
     if let Outlook::Refuses(_) = before {
         return Err(Failure::new(Cause::Refuses, format!("{}: {before}", path.display())));
@@ -26,7 +26,7 @@ pub fn run(arguments: &RepairArguments) -> Result<(), Failure> {
     let steps = if *yes { node::repair::repair(path) } else { node::repair::plan(path) };
     let steps = steps.map_err(|error| Failure::new(Cause::Data, error))?;
     let now = if *yes { outlook()? } else { before };
-    super::printed(print(&steps, &now, *yes, *json))?;
+    printed(print(&steps, &now, *yes, *json))?;
     match cause(&now).filter(|_| !yes) {
         None => Ok(()),
         Some(cause) => Err(Failure::new(cause, format!("{}: {now}", path.display()))),

@@ -1,7 +1,7 @@
 //! `helio log verify`: shows what is damaged in the log of a stopped node, and what the node will do at its next start.
 //! Uses the code of the start itself (`node::forecast`).
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use disk::{LogFiles, SnapshotMaps};
@@ -13,7 +13,7 @@ use node::{Forecast, forecast};
 use serde_json::{Value, json};
 
 use super::arguments::VerifyArguments;
-use crate::exit::{Cause, Failure};
+use crate::exit::{Cause, Failure, printed};
 use crate::table::{counted, grouped};
 
 /// Maximum damaged places that are listed for one segment. Entries after them still show in the counts.
@@ -30,17 +30,11 @@ pub fn run(arguments: &VerifyArguments) -> Result<(), Failure> {
         .map(|(index, bytes)| Snapshot::at(index.0, bytes, !forecast.unusable_snapshots.contains(index)))
         .collect();
     let steps = steps(&arguments.path, &forecast);
-    let printed = if arguments.json {
+    printed(if arguments.json {
         print_json(&segments, &snapshots, (&forecast, &steps))
     } else {
         print(&segments, &snapshots, (&forecast, &steps))
-    };
-    match printed {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
-            return Err(Failure::new(Cause::Failed, format!("cannot print: {error}")));
-        }
-        _ => {}
-    }
+    })?;
     match cause(&forecast.outlook) {
         None => Ok(()),
         Some(cause) => Err(Failure::new(cause, format!("{}: {}", arguments.path.display(), forecast.outlook))),

@@ -14,11 +14,20 @@ use proto::inboxes::InboxStatus;
 
 use super::arguments::{InDoubt, MigrateArguments};
 use super::progress::{Attempt, Journal, Progress};
-use super::{Outcome, bytes_of, title};
-use crate::connect;
-use crate::exit::{Cause, Failure};
-use crate::format1::{Bytes, Image, Inbox, OldCluster};
-use crate::table::counted;
+use crate::exit::{Cause, Failure, send_failure};
+use crate::format1::{self, Bytes, Image, Inbox, OldCluster};
+use crate::table::{counted, grouped};
+
+/// What became of an image.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// A dry run found all its bytes.
+    Intact,
+    /// The new cluster has accepted it.
+    Migrated,
+    /// No directory has all its bytes.
+    Lost,
+}
 
 pub struct Transfer<'a> {
     old: &'a OldCluster,
@@ -39,14 +48,14 @@ impl<'a> Transfer<'a> {
         options: &'a Options,
         progress: &Progress,
     ) -> Result<Transfer<'a>, Failure> {
-        let mut client = Client::new(options.clone()).map_err(failure)?;
+        let mut client = Client::new(options.clone())?;
         let target = match client.inbox(&source.name) {
             Err(ClientError::Refused { refusal: Refusal::UnknownReceiver, .. }) => {
                 client.register(&source.name).and_then(|_| client.inbox(&source.name))
             }
             found => found,
         };
-        let target = target.map_err(failure)?;
+        let target = target?;
         let journal = progress.journal(source.id, target.inbox)?;
         if journal.is_empty() && end_of(&target) > 0 && !source.waiting.is_empty() && !arguments.append {
             let text = format!(
@@ -79,7 +88,7 @@ impl<'a> Transfer<'a> {
         let Some(bytes) = bytes_of(self.old, image)? else { return Ok(Outcome::Lost) };
         let key = format!("migrate {:032x} {} {label}", self.old.id, self.target.inbox.0);
         let options = Options { idempotency_key: Some(key), ..self.options.clone() };
-        let sender = Sender::connect(options, &image.sender).map_err(failure)?;
+        let sender = Sender::connect(options, &image.sender)?;
         if image.length > sender.image_bytes_max() {
             let text = format!(
                 "is too large for the new cluster: run `helio cluster set --image-bytes-max {}`",
@@ -94,7 +103,7 @@ impl<'a> Transfer<'a> {
                 return self.journal.finish(&label).map(|()| Outcome::Migrated);
             }
             _ => {
-                let inbox_end = end_of(&self.client.inbox(&self.source.name).map_err(failure)?);
+                let inbox_end = end_of(&self.client.inbox(&self.source.name)?);
                 self.journal.begin(&label, Attempt { session, inbox_end })?;
             }
         }
@@ -103,7 +112,7 @@ impl<'a> Transfer<'a> {
             true => sender.submit_known(source, fingerprint_of(image), &image.name, &receivers),
             false => sender.submit(source, &image.name, &receivers),
         };
-        pending.and_then(|pending| pending.wait()).map_err(|error| connect::send_failure(&error))?;
+        pending.and_then(|pending| pending.wait()).map_err(|error| send_failure(&error))?;
         self.journal.finish(&label).map(|()| Outcome::Migrated)
     }
 
@@ -111,7 +120,7 @@ impl<'a> Transfer<'a> {
     fn has_arrived(&mut self, image: &Image, attempt: Attempt) -> Result<bool, Failure> {
         let (mut after, mut is_hidden) = (InboxSeq(attempt.inbox_end), false);
         loop {
-            let page = self.client.waiting(&self.source.name, after, true).map_err(failure)?;
+            let page = self.client.waiting(&self.source.name, after, true)?;
             is_hidden |= page.inbox.acked > after;
             for found in page.images.iter().filter(|found| found.sender == *image.sender) {
                 if found.fingerprint == fingerprint_of(image) && found.name == *image.name {
@@ -150,6 +159,25 @@ impl ImageSource for Bytes {
     }
 }
 
+/// The bytes that the receiver is to get, if they exist.
+pub fn bytes_of(old: &OldCluster, image: &Image) -> Result<Option<Bytes>, Failure> {
+    if image.is_notice { Ok(None) } else { old.bytes_of(image).map_err(unread) }
+}
+
+/// Names an image for people.
+pub fn title(inbox: &Inbox, position: usize) -> String {
+    let Image { name, sender, length, .. } = &inbox.waiting[position];
+    format!("{name:?} from {sender} ({} bytes, old place {})", grouped(*length), place(inbox, position))
+}
+
+pub fn place(inbox: &Inbox, position: usize) -> u64 {
+    inbox.acked + 1 + position as u64
+}
+
+pub fn unread(error: format1::Error) -> Failure {
+    Failure::new(if matches!(error, format1::Error::System { .. }) { Cause::File } else { Cause::Data }, error)
+}
+
 /// The last place that the inbox has given to an image.
 fn end_of(inbox: &InboxStatus) -> u64 {
     inbox.acked.0 + inbox.images
@@ -158,8 +186,4 @@ fn end_of(inbox: &InboxStatus) -> u64 {
 /// Both formats have the same checksum, so the new cluster checks the bytes against what the first sender had.
 fn fingerprint_of(image: &Image) -> Fingerprint {
     Fingerprint { length: image.length, checksum: image.checksum }
-}
-
-fn failure(error: ClientError) -> Failure {
-    connect::failure(&error)
 }

@@ -8,10 +8,42 @@ use serde_json::{Value, json};
 
 use super::arguments::TraceArguments;
 use super::life::{At, Event, Life, Receiver, Waiting, What};
-use super::witness::{Chunk, CoreChunks};
-use super::{Directory, Report};
+use super::merge::Ranges;
+use super::witness::{Chunk, CoreChunks, Witness};
 use crate::moment;
 use crate::table::{Table, counted, grouped};
+
+/// The results.
+pub struct Report {
+    pub life: Life,
+    pub directories: Vec<Directory>,
+    /// First and last entry that any log has.
+    pub indexes: Option<(u64, u64)>,
+}
+
+/// One data directory, compared with the others.
+pub struct Directory {
+    pub witness: Witness,
+    /// Entries that others have, and this one lacks.
+    pub lacks: Ranges,
+    /// Entries of its own that were replaced in the logs of others.
+    pub differs: Ranges,
+    /// Those of them that it knows to be committed. In one cluster this is impossible.
+    pub denies: Ranges,
+}
+
+impl Report {
+    /// Whether any record or slot concerns the image itself, and not only its session.
+    pub fn is_found(&self) -> bool {
+        let is_told = self
+            .life
+            .events
+            .iter()
+            .any(|event| !matches!(event.what, What::SessionOpened { .. } | What::SessionEnded { .. }));
+        let mut cores = self.directories.iter().flat_map(|directory| &directory.witness.cores);
+        is_told || cores.any(|core| !core.chunks.is_empty())
+    }
+}
 
 /// Prints the report.
 pub fn print(arguments: &TraceArguments, report: &Report) -> io::Result<()> {

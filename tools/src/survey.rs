@@ -1,0 +1,352 @@
+//! Asks the given nodes and every member they name for their status, all at once, and judges the answers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::thread;
+use std::time::Duration;
+
+use client::{Client, ClientError, Look, Options, Routing};
+use node::keys::valid_until_ms;
+use proto::client::{NodeStatus, RelayStatus, RoleKind};
+use proto::error::Refusal;
+use proto::ids::{ClusterId, NodeId};
+use proto::links::link_of;
+use proto::ring::Ring;
+use proto::versions::Version;
+use serde_json::{Value, json};
+
+use crate::exit::{Cause, Failure, failure};
+
+/// A node that has not answered after this long is shown as silent. An unreachable one is shown as silent at once.
+pub const PATIENCE_MAX: Duration = Duration::from_secs(3);
+
+/// The shorter limit of `trouble`, which explains why another command has to wait.
+const TROUBLE_PATIENCE: Duration = Duration::from_secs(1);
+
+const NOT_FORMED: &str =
+    "the cluster has not formed yet: it begins when every initial member runs and reaches the others";
+
+/// An address that did not give a status.
+pub struct Silent {
+    pub address: String,
+    pub failure: Failure,
+    is_forming: bool, // it runs, and waits for the others to form the cluster
+}
+
+/// All answers together.
+#[derive(Default)]
+pub struct Survey {
+    // An address of each cluster that answered.
+    clusters: BTreeMap<ClusterId, String>,
+    // By the id that the node gave itself.
+    pub nodes: BTreeMap<NodeId, (String, NodeStatus)>,
+    // When the keys of nodes expire, in milliseconds since the Unix epoch.
+    pub keys: BTreeMap<NodeId, u64>,
+    // Addresses that did not answer, with the reason.
+    pub silent: Vec<Silent>,
+    // The newest ring.
+    pub ring: Ring,
+    // Few voters answered, but a record was committed: the others are only out of this machine's reach.
+    commits: bool,
+}
+
+/// The state of the cluster, as `--json` prints it.
+pub fn report(options: &Options) -> Value {
+    look(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() }).json()
+}
+
+/// Why the cluster cannot serve requests, if its status shows a reason.
+pub fn trouble(options: &Options) -> Option<Failure> {
+    look(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() }).verdict().err()
+}
+
+/// How the images of each outbox get to their cluster, from all nodes that answer.
+pub fn relays(options: &Options) -> BTreeMap<String, RelayStatus> {
+    look(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() }).relays()
+}
+
+/// The addresses of the nodes that answer and run at least this version. Fails if there is none.
+pub fn nodes_with(options: &Options, version: Version) -> Result<Vec<String>, Failure> {
+    let survey = look(&Options { deadline: Some(PATIENCE_MAX), ..options.clone() });
+    survey.verdict()?;
+    let newer = survey.nodes.values().filter(|(_, status)| status.version >= version);
+    let addresses: Vec<String> = newer.map(|(address, _)| address.clone()).collect();
+    if addresses.is_empty() {
+        let names: Vec<String> = survey.nodes.keys().map(NodeId::to_string).collect();
+        let text = format!("this needs version {version} on every node: upgrade {}", names.join(" "));
+        return Err(Failure::new(Cause::Refused, text));
+    }
+    Ok(addresses)
+}
+
+/// Asks the nodes of `options`, and the members that they name.
+pub fn look(options: &Options) -> Survey {
+    let mut survey = Survey::default();
+    let mut asked: BTreeSet<String> = BTreeSet::new();
+    let mut next: Vec<String> = options.nodes.clone();
+    // At most two rounds: those given, then the members they name.
+    for _ in 0..2 {
+        next.retain(|address| asked.insert(address.clone()));
+        for (address, answer) in next.iter().zip(ask_all(options, &next)) {
+            match answer {
+                Ok(Look { status, certificate }) => {
+                    let until_ms = certificate.and_then(|certificate| valid_until_ms(&certificate));
+                    survey.keys.extend(until_ms.map(|until_ms| (status.node, until_ms)));
+                    if status.ring.epoch() >= survey.ring.epoch() {
+                        survey.ring = status.ring.clone();
+                    }
+                    survey.clusters.entry(status.cluster).or_insert_with(|| address.clone());
+                    survey.nodes.entry(status.node).or_insert((address.clone(), status));
+                }
+                Err(error) => survey.silent.push(silent(address, &error)),
+            }
+        }
+        let unseen = survey.ring.members().iter().filter(|member| !survey.nodes.contains_key(&member.node));
+        next = unseen.map(|member| member.client_address.clone()).filter(|address| !address.is_empty()).collect();
+    }
+    survey.commits = !survey.has_majority() && commits(options, &survey);
+    survey
+}
+
+/// Whether a node that answered and knows a leader gets a record committed.
+fn commits(options: &Options, survey: &Survey) -> bool {
+    let led = survey.nodes.values().filter(|(_, status)| status.leader.0 > 0);
+    let nodes: Vec<String> = led.map(|(address, _)| address.clone()).collect();
+    let options = Options { nodes, routing: Routing::Fixed, ..options.clone() };
+    !options.nodes.is_empty() && Client::new(options).and_then(|mut client| client.probe(&[])).is_ok()
+}
+
+fn ask_all(options: &Options, addresses: &[String]) -> Vec<Result<Look, ClientError>> {
+    let patience = options.deadline.unwrap_or(PATIENCE_MAX);
+    let ask = |address: &String| client::look_at(address, options.key.as_ref(), options.cluster, patience);
+    thread::scope(|scope| {
+        let asking: Vec<_> = addresses.iter().map(|address| scope.spawn(move || ask(address))).collect();
+        asking.into_iter().map(|thread| thread.join().unwrap_or(Err(ClientError::ThreadEnded))).collect()
+    })
+}
+
+fn silent(address: &str, error: &ClientError) -> Silent {
+    let Failure { cause, text } = failure(error);
+    let is_forming =
+        matches!(error, ClientError::Refused { refusal: Refusal::NotReady, text } if text.contains("not formed"));
+    let failure = match error {
+        ClientError::Connection { text, .. } => Failure::new(cause, text), // The address is printed beside it.
+        ClientError::Refused { text, .. } if is_forming => Failure::new(cause, text),
+        _ => Failure { cause, text },
+    };
+    Silent { address: address.to_owned(), failure, is_forming }
+}
+
+pub fn role(role: RoleKind) -> &'static str {
+    match role {
+        RoleKind::Follower => "follower",
+        RoleKind::Candidate => "candidate",
+        RoleKind::Leader => "leader",
+    }
+}
+
+pub fn sum(status: &NodeStatus, of: impl Fn(&proto::client::CoreStatus) -> u64) -> u64 {
+    status.cores.iter().map(of).sum()
+}
+
+/// The cores share the filesystem, so the room of one core is the room of all together.
+pub fn room_bytes(status: &NodeStatus) -> u64 {
+    status.cores.iter().map(|core| core.room_bytes).max().unwrap_or(0)
+}
+
+impl Survey {
+    /// The status of the node with the newest state.
+    pub fn newest(&self) -> Option<&NodeStatus> {
+        self.nodes.values().map(|(_, status)| status).max_by_key(|status| (status.term, status.applied))
+    }
+
+    /// The version whose records the cluster uses.
+    pub fn enabled(&self) -> Option<Version> {
+        self.nodes.values().map(|(_, status)| status.enabled).max()
+    }
+
+    /// The version that a node runs; of a silent one, what it reported last. Nodes of the first release do not know that.
+    pub fn version(&self, node: NodeId) -> Option<Version> {
+        if let Some((_, status)) = self.nodes.get(&node) {
+            return Some(status.version);
+        }
+        let knowing = self.nodes.values().map(|(_, status)| status).filter(|status| !status.versions.is_empty());
+        let versions = &knowing.max_by_key(|status| status.applied)?.versions;
+        versions.iter().find(|(other, _)| *other == node).map(|&(_, version)| version)
+    }
+
+    pub fn is_gone(&self, node: NodeId) -> bool {
+        self.newest().is_some_and(|newest| newest.gone.contains(&node))
+    }
+
+    pub fn share(&self, node: NodeId) -> f64 {
+        self.ring.shares().find(|(other, _)| *other == node).map_or(0.0, |(_, share)| share)
+    }
+
+    /// Members of the ring and nodes that answered without being in it, by id.
+    pub fn all(&self) -> BTreeSet<NodeId> {
+        self.ring.members().iter().map(|member| member.node).chain(self.nodes.keys().copied()).collect()
+    }
+
+    pub fn voters(&self) -> (usize, usize) {
+        let voters: Vec<NodeId> =
+            self.ring.members().iter().filter(|member| member.voter).map(|member| member.node).collect();
+        (voters.iter().filter(|node| self.nodes.contains_key(node)).count(), voters.len())
+    }
+
+    pub fn verdict(&self) -> Result<(), Failure> {
+        if self.nodes.is_empty() {
+            return Err(self.nobody());
+        }
+        if self.clusters.len() > 1 {
+            let each: Vec<String> = self.clusters.iter().map(|(id, address)| format!("{address}: {id}")).collect();
+            let text = format!(
+                "these nodes belong to different clusters [{}]. If one lost its data and began anew, stop it, move its new data \
+                 directory away, and start it with --rejoin and --join",
+                each.join(", ")
+            );
+            return Err(Failure::new(Cause::Refused, text));
+        }
+        match self.voters() {
+            (_, 0) => Err(Failure::new(Cause::Unreachable, NOT_FORMED)),
+            _ if self.has_majority() => Ok(()),
+            (answered, all) => Err(Failure::new(
+                Cause::Unreachable,
+                format!(
+                    "only {answered} of {all} voters answered: no majority, nothing can be accepted; start the others"
+                ),
+            )),
+        }
+    }
+
+    /// The failure if no node gave a status, with the answer of each address.
+    fn nobody(&self) -> Failure {
+        let told: Vec<String> =
+            self.silent.iter().map(|silent| format!("{}: {}", silent.address, silent.failure.text)).collect();
+        if self.silent.iter().any(|silent| silent.is_forming) {
+            let text = format!("{NOT_FORMED} [{}]", told.join(", "));
+            return Failure::new(Cause::Unreachable, text);
+        }
+        let mut causes = self.silent.iter().map(|silent| silent.failure.cause);
+        let first = causes.next().unwrap_or(Cause::Usage);
+        let cause = if causes.all(|cause| cause == first) { first } else { Cause::Unreachable };
+        if cause == Cause::Refused {
+            return Failure::new(cause, &told[0]);
+        }
+        let remedy = match told.len() {
+            0 => "no address given",
+            _ => "are the nodes running, and are these their client addresses (--nodes, HELIO_NODES)?",
+        };
+        Failure::new(cause, format!("no node answered: {remedy} [{}]", told.join(", ")))
+    }
+
+    /// Two nodes may send one outbox: the one that gets through counts.
+    fn relays(&self) -> BTreeMap<String, RelayStatus> {
+        let mut relays: BTreeMap<String, RelayStatus> = BTreeMap::new();
+        for relay in self.nodes.values().flat_map(|(_, status)| &status.relays) {
+            let known = relays.entry(relay.outbox.clone()).or_insert_with(|| relay.clone());
+            if relay.up && !known.up {
+                known.clone_from(relay);
+            }
+        }
+        relays
+    }
+
+    /// For each link, why its images do not get through, if they do not.
+    pub fn links(&self) -> BTreeMap<String, String> {
+        let mut links = BTreeMap::new();
+        for (outbox, relay) in self.relays() {
+            let text = links.entry(link_of(&outbox).unwrap_or_default().to_owned()).or_insert_with(String::new);
+            if text.is_empty() {
+                *text = relay.text;
+            }
+        }
+        links
+    }
+
+    pub fn has_majority(&self) -> bool {
+        let (answered, all) = self.voters();
+        answered * 2 > all || self.commits
+    }
+
+    /// The leader, if a majority answered. Otherwise the nodes that answered may be out of date, or there may be no leader.
+    pub fn leader(&self) -> Option<NodeId> {
+        self.newest().map(|newest| newest.leader).filter(|leader| leader.0 > 0 && self.has_majority())
+    }
+
+    pub fn json(&self) -> Value {
+        let nodes: Vec<Value> = self.all().into_iter().map(|node| self.node_json(node)).collect();
+        let newest = self.newest();
+        let told = |silent: &Silent| json!({ "address": silent.address, "error": silent.failure.text });
+        let silent: Vec<Value> = self.silent.iter().map(told).collect();
+        json!({
+            "cluster": newest.map(|status| status.cluster.to_string()),
+            "term": newest.map(|status| status.term.0),
+            "leader": self.leader().map(|leader| leader.0),
+            "majority": self.has_majority(),
+            "committed": newest.map(|status| status.committed.0),
+            "enabled_version": self.enabled().map(|version| version.0),
+            "ring_epoch": self.ring.epoch().0,
+            "clients": newest.map(|status| status.clients),
+            "sessions": newest.map(|status| status.sessions),
+            "undelivered": newest.map(|status| status.undelivered),
+            "few_copies": newest.map(|status| status.few_copies),
+            "answered": self.nodes.len(),
+            "links": self.links(),
+            "nodes": nodes,
+            "silent": silent,
+        })
+    }
+
+    fn node_json(&self, node: NodeId) -> Value {
+        let member = self.ring.member(node);
+        let mut value = json!({
+            "node": node.0,
+            "member": member.is_some(),
+            "up": member.is_some_and(|member| member.up),
+            "gone": self.is_gone(node),
+            "voter": member.is_some_and(|member| member.voter),
+            "client": member.map(|member| member.client_address.clone()),
+            "peer": member.map(|member| member.peer_address.clone()),
+            "ring_share": self.share(node),
+            "version": self.version(node).map(|version| version.0),
+            "answered": self.nodes.contains_key(&node),
+        });
+        let Some((address, status)) = self.nodes.get(&node) else { return value };
+        let more = json!({
+            "address": address,
+            "key_expires_ms": self.keys.get(&node),
+            "incarnation": status.incarnation.0,
+            "role": role(status.role),
+            "healing": status.healing,
+            "log_rotten": status.log_rotten,
+            "term": status.term.0,
+            "leader": status.leader.0,
+            "last": status.last.0,
+            "committed": status.committed.0,
+            "applied": status.applied.0,
+            "undelivered": status.undelivered,
+            "intents": status.undecided,
+            "log_segments": status.log_segments,
+            "log_bytes": status.log_bytes,
+            "snapshot_index": status.snapshot_index.0,
+            "snapshot_bytes": status.snapshot_bytes,
+            "snapshot_under_way": status.snapshot_under_way,
+            "connections": sum(status, |core| core.connections),
+            "uploads": sum(status, |core| core.uploads),
+            "images": sum(status, |core| core.images),
+            "image_bytes": sum(status, |core| core.image_bytes),
+            "chunk_files": sum(status, |core| core.chunk_files),
+            "repairs": sum(status, |core| core.repairs),
+            "room_bytes": room_bytes(status),
+            "cores": status.cores.iter().map(|core| json!({
+                "core": core.core.0, "connections": core.connections, "uploads": core.uploads, "images": core.images,
+                "image_bytes": core.image_bytes, "chunk_files": core.chunk_files, "room_bytes": core.room_bytes,
+                "repairs": core.repairs,
+            })).collect::<Vec<_>>(),
+        });
+        if let (Value::Object(value), Value::Object(more)) = (&mut value, more) {
+            value.extend(more);
+        }
+        value
+    }
+}
