@@ -16,6 +16,8 @@
 //!                                                                   InboxEnd ---------> InboxEnd last
 //! ```
 
+use wire_derive::Wire;
+
 use crate::counts::Counts;
 use crate::description::Description;
 use crate::error::Refusal;
@@ -43,9 +45,11 @@ pub enum Target {
 }
 
 /// A message from a client to a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(frames = request)]
 pub enum ClientRequest {
     /// First message of every connection.
+    #[wire(kind = 0x0101)]
     Hello {
         /// Oldest version the client speaks.
         version_min: u16,
@@ -54,20 +58,25 @@ pub enum ClientRequest {
         /// The cluster it expects, or `ClusterId::UNKNOWN` to take any.
         cluster: ClusterId,
         /// Where it wants to be served.
+        #[wire(parts(target_core, target_client))]
         target: Target,
         /// The client's token; empty if it has none.
+        #[wire(with = bytes)]
         credentials: Vec<u8>,
     },
     /// Gives `name` an inbox, or returns the one that it has.
+    #[wire(kind = 0x0102)]
     Register {
         /// Comes back in the answer.
         request: RequestId,
         /// The client's name.
         name: String,
         /// The public key for which images must be sealed from now on; empty leaves it as it was.
+        #[wire(with = sparse)]
         seal: String,
     },
     /// Opens a session for sending.
+    #[wire(kind = 0x0103)]
     OpenSession {
         /// Comes back in the answer.
         request: RequestId,
@@ -77,6 +86,7 @@ pub enum ClientRequest {
         key: u128,
     },
     /// The sender needs this session no more. There is no answer.
+    #[wire(kind = 0x0110)]
     EndSession {
         /// The session.
         session: SessionId,
@@ -84,10 +94,13 @@ pub enum ClientRequest {
         key: u128,
     },
     /// Announces an image; the answer says from which byte to send. Sent again, it resumes the image or asks for its state.
+    #[wire(kind = 0x0104)]
     Begin(Begin),
     /// A piece of image bytes; the body of the frame.
-    Chunk(ChunkHead),
+    #[wire(kind = 0x0105, body)]
+    Chunk(#[wire(flat(image, offset, crc32))] ChunkHead),
     /// Binds the connection to the inbox of `name` and starts deliveries.
+    #[wire(kind = 0x0106)]
     OpenInbox {
         /// The receiver.
         name: String,
@@ -100,37 +113,46 @@ pub enum ClientRequest {
         resume_from: u64,
     },
     /// Raises the permitted total.
+    #[wire(kind = 0x0107)]
     InboxCredit {
         /// Body bytes permitted since the connection began.
         credit: u64,
     },
     /// Everything up to `upto` is durable at the receiver.
+    #[wire(kind = 0x0108)]
     Ack {
         /// Which inbox.
+        #[wire(name = upto)]
         inbox: InboxId,
         /// Inclusive.
         upto: InboxSeq,
     },
     /// Asks for the last place in the open inbox.
+    #[wire(kind = 0x010c)]
     InboxEnd {
         /// Comes back in the answer.
         request: RequestId,
     },
     /// Commits a record that does nothing, to measure how long a commit takes.
+    #[wire(kind = 0x0109)]
     Probe {
         /// Comes back in the answer.
         request: RequestId,
         /// At most `PROBE_BYTES_MAX`.
+        #[wire(with = bytes)]
         payload: Vec<u8>,
     },
     /// Asks a node for its status.
+    #[wire(kind = 0x010a)]
     Status {
         /// Comes back in the answer.
         request: RequestId,
     },
     /// Answered by `Pong`, so that both ends know that a quiet connection is alive.
+    #[wire(kind = 0x010b)]
     Ping,
     /// Lists inboxes and what waits in them. Any node answers, from the records that it has applied.
+    #[wire(kind = 0x010d)]
     Inboxes {
         /// Comes back in the answer.
         request: RequestId,
@@ -140,13 +162,16 @@ pub enum ClientRequest {
         after: String,
     },
     /// Deletes images that nobody will receive, or a whole inbox.
+    #[wire(kind = 0x010e)]
     Drop {
         /// Comes back in the answer.
         request: RequestId,
         /// What to delete.
+        #[wire(flat(name, inbox, upto, unregister))]
         drop: InboxDrop,
     },
     /// Asks whether all receivers of an image have acknowledged it. Any node answers, once they all have or the time is up.
+    #[wire(kind = 0x010f)]
     Received {
         /// Comes back in the answer.
         request: RequestId,
@@ -156,6 +181,7 @@ pub enum ClientRequest {
         wait_ms: u32,
     },
     /// Changes a link to another cluster. Answered by `ProbeDone`.
+    #[wire(kind = 0x0111)]
     ChangeLink {
         /// Comes back in the answer.
         request: RequestId,
@@ -163,6 +189,7 @@ pub enum ClientRequest {
         change: LinkChange,
     },
     /// Lists the links. Any node answers.
+    #[wire(kind = 0x0112)]
     Links {
         /// Comes back in the answer.
         request: RequestId,
@@ -170,6 +197,7 @@ pub enum ClientRequest {
         is_fresh: bool,
     },
     /// Changes the cluster. Answered by `ProbeDone`.
+    #[wire(kind = 0x0113)]
     ChangeCluster {
         /// Comes back in the answer.
         request: RequestId,
@@ -177,13 +205,16 @@ pub enum ClientRequest {
         change: ClusterChange,
     },
     /// Lists what keys allow. Any node answers, from the records that it has applied.
+    #[wire(kind = 0x0115)]
     Grants {
         /// Comes back in the answer.
         request: RequestId,
         /// Only keys after this one.
+        #[wire(with = key)]
         after: Option<KeyId>,
     },
     /// Lists images that wait in an inbox. Any node answers.
+    #[wire(kind = 0x0116)]
     Waiting {
         /// Comes back in the answer.
         request: RequestId,
@@ -195,6 +226,7 @@ pub enum ClientRequest {
         is_fresh: bool,
     },
     /// Reads a piece of an image that waits in an inbox, and leaves it there. Its receiver does not notice. Answered by `Peeked`.
+    #[wire(kind = 0x0117)]
     Peek {
         /// Comes back in the answer.
         request: RequestId,
@@ -207,6 +239,7 @@ pub enum ClientRequest {
     },
     /// Asks for which public keys images for these receivers must be sealed. The node first applies everything that was committed
     /// before the question.
+    #[wire(kind = 0x0118)]
     Seals {
         /// Comes back in the answer.
         request: RequestId,
@@ -214,6 +247,7 @@ pub enum ClientRequest {
         names: Vec<String>,
     },
     /// Asks which nodes are responsible for a name. Answered by `Guide`.
+    #[wire(kind = 0x0114)]
     Find {
         /// The name.
         name: String,
@@ -253,7 +287,8 @@ impl ClientRequest {
 }
 
 /// See `ClientRequest::Begin`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = request::Begin)]
 pub struct Begin {
     /// The cluster in which the session was opened.
     pub cluster: ClusterId,
@@ -265,14 +300,15 @@ pub struct Begin {
     pub image: ImageId,
     /// Sequences below this are finished for the sender and will not be retried.
     pub low_water: Sequence,
-    /// Who sends. It only tells the node where images for other clusters wait.
-    pub sender: String,
     /// Names, 1 to `RECEIVERS_MAX`, none twice.
     pub receivers: Vec<String>,
+    /// What its sender says about it.
+    #[wire(parts(name))]
+    pub description: Description,
+    /// Who sends. It only tells the node where images for other clusters wait.
+    pub sender: String,
     /// Length in bytes and checksum of the whole image.
     pub fingerprint: Fingerprint,
-    /// What its sender says about it.
-    pub description: Description,
     /// Whether the image was announced before. Then no bytes follow before the answer.
     pub resumes: bool,
     /// Only in the session of a link: the image's id in the cluster where `sender` is.
@@ -293,17 +329,21 @@ pub struct ChunkHead {
 }
 
 /// A message from a node to a client.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Wire)]
+#[wire(frames = reply)]
 pub enum ClientReply {
     /// The handshake succeeded.
+    #[wire(kind = 0x0201)]
     Welcome {
         /// The version both speak.
         version: u16,
         /// The node's cluster.
         cluster: ClusterId,
         /// Which node this is.
+        #[wire(name = address)]
         node: NodeId,
         /// Which core serves the connection.
+        #[wire(name = address)]
         core: CoreId,
         /// The nodes for the name in `Target::Client`.
         guide: Guide,
@@ -313,6 +353,7 @@ pub enum ClientReply {
         credit: u64,
     },
     /// Answers `Register`.
+    #[wire(kind = 0x0202)]
     Registered {
         /// From the request.
         request: RequestId,
@@ -320,6 +361,7 @@ pub enum ClientReply {
         inbox: InboxId,
     },
     /// Answers `OpenSession`.
+    #[wire(kind = 0x0203)]
     SessionOpened {
         /// From the request.
         request: RequestId,
@@ -329,6 +371,7 @@ pub enum ClientReply {
         next: Sequence,
     },
     /// Answers `Begin`: send from here.
+    #[wire(kind = 0x0204)]
     BeginAnswer {
         /// Which image.
         image: ImageId,
@@ -336,6 +379,7 @@ pub enum ClientReply {
         resume_from: u64,
     },
     /// The bytes before `durable_end` need not be sent again to this node's cluster.
+    #[wire(kind = 0x0205)]
     Progress {
         /// Which image.
         image: ImageId,
@@ -343,6 +387,7 @@ pub enum ClientReply {
         durable_end: u64,
     },
     /// The image is accepted (promise P1) for all its receivers.
+    #[wire(kind = 0x0206)]
     Accepted {
         /// Which image.
         image: ImageId,
@@ -351,24 +396,29 @@ pub enum ClientReply {
         /// Who has the bytes, over all homes.
         holders: Vec<Holder>,
         /// Only to another cluster: receivers for whom it should accept no more images for now.
+        #[wire(with = sparse)]
         full: Vec<String>,
     },
     /// The image was not accepted.
+    #[wire(kind = 0x0207)]
     Refused {
         /// Which image.
         image: ImageId,
         /// Why.
         refusal: Refusal,
         /// For people.
+        #[wire(with = text)]
         text: String,
     },
     /// Body bytes permitted since the connection began.
+    #[wire(kind = 0x0208)]
     Credit {
         /// Never falls.
         credit: u64,
     },
     /// Answers `OpenInbox`. Deliveries start at `acked_upto + 1`. Images whose acknowledgement was confirmed (`Acked`)
     /// before the request are not delivered again, whichever client acknowledged them.
+    #[wire(kind = 0x0209)]
     InboxOpened {
         /// The inbox.
         inbox: InboxId,
@@ -376,12 +426,16 @@ pub enum ClientReply {
         acked_upto: InboxSeq,
     },
     /// An image begins; its chunks follow in order.
+    #[wire(kind = 0x020a)]
     Head(ImageHead),
     /// A piece of the image last announced by `Head`; the body of the frame.
+    #[wire(kind = 0x020b, body)]
     Chunk {
         /// The inbox.
+        #[wire(name = place)]
         inbox: InboxId,
         /// Place in the inbox.
+        #[wire(name = place)]
         seq: InboxSeq,
         /// Of the first byte.
         offset: u64,
@@ -389,13 +443,16 @@ pub enum ClientReply {
         crc32: u32,
     },
     /// The acknowledgement is committed.
+    #[wire(kind = 0x020c)]
     Acked {
         /// The inbox.
+        #[wire(name = upto)]
         inbox: InboxId,
         /// Inclusive.
         upto: InboxSeq,
     },
     /// Answers `InboxEnd`: no image that any node accepted for the receiver before the request is past `last`.
+    #[wire(kind = 0x0212)]
     InboxEnd {
         /// From the request.
         request: RequestId,
@@ -403,6 +460,7 @@ pub enum ClientReply {
         last: InboxSeq,
     },
     /// Answers `Probe`, `ChangeLink` and `ChangeCluster`: committed and applied.
+    #[wire(kind = 0x020d)]
     ProbeDone {
         /// From the request.
         request: RequestId,
@@ -410,6 +468,7 @@ pub enum ClientReply {
         index: LogIndex,
     },
     /// Answers `Status`.
+    #[wire(kind = 0x020e)]
     Status {
         /// From the request.
         request: RequestId,
@@ -417,22 +476,28 @@ pub enum ClientReply {
         status: Box<NodeStatus>,
     },
     /// Answers `Ping`.
+    #[wire(kind = 0x020f)]
     Pong,
     /// Answers `Inboxes`.
+    #[wire(kind = 0x0213)]
     Inboxes {
         /// From the request.
         request: RequestId,
         /// The inboxes that match.
+        #[wire(flat(applied, contact, inboxes, more))]
         page: InboxPage,
     },
     /// Answers `Drop`: committed and applied.
+    #[wire(kind = 0x0214)]
     Dropped {
         /// From the request.
         request: RequestId,
         /// What was deleted, and what is left.
+        #[wire(flat(images, bytes, left))]
         dropped: InboxDropped,
     },
     /// Answers `Received`.
+    #[wire(kind = 0x0215)]
     Received {
         /// From the request.
         request: RequestId,
@@ -441,6 +506,7 @@ pub enum ClientReply {
         missing: u32,
     },
     /// Answers `Links`.
+    #[wire(kind = 0x0216)]
     Links {
         /// From the request.
         request: RequestId,
@@ -448,20 +514,25 @@ pub enum ClientReply {
         links: Vec<Link>,
     },
     /// Answers `Grants`.
+    #[wire(kind = 0x0217)]
     Grants {
         /// From the request.
         request: RequestId,
         /// The grants.
+        #[wire(flat(grants, more))]
         page: GrantPage,
     },
     /// Answers `Waiting`.
+    #[wire(kind = 0x0218)]
     Waiting {
         /// From the request.
         request: RequestId,
         /// The images.
+        #[wire(parts(inbox, images))]
         page: WaitingPage,
     },
     /// Answers `Seals`.
+    #[wire(kind = 0x021a)]
     Seals {
         /// From the request.
         request: RequestId,
@@ -469,6 +540,7 @@ pub enum ClientReply {
         seals: Vec<String>,
     },
     /// Answers `Peek`: the bytes from `offset` on, up to the next multiple of `CHUNK_BYTES_MAX`, are the frame's body.
+    #[wire(kind = 0x0219, body)]
     Peeked {
         /// From the request.
         request: RequestId,
@@ -476,14 +548,17 @@ pub enum ClientReply {
         crc32: u32,
     },
     /// Answers `Find`. Comes again after a change of the ring, before the next answer.
-    Guide(Guide),
+    #[wire(kind = 0x0210)]
+    Guide(#[wire(name = guide)] Guide),
     /// A request failed, or (with no request) the connection ends now.
+    #[wire(kind = 0x0211)]
     Failure {
         /// The failed request, if there was one.
         request: Option<RequestId>,
         /// Why.
         refusal: Refusal,
         /// For people, with the remedy.
+        #[wire(with = text)]
         text: String,
     },
 }
@@ -531,16 +606,22 @@ impl ClientReply {
 }
 
 /// See `ClientReply::Head`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = reply::Head)]
 pub struct ImageHead {
     /// The inbox.
+    #[wire(name = place)]
     pub inbox: InboxId,
     /// Place in the inbox.
+    #[wire(name = place)]
     pub seq: InboxSeq,
     /// Which image.
     pub image: ImageId,
     /// Length and checksum.
     pub fingerprint: Fingerprint,
+    /// Only in an outbox: for whom it is in the other cluster.
+    #[wire(with = sparse)]
+    pub receivers: Vec<String>,
     /// Who sent it.
     pub sender: String,
     /// The sender's file name; a hint, never a path.
@@ -551,8 +632,6 @@ pub struct ImageHead {
     /// is acknowledged like any other. In the inbox of the image's sender, it reports an image that its receivers will
     /// not get.
     pub is_damaged: bool,
-    /// Only in an outbox: for whom it is in the other cluster.
-    pub receivers: Vec<String>,
 }
 
 /// The role of a node in the consensus group.
@@ -567,8 +646,14 @@ pub enum RoleKind {
     Leader,
 }
 
+impl RoleKind {
+    /// All, in the order of their number on the wire.
+    pub const ALL: [RoleKind; 3] = [RoleKind::Follower, RoleKind::Candidate, RoleKind::Leader];
+}
+
 /// What a node knows about itself and the cluster.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, Debug, PartialEq, Default, Wire)]
+#[wire(table = reply::NodeStatus)]
 pub struct NodeStatus {
     /// This node.
     pub node: NodeId,
@@ -613,17 +698,22 @@ pub struct NodeStatus {
     /// Whether it found log corruption while running that no snapshot covers yet. Such a node does not lead.
     pub log_rotten: bool,
     /// The outboxes whose images this node sends to other clusters.
+    #[wire(with = sparse)]
     pub relays: Vec<RelayStatus>,
     /// The settings of the cluster, all of them.
+    #[wire(with = optional)]
     pub settings: Settings,
     /// Nodes that are not expected back.
+    #[wire(with = sparse)]
     pub gone: Vec<NodeId>,
+    /// What this node has done since it started.
+    #[wire(with = optional)]
+    pub counts: Counts,
     /// Undelivered images that fewer nodes store than the settings ask for.
     pub few_copies: u64,
     /// How many undelivered images each node stores, for those that store any.
+    #[wire(with = sparse)]
     pub stored: Vec<(NodeId, u64)>,
-    /// What this node has done since it started.
-    pub counts: Counts,
     /// Images that wait at this node, as leader, for their bytes or their turn.
     pub undecided: u64,
     /// The version that this node runs.
@@ -631,17 +721,20 @@ pub struct NodeStatus {
     /// The version whose records the cluster uses.
     pub enabled: Version,
     /// The version of each member, as it last reported it. Empty from a node of the first release.
+    #[wire(with = sparse)]
     pub versions: Vec<(NodeId, Version)>,
 }
 
 /// How the images of an outbox get to the other cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Debug, PartialEq, Eq, Default, Wire)]
+#[wire(table = reply::RelayStatus)]
 pub struct RelayStatus {
     /// The outbox.
     pub outbox: String,
     /// Whether the other cluster accepts them, as far as is known.
     pub up: bool,
     /// What the other cluster answered last, or why it cannot be reached; empty if nothing is wrong.
+    #[wire(with = text)]
     pub text: String,
     /// Images that it accepted since this node began to send.
     pub images: u64,

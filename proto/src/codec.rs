@@ -11,148 +11,173 @@
 //!
 //! One encoder per core or thread is enough. It keeps its memory, so encoding a small message does not allocate.
 
-mod inboxes;
-mod leader;
-mod link;
-mod parts;
-mod peer;
-mod record;
-mod reply;
-mod request;
-mod snapshot;
-
-pub use link::{
-    decode_kept, decode_link_credit, decode_peer_hello, decode_peer_welcome, encode_kept, encode_link_credit,
-    encode_peer_hello, encode_peer_welcome,
-};
-pub use peer::{decode_peer_message, encode_peer_message};
-pub use record::{decode_record, encode_record, encode_record_with, voters_in};
-pub use reply::{decode_client_reply, encode_client_reply};
-pub use request::{decode_client_request, encode_client_request};
-pub use snapshot::{decode_piece, encode_piece};
-
-use flatbuffers::{FlatBufferBuilder, Follow, InvalidFlatbuffer, Verifiable, VerifierOptions, WIPOffset};
-
 use crate::check::CheckError;
 use crate::checksum::crc32;
-use crate::error::Refusal;
-use crate::frame::{BodyHead, FrameHeader, Kind};
-use crate::ids::Address;
-use crate::limits::NODES_MAX;
+use crate::client::{ClientReply, ClientRequest};
+use crate::frame::{BodyHead, FrameHeader, Kept};
+use crate::generated;
+use crate::ids::{Address, NodeId};
+use crate::peer::{LinkCredit, PeerHello, PeerMessage, PeerWelcome};
+use crate::record::{Record, RecordBody};
+use crate::snapshot::Piece;
+pub use crate::wire::{DecodeError, Encoder};
+use crate::wire::{Message, Offset, Put, Take, root};
 
-/// The deepest message nests four tables (a reply, a status, its ring, a member); one more is allowed.
-const TABLE_DEPTH_MAX: usize = 5;
-/// The message with the most tables is a ring: one for each member.
-const TABLES_MAX: usize = NODES_MAX + 8;
+/// The file identifier of records that say who votes. All other records have none: at its place is the length of a table, or
+/// the distance to one, and neither is ever that large.
+const VOTERS_MARK: &str = "VOTE";
 
-type Builder = FlatBufferBuilder<'static>;
-
-/// Reusable memory for encoding. It never shrinks below the largest message that it has encoded.
-pub struct Encoder {
-    builder: Builder,
-    offsets: Vec<u32>, // of the items of the list that is being written
-    bytes: Vec<u8>,    // the data of all entries of a raft message
+/// Appends header and meta of the frame for `request` to `out`. `body_bytes` is the length of the body that the caller
+/// sends after them: 1 to `FRAME_BODY_BYTES_MAX` if the kind has one, else 0.
+pub fn encode_client_request(encoder: &mut Encoder, request: &ClientRequest, body_bytes: usize, out: &mut Vec<u8>) {
+    debug_assert_eq!(request.check(), Ok(()), "{request:?}");
+    encode(encoder, request, Default::default(), body_bytes, out);
 }
 
-impl Default for Encoder {
-    fn default() -> Self {
-        Encoder::new()
-    }
+/// As `encode_client_request`, for a reply.
+pub fn encode_client_reply(encoder: &mut Encoder, reply: &ClientReply, body_bytes: usize, out: &mut Vec<u8>) {
+    debug_assert_eq!(reply.check(), Ok(()), "{reply:?}");
+    encode(encoder, reply, Default::default(), body_bytes, out);
 }
 
-impl Encoder {
-    /// An encoder with room for small messages.
-    pub fn new() -> Encoder {
-        Encoder { builder: FlatBufferBuilder::with_capacity(1024), offsets: Vec::new(), bytes: Vec::new() }
-    }
-
-    /// Begins the next message. The bytes of the last one are lost.
-    fn start(&mut self) {
-        self.builder.reset();
-        self.offsets.clear();
-        self.bytes.clear();
-    }
-
-    /// The finished flatbuffer.
-    fn finish<T>(&mut self, root: WIPOffset<T>) -> &[u8] {
-        self.builder.finish_minimal(root);
-        self.builder.finished_data()
-    }
-
-    /// Appends header and meta of a frame.
-    fn finish_frame<T>(
-        &mut self,
-        (kind, root): (Kind, WIPOffset<T>),
-        body: BodyHead,
-        (source, target): (Address, Address),
-        out: &mut Vec<u8>,
-    ) {
-        let meta = self.finish(root);
-        let header = FrameHeader::new(kind, meta, body, source, target);
-        out.extend_from_slice(&header.to_bytes());
-        out.extend_from_slice(meta);
-    }
+/// As `encode_client_request`, for a message from `source` to `target`.
+pub fn encode_peer_message(
+    encoder: &mut Encoder,
+    source: Address,
+    target: Address,
+    message: &PeerMessage,
+    body_bytes: usize,
+    out: &mut Vec<u8>,
+) {
+    debug_assert_eq!(message.check(), Ok(()), "{message:?}");
+    encode(encoder, message, (source, target), body_bytes, out);
 }
 
-/// Why the meta of a frame, or a log record, is refused.
-#[derive(Debug, thiserror::Error)]
-pub enum DecodeError {
-    /// The message is of a kind that this decoder does not read.
-    #[error("a frame of kind {kind:?} is not allowed here")]
-    KindUnexpected {
-        /// Its kind.
-        kind: Kind,
-    },
-    /// The caller gave more or fewer bytes than the header announces.
-    #[error("{found} bytes of meta, the header says {expected}")]
-    MetaLength {
-        /// From the header.
-        expected: usize,
-        /// As given.
-        found: usize,
-    },
-    /// The meta was changed on its way.
-    #[error("meta checksum {found:08x}, expected {expected:08x}")]
-    MetaChecksum {
-        /// From the header.
-        expected: u32,
-        /// Computed.
-        found: u32,
-    },
-    /// The bytes are not a flatbuffer of this schema. Boxed, since the error is large and rare.
-    #[error("malformed meta: {0}")]
-    Malformed(#[from] Box<InvalidFlatbuffer>),
-    /// This build does not know a code or union type.
-    #[error("{field} has the unknown code {code}")]
-    CodeUnknown {
-        /// Which field.
-        field: &'static str,
-        /// Its code.
-        code: u64,
-    },
-    /// Two fields contradict each other.
-    #[error("{field} contradicts another field")]
-    Contradiction {
-        /// One of them.
-        field: &'static str,
-    },
-    /// The message breaks a rule.
-    #[error(transparent)]
-    Check(#[from] CheckError),
+/// Appends the frame for `hello` to `out`.
+pub fn encode_peer_hello(encoder: &mut Encoder, hello: &PeerHello, out: &mut Vec<u8>) {
+    debug_assert_eq!(hello.check(), Ok(()), "{hello:?}");
+    encode(encoder, hello, Default::default(), 0, out);
 }
 
-impl DecodeError {
-    /// The reason to send to the other end before the connection ends.
-    pub fn refusal(&self) -> Refusal {
-        match self {
-            DecodeError::Check(CheckError::Name { .. }) => Refusal::NameInvalid,
-            _ => Refusal::BadRequest,
-        }
+/// Appends the frame for `welcome` to `out`.
+pub fn encode_peer_welcome(encoder: &mut Encoder, welcome: &PeerWelcome, out: &mut Vec<u8>) {
+    debug_assert_eq!(welcome.check(), Ok(()), "{welcome:?}");
+    encode(encoder, welcome, Default::default(), 0, out);
+}
+
+/// Appends the frame for `credit` to `out`.
+pub fn encode_link_credit(encoder: &mut Encoder, credit: &LinkCredit, out: &mut Vec<u8>) {
+    encode(encoder, credit, Default::default(), 0, out);
+}
+
+/// Appends the frame for `kept` to `out`.
+pub fn encode_kept(encoder: &mut Encoder, kept: Kept, out: &mut Vec<u8>) {
+    debug_assert_eq!(kept.check(), Ok(()), "{kept:?}");
+    encode(encoder, &kept, Default::default(), 0, out);
+}
+
+/// The request in a frame with `header` and `meta`.
+pub fn decode_client_request(header: &FrameHeader, meta: &[u8]) -> Result<ClientRequest, DecodeError> {
+    decode(header, meta, ClientRequest::check)
+}
+
+/// The reply in a frame.
+pub fn decode_client_reply(header: &FrameHeader, meta: &[u8]) -> Result<ClientReply, DecodeError> {
+    decode(header, meta, ClientReply::check)
+}
+
+/// The message in a frame. Its source and target are in the header.
+pub fn decode_peer_message(header: &FrameHeader, meta: &[u8]) -> Result<PeerMessage, DecodeError> {
+    decode(header, meta, PeerMessage::check)
+}
+
+/// The hello in a frame.
+pub fn decode_peer_hello(header: &FrameHeader, meta: &[u8]) -> Result<PeerHello, DecodeError> {
+    decode(header, meta, PeerHello::check)
+}
+
+/// The answer to a hello.
+pub fn decode_peer_welcome(header: &FrameHeader, meta: &[u8]) -> Result<PeerWelcome, DecodeError> {
+    decode(header, meta, PeerWelcome::check)
+}
+
+/// The credit in a frame.
+pub fn decode_link_credit(header: &FrameHeader, meta: &[u8]) -> Result<LinkCredit, DecodeError> {
+    decode(header, meta, |_| Ok(()))
+}
+
+/// What the other end has kept of a body.
+pub fn decode_kept(header: &FrameHeader, meta: &[u8]) -> Result<Kept, DecodeError> {
+    decode(header, meta, Kept::check)
+}
+
+/// The bytes of `record`. A `Ready` with one receiver, two holders and a file name of 20 bytes has 192.
+///
+/// # Panics
+///
+/// If the record breaks a rule: once it is in the log every node would have to refuse it.
+pub fn encode_record(record: &Record) -> Vec<u8> {
+    encode_record_with(&mut Encoder::new(), record).to_vec()
+}
+
+/// As `encode_record`, but in the memory of `encoder`.
+pub fn encode_record_with<'e>(encoder: &'e mut Encoder, record: &Record) -> &'e [u8] {
+    if let Err(error) = record.check() {
+        panic!("{error} in {record:?}");
     }
+    write(encoder, record, matches!(record.body, RecordBody::Voters { .. }).then_some(VOTERS_MARK))
 }
 
-/// Checks that `meta` belongs to `header` and did not change.
-fn check_meta(header: &FrameHeader, meta: &[u8]) -> Result<(), DecodeError> {
+/// The record in `bytes`.
+pub fn decode_record(bytes: &[u8]) -> Result<Record, DecodeError> {
+    checked(Record::take(root::<generated::record::Record<'_>>(bytes)?)?, Record::check)
+}
+
+/// Who votes from now on, if the record in `bytes` says it. For other records this takes next to no time.
+pub fn voters_in(bytes: &[u8]) -> Option<Vec<NodeId>> {
+    if bytes.get(4..8) != Some(VOTERS_MARK.as_bytes()) {
+        return None;
+    }
+    let RecordBody::Voters { nodes } = decode_record(bytes).ok()?.body else { return None };
+    Some(nodes)
+}
+
+/// Encodes `piece`. The bytes are in the memory of `encoder`, until it is used again.
+///
+/// # Panics
+///
+/// If the piece breaks a rule: then no node could read it again.
+pub fn encode_piece<'e>(encoder: &'e mut Encoder, piece: &Piece) -> &'e [u8] {
+    if let Err(error) = piece.check() {
+        panic!("{error} in a piece of {} items", piece.items());
+    }
+    write(encoder, piece, None)
+}
+
+/// The piece in `bytes`.
+pub fn decode_piece(bytes: &[u8]) -> Result<Piece, DecodeError> {
+    checked(Piece::take(root::<generated::snapshot::Piece<'_>>(bytes)?)?, Piece::check)
+}
+
+fn encode(encoder: &mut Encoder, message: &impl Message, route: (Address, Address), bytes: usize, out: &mut Vec<u8>) {
+    encoder.builder.reset();
+    let (kind, root, crc32) = message.put_frame(encoder);
+    encoder.builder.finish_minimal(root);
+    let meta = encoder.builder.finished_data();
+    out.extend_from_slice(&FrameHeader::new(kind, meta, BodyHead { bytes, crc32 }, route.0, route.1).to_bytes());
+    out.extend_from_slice(meta);
+}
+
+fn write<'e, T>(encoder: &'e mut Encoder, value: &impl Put<Out = Offset<T>>, mark: Option<&str>) -> &'e [u8] {
+    encoder.builder.reset();
+    let root = value.put(encoder);
+    encoder.builder.finish(root, mark);
+    encoder.builder.finished_data()
+}
+
+type Check<T> = fn(&T) -> Result<(), CheckError>;
+
+fn decode<M: Message>(header: &FrameHeader, meta: &[u8], check: Check<M>) -> Result<M, DecodeError> {
     if header.meta_bytes() != meta.len() {
         return Err(DecodeError::MetaLength { expected: header.meta_bytes(), found: meta.len() });
     }
@@ -160,26 +185,12 @@ fn check_meta(header: &FrameHeader, meta: &[u8]) -> Result<(), DecodeError> {
     if expected != found {
         return Err(DecodeError::MetaChecksum { expected, found });
     }
-    Ok(())
+    checked(M::take_frame(header, meta)?, check)
 }
 
-/// Verifies `bytes` and returns their root table of type `T`.
-///
-/// The verifier counts a byte each time that it reaches it. The limit on that sum also limits what decoding allocates:
-/// a list that refers to one long string a thousand times is refused. No honest message reaches a byte more than twice.
-fn root<'a, T: Follow<'a> + Verifiable + 'a>(bytes: &'a [u8]) -> Result<T::Inner, DecodeError> {
-    let options = VerifierOptions {
-        max_depth: TABLE_DEPTH_MAX,
-        max_tables: TABLES_MAX,
-        max_apparent_size: 4 * bytes.len() + 1024,
-        ignore_missing_null_terminator: false,
-    };
-    flatbuffers::root_with_opts::<T>(&options, bytes).map_err(|error| DecodeError::Malformed(Box::new(error)))
-}
-
-/// The body of a message that has one.
-fn body_of(bytes: usize, crc32: u32) -> BodyHead {
-    BodyHead { bytes, crc32 }
+fn checked<T>(value: T, check: Check<T>) -> Result<T, DecodeError> {
+    check(&value)?;
+    Ok(value)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::fmt::{Debug, Display};
 use flatbuffers::FlatBufferBuilder;
 
 use super::tests::{header_for, split};
-use super::{DecodeError, Encoder, decode_record, encode_record, peer, record, reply, request};
+use super::{DecodeError, Encoder, decode_record, encode, encode_record, write};
 use crate::client::{Begin, ChunkHead, ClientReply, ClientRequest, NodeStatus, Target};
 use crate::description::Description;
 use crate::error::Refusal;
@@ -28,16 +28,19 @@ fn refuse(message: Message, expected: &str) {
     let mut out = Vec::new();
     let body = |has_body| if has_body { BODY_BYTES } else { 0 };
     match &message {
-        Message::Request(m) => request::write(&mut encoder, m, body(matches!(m, ClientRequest::Chunk(_))), &mut out),
-        Message::Reply(m) => reply::write(
+        Message::Request(m) => {
+            encode(&mut encoder, m, Default::default(), body(matches!(m, ClientRequest::Chunk(_))), &mut out)
+        }
+        Message::Reply(m) => encode(
             &mut encoder,
             m,
+            Default::default(),
             body(matches!(m, ClientReply::Chunk { .. } | ClientReply::Peeked { .. })),
             &mut out,
         ),
         Message::Peer(m) => {
             let body = body(matches!(m, PeerMessage::Store { .. } | PeerMessage::Fetched { .. }));
-            peer::write(&mut encoder, (SOURCE, TARGET), m, body, &mut out);
+            encode(&mut encoder, m, (SOURCE, TARGET), body, &mut out);
         }
         other => panic!("{other:?}"),
     }
@@ -46,7 +49,7 @@ fn refuse(message: Message, expected: &str) {
 
 fn refuse_record(body: RecordBody, expected: &str) {
     let mut encoder = Encoder::new();
-    let bytes = record::write(&mut encoder, &Record { time_ms: 1, behind_s: 0, body }).to_vec();
+    let bytes = write(&mut encoder, &Record { time_ms: 1, behind_s: 0, body }, None).to_vec();
     check_refused(decode_record(&bytes), expected);
 }
 
@@ -125,7 +128,7 @@ fn invalid_name_is_refused_with_its_own_reason() {
     let mut encoder = Encoder::new();
     let mut out = Vec::new();
     let register = ClientRequest::Register { request: RequestId(1), name: "a b".to_owned(), seal: String::new() };
-    request::write(&mut encoder, &register, 0, &mut out);
+    encode(&mut encoder, &register, Default::default(), 0, &mut out);
     let (header, meta) = split(&out);
     let error = super::decode_client_request(&header, meta).expect_err("a bad name");
     assert_eq!(error.refusal(), Refusal::NameInvalid);

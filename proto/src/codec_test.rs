@@ -153,7 +153,7 @@ fn only_records_that_say_who_votes_are_marked() {
 #[test]
 fn there_are_samples_of_every_kind_and_variant() {
     let kinds: HashSet<Kind> = sample_metas().into_iter().map(|(kind, _)| kind).collect();
-    assert_eq!(kinds.len(), Kind::ALL.len());
+    assert_eq!(kinds.len(), Kind::all().len());
     fn variants<T>(all: &[T]) -> usize {
         all.iter().map(std::mem::discriminant).collect::<HashSet<_>>().len()
     }
@@ -261,7 +261,7 @@ fn random_bytes_never_decode_to_an_invalid_message() {
             // With a valid root offset the decoder reads further into the random bytes.
             bytes[..4].copy_from_slice(&(noise.below(length) as u32 & !3).to_le_bytes());
         }
-        for &kind in Kind::ALL {
+        for kind in Kind::all() {
             check_meta(&mut encoder, kind, &bytes);
         }
         check_record(&mut encoder, &bytes);
@@ -301,7 +301,7 @@ fn spliced_messages_never_decode_to_an_invalid_one() {
 fn meta_under_the_wrong_kind_never_decodes_to_an_invalid_message() {
     let mut encoder = Encoder::new();
     for (_, meta) in sample_metas() {
-        for &kind in Kind::ALL {
+        for kind in Kind::all() {
             check_meta(&mut encoder, kind, &meta);
         }
         check_record(&mut encoder, &meta);
@@ -316,7 +316,7 @@ fn table_without_its_required_fields_is_refused() {
     builder.finish_minimal(empty);
     let meta = builder.finished_data();
     let accepted: Vec<Kind> =
-        Kind::ALL.iter().copied().filter(|&kind| Message::decode_meta(&header_for(kind, meta), meta).is_ok()).collect();
+        Kind::all().into_iter().filter(|&kind| Message::decode_meta(&header_for(kind, meta), meta).is_ok()).collect();
     // These kinds have no fields, or only numbers that may be 0.
     let all_zero = [
         Kind::RequestInboxCredit,
@@ -423,7 +423,7 @@ fn list_that_refers_to_one_long_string_many_times_is_refused_before_it_takes_mem
     let receivers = Some(builder.create_vector(&[long; 1_000]));
     let name = Some(builder.create_string("name"));
     let args = request::BeginArgs {
-        key: Some(&1u128.into()),
+        key: Some(&ids::U128::new(0, 1)),
         cluster: Some(&ids::U128::new(1, 2)),
         image: Some(&ids::ImageId::new(1, 1)),
         low_water: 1,

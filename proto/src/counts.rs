@@ -1,5 +1,7 @@
 //! What a node has done since it started, for those who watch it.
 
+use wire_derive::Wire;
+
 use crate::error::Refusal;
 
 /// Buckets of a histogram.
@@ -8,7 +10,8 @@ pub const TIMES: usize = 16;
 pub const FIRST_TIME_US: u64 = 250;
 
 /// How long something took, in buckets.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = reply::Histogram)]
 pub struct Histogram {
     /// How often, by bucket.
     pub buckets: [u64; TIMES],
@@ -36,7 +39,8 @@ impl Histogram {
 }
 
 /// The counts of a core, or of all cores of a node together.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = reply::Counts)]
 pub struct Counts {
     /// Images that were sent here and accepted.
     pub accepted_images: u64,
@@ -46,12 +50,12 @@ pub struct Counts {
     pub delivered_images: u64,
     /// Their bytes.
     pub delivered_bytes: u64,
-    /// Images that were refused, by reason.
-    pub refused: Vec<(Refusal, u64)>,
     /// From the first message about an image to its acceptance.
     pub acceptance: Histogram,
     /// From a small request for the leader to its committed record.
     pub commit: Histogram,
+    /// Images that were refused, by reason.
+    pub refused: Vec<(Refusal, u64)>,
 }
 
 impl Counts {

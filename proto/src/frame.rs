@@ -18,12 +18,17 @@
 //! A body that was cut off with its connection need not be sent whole again. Its reader says on the next connection what it has
 //! (`Kept`), and the writer omits those bytes. Length, checksum and credit are still those of the whole body.
 
+use std::fmt;
+
+use wire_derive::Wire;
 use zerocopy::byteorder::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 use crate::checksum::crc32;
+use crate::client::{ClientReply, ClientRequest};
 use crate::ids::{Address, CoreId, NodeId};
 use crate::limits::{CLIENT_META_BYTES_MAX, CORES_MAX, FRAME_BODY_BYTES_MAX, FRAME_META_BYTES_MAX};
+use crate::peer::{Bootstrap, LinkCredit, PeerHello, PeerMessage, PeerWelcome};
 
 /// Bytes of the header.
 pub const FRAME_HEADER_BYTES: usize = 64;
@@ -58,200 +63,40 @@ const _: () = assert!(std::mem::offset_of!(Layout, header_crc32) == CHECKED_BYTE
 const _: () = assert!(FRAME_META_BYTES_MAX <= u32::MAX as usize);
 const _: () = assert!(FRAME_BODY_BYTES_MAX <= u32::MAX as usize);
 
-macro_rules! kinds {
-    ($($(#[$doc:meta])* $name:ident = $code:literal,)*) => {
-        /// The kind of a frame: which message its meta holds. The numbers are part of the format; the number of a
-        /// removed kind is never reused. The upper byte is the group.
-        #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-        #[repr(u16)]
-        pub enum Kind {
-            $($(#[$doc])* $name = $code,)*
-        }
+/// The kind of a frame: which message its meta holds. Each message declares its kind. The numbers are part of the format: the
+/// upper byte is the group, and the number of a removed kind (0x040b) is never reused.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Kind(pub(crate) u16);
 
-        impl Kind {
-            /// All kinds, by number.
-            pub const ALL: &[Kind] = &[$(Kind::$name,)*];
-
-            /// The kind with the number `code`, if this build knows it.
-            pub fn from_code(code: u16) -> Option<Kind> {
-                match code {
-                    $($code => Some(Kind::$name),)*
-                    _ => None,
-                }
-            }
-        }
-    };
+/// What a message declares about its frame.
+pub(crate) struct KindFacts {
+    pub kind: Kind,
+    pub name: &'static str,
+    pub has_body: bool,
 }
 
-kinds! {
-    /// `ClientRequest::Hello`.
-    RequestHello = 0x0101,
-    /// `ClientRequest::Register`.
-    RequestRegister = 0x0102,
-    /// `ClientRequest::OpenSession`.
-    RequestOpenSession = 0x0103,
-    /// `ClientRequest::Begin`.
-    RequestBegin = 0x0104,
-    /// `ClientRequest::Chunk`, with a body.
-    RequestChunk = 0x0105,
-    /// `ClientRequest::OpenInbox`.
-    RequestOpenInbox = 0x0106,
-    /// `ClientRequest::InboxCredit`.
-    RequestInboxCredit = 0x0107,
-    /// `ClientRequest::Ack`.
-    RequestAck = 0x0108,
-    /// `ClientRequest::Probe`.
-    RequestProbe = 0x0109,
-    /// `ClientRequest::Status`.
-    RequestStatus = 0x010a,
-    /// `ClientRequest::Ping`.
-    RequestPing = 0x010b,
-    /// `ClientRequest::InboxEnd`.
-    RequestInboxEnd = 0x010c,
-    /// `ClientRequest::Inboxes`.
-    RequestInboxes = 0x010d,
-    /// `ClientRequest::Drop`.
-    RequestDrop = 0x010e,
-    /// `ClientRequest::Received`.
-    RequestReceived = 0x010f,
-    /// `ClientRequest::EndSession`.
-    RequestEndSession = 0x0110,
-    /// `ClientRequest::ChangeLink`.
-    RequestChangeLink = 0x0111,
-    /// `ClientRequest::Links`.
-    RequestLinks = 0x0112,
-    /// `ClientRequest::ChangeCluster`.
-    RequestChangeCluster = 0x0113,
-    /// `ClientRequest::Find`.
-    RequestFind = 0x0114,
-    /// `ClientRequest::Grants`.
-    RequestGrants = 0x0115,
-    /// `ClientRequest::Waiting`.
-    RequestWaiting = 0x0116,
-    /// `ClientRequest::Peek`.
-    RequestPeek = 0x0117,
-    /// `ClientRequest::Seals`.
-    RequestSeals = 0x0118,
-
-    /// `ClientReply::Welcome`.
-    ReplyWelcome = 0x0201,
-    /// `ClientReply::Registered`.
-    ReplyRegistered = 0x0202,
-    /// `ClientReply::SessionOpened`.
-    ReplySessionOpened = 0x0203,
-    /// `ClientReply::BeginAnswer`.
-    ReplyBeginAnswer = 0x0204,
-    /// `ClientReply::Progress`.
-    ReplyProgress = 0x0205,
-    /// `ClientReply::Accepted`.
-    ReplyAccepted = 0x0206,
-    /// `ClientReply::Refused`.
-    ReplyRefused = 0x0207,
-    /// `ClientReply::Credit`.
-    ReplyCredit = 0x0208,
-    /// `ClientReply::InboxOpened`.
-    ReplyInboxOpened = 0x0209,
-    /// `ClientReply::Head`.
-    ReplyHead = 0x020a,
-    /// `ClientReply::Chunk`, with a body.
-    ReplyChunk = 0x020b,
-    /// `ClientReply::Acked`.
-    ReplyAcked = 0x020c,
-    /// `ClientReply::ProbeDone`.
-    ReplyProbeDone = 0x020d,
-    /// `ClientReply::Status`.
-    ReplyStatus = 0x020e,
-    /// `ClientReply::Pong`.
-    ReplyPong = 0x020f,
-    /// `ClientReply::Guide`.
-    ReplyGuide = 0x0210,
-    /// `ClientReply::Failure`.
-    ReplyFailure = 0x0211,
-    /// `ClientReply::InboxEnd`.
-    ReplyInboxEnd = 0x0212,
-    /// `ClientReply::Inboxes`.
-    ReplyInboxes = 0x0213,
-    /// `ClientReply::Dropped`.
-    ReplyDropped = 0x0214,
-    /// `ClientReply::Received`.
-    ReplyReceived = 0x0215,
-    /// `ClientReply::Links`.
-    ReplyLinks = 0x0216,
-    /// `ClientReply::Grants`.
-    ReplyGrants = 0x0217,
-    /// `ClientReply::Waiting`.
-    ReplyWaiting = 0x0218,
-    /// `ClientReply::Peeked`, with a body.
-    ReplyPeeked = 0x0219,
-    /// `ClientReply::Seals`.
-    ReplySeals = 0x021a,
-
-    /// `PeerHello`.
-    LinkHello = 0x0301,
-    /// `PeerWelcome::Welcome`.
-    LinkWelcome = 0x0302,
-    /// `PeerWelcome::Refused`.
-    LinkRefused = 0x0303,
-    /// `LinkCredit`.
-    LinkCredit = 0x0304,
-    /// `Kept`, between a client and a node, in both directions.
-    LinkKept = 0x0305,
-
-    /// `Bootstrap::Empty`.
-    PeerBootstrapEmpty = 0x0401,
-    /// `Bootstrap::Minted`.
-    PeerBootstrapMinted = 0x0402,
-    /// `PeerMessage::Raft`.
-    PeerRaft = 0x0403,
-    /// `PeerMessage::Request`.
-    PeerRequest = 0x0404,
-    /// `PeerMessage::Answer`.
-    PeerAnswer = 0x0405,
-    /// `PeerMessage::Store`, with a body.
-    PeerStore = 0x0406,
-    /// `PeerMessage::StoreAsk`.
-    PeerStoreAsk = 0x0407,
-    /// `PeerMessage::StoreTold`.
-    PeerStoreTold = 0x0408,
-    /// `PeerMessage::StoreRefused`.
-    PeerStoreRefused = 0x0409,
-    /// `PeerMessage::Stored`.
-    PeerStored = 0x040a,
-    /// `PeerMessage::Fetch`.
-    PeerFetch = 0x040c,
-    /// `PeerMessage::Fetched`, with a body.
-    PeerFetched = 0x040d,
-    /// `PeerMessage::FetchFailed`.
-    PeerFetchFailed = 0x040e,
-    /// `PeerMessage::HealAsk`.
-    PeerHealAsk = 0x040f,
-    /// `PeerMessage::HealAnswer`.
-    PeerHealAnswer = 0x0410,
-    /// `PeerMessage::SnapshotOffer`.
-    PeerSnapshotOffer = 0x0411,
-    /// `PeerMessage::SnapshotAsk`.
-    PeerSnapshotAsk = 0x0412,
-    /// `PeerMessage::SnapshotPart`.
-    PeerSnapshotPart = 0x0413,
-    /// `PeerMessage::SnapshotGone`.
-    PeerSnapshotGone = 0x0414,
-    /// `PeerMessage::Relay`.
-    PeerRelay = 0x0415,
-    /// `PeerMessage::Beat`.
-    PeerBeat = 0x0416,
-    /// `PeerMessage::Follow`.
-    PeerFollow = 0x0417,
-    /// `PeerMessage::Passed`.
-    PeerPassed = 0x0418,
-    /// `PeerMessage::FullThere`.
-    PeerFullThere = 0x0419,
-    /// `Bootstrap::Rejoin`.
-    PeerBootstrapRejoin = 0x0420,
-    /// `Bootstrap::Admitted`.
-    PeerBootstrapAdmitted = 0x0421,
-    /// `Bootstrap::Deferred`.
-    PeerBootstrapDeferred = 0x0422,
-}
+/// All kinds, by number.
+static KINDS: [Option<&KindFacts>; 0x0500] = {
+    let mut table = [None; 0x0500];
+    let mut types: &[&[KindFacts]] = &[
+        ClientRequest::KINDS,
+        ClientReply::KINDS,
+        PeerHello::KINDS,
+        PeerWelcome::KINDS,
+        LinkCredit::KINDS,
+        Kept::KINDS,
+        PeerMessage::KINDS,
+        Bootstrap::KINDS,
+    ];
+    while let &[mut kinds, ref later @ ..] = types {
+        while let [facts, rest @ ..] = kinds {
+            assert!(table[facts.kind.0 as usize].replace(facts).is_none(), "two kinds have the same number");
+            kinds = rest;
+        }
+        types = later;
+    }
+    table
+};
 
 /// Who sends messages of a kind to whom.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
@@ -267,9 +112,19 @@ pub enum KindGroup {
 }
 
 impl Kind {
+    /// All kinds, by number.
+    pub fn all() -> Vec<Kind> {
+        KINDS.iter().flatten().map(|facts| facts.kind).collect()
+    }
+
+    /// The kind with the number `code`, if this build knows it.
+    pub fn from_code(code: u16) -> Option<Kind> {
+        KINDS.get(usize::from(code))?.map(|facts| facts.kind)
+    }
+
     /// The number on the wire.
     pub fn code(self) -> u16 {
-        self as u16
+        self.0
     }
 
     /// Who sends it to whom.
@@ -284,7 +139,17 @@ impl Kind {
 
     /// Whether frames of this kind have a body. If so, it is never empty.
     pub fn has_body(self) -> bool {
-        matches!(self, Kind::RequestChunk | Kind::ReplyChunk | Kind::ReplyPeeked | Kind::PeerStore | Kind::PeerFetched)
+        self.facts().has_body
+    }
+
+    fn facts(self) -> &'static KindFacts {
+        KINDS[usize::from(self.0)].expect("every type with frames is listed in KINDS")
+    }
+}
+
+impl fmt::Debug for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.facts().name)
     }
 }
 
@@ -402,7 +267,8 @@ pub struct BodyMismatch {
 }
 
 /// The beginning of a body that was cut off. The other end may omit it from the next body of this length and checksum.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Wire)]
+#[wire(table = link::Kept, kind = 0x0305)]
 pub struct Kept {
     /// Bytes of the whole body.
     pub length: u32,

@@ -124,9 +124,9 @@ fn changed_body_is_detected() {
 
 #[test]
 fn every_kind_has_its_own_number_and_is_found_by_it() {
-    for (position, &kind) in Kind::ALL.iter().enumerate() {
+    for (position, &kind) in Kind::all().iter().enumerate() {
         assert_eq!(Kind::from_code(kind.code()), Some(kind));
-        assert!(!Kind::ALL[..position].contains(&kind));
+        assert!(!Kind::all()[..position].contains(&kind));
         let group = match kind.code() >> 8 {
             1 => KindGroup::ClientRequest,
             2 => KindGroup::ClientReply,
@@ -137,7 +137,7 @@ fn every_kind_has_its_own_number_and_is_found_by_it() {
         assert_eq!(kind.group(), group);
     }
     let known = (0..=u16::MAX).filter(|&code| Kind::from_code(code).is_some()).count();
-    assert_eq!(known, Kind::ALL.len());
+    assert_eq!(known, Kind::all().len());
 }
 
 #[test]

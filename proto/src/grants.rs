@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use wire_derive::Wire;
+
 use crate::links::is_outbox;
 
 /// What others than administrators are told about a link that does not work.
@@ -24,7 +26,8 @@ impl fmt::Debug for KeyId {
 }
 
 /// What a key allows. In patterns, * stands for any characters.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::Grant)]
 pub struct Grant {
     /// The key.
     pub key: KeyId,

@@ -1,21 +1,24 @@
 //! What a node tells a client about the cluster: not all members, but those that concern it.
 
+use wire_derive::Wire;
+
 use crate::ids::{NodeId, RingEpoch};
-use crate::ring::Member;
 
 /// Which nodes are responsible for a name.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::Guide)]
 pub struct Guide {
+    /// The next nodes on the ring that are up, the home first; then all other voters.
+    pub contacts: Vec<Contact>,
     /// The name; empty for a client that named none.
     pub name: String,
     /// The version of the ring that it was made from.
     pub epoch: RingEpoch,
-    /// The next nodes on the ring that are up, the home first; then all other voters.
-    pub contacts: Vec<Contact>,
 }
 
 /// A node as a client sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::Contact)]
 pub struct Contact {
     /// The node.
     pub node: NodeId,
@@ -27,13 +30,6 @@ pub struct Contact {
     pub voter: bool,
     /// Where clients reach it, "host:port".
     pub address: String,
-}
-
-impl Contact {
-    pub(crate) fn of(member: &Member) -> Contact {
-        let Member { node, cores, up, voter, ref client_address, .. } = *member;
-        Contact { node, cores, up, voter, address: client_address.clone() }
-    }
 }
 
 impl Guide {

@@ -1,9 +1,12 @@
 //! Messages about whole inboxes: what waits in them, and deleting images that nobody will receive.
 
+use wire_derive::Wire;
+
 use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex};
 
 /// An inbox and what waits in it.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Debug, PartialEq, Eq, Default, Wire)]
+#[wire(table = ids::InboxStatus)]
 pub struct InboxStatus {
     /// The receiver's name.
     pub name: String,
@@ -18,6 +21,7 @@ pub struct InboxStatus {
     /// When the first of them was accepted, in milliseconds since 1970; 0 if none waits.
     pub oldest_ms: u64,
     /// The public key for which images must be sealed; empty if they need not be.
+    #[wire(with = sparse)]
     pub seal: String,
 }
 
@@ -60,7 +64,8 @@ pub struct InboxPage {
 }
 
 /// An image that waits in an inbox.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = reply::WaitingImage)]
 pub struct WaitingImage {
     /// Its place in the inbox.
     pub seq: InboxSeq,

@@ -20,6 +20,7 @@ pub mod limits;
 pub mod links;
 pub mod members;
 pub mod name;
+mod needs;
 pub mod peer;
 pub mod record;
 pub mod ring;
@@ -29,6 +30,7 @@ pub mod seals;
 pub mod snapshot;
 pub mod tunnel;
 pub mod versions;
+mod wire;
 
 // The only unsafe code of this crate. Every buffer passes the flatbuffers verifier first.
 #[allow(unsafe_code, missing_docs, unused, rust_2018_idioms, unused_qualifications, clippy::all, clippy::unwrap_used)]

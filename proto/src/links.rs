@@ -9,6 +9,8 @@
 
 use std::borrow::Cow;
 
+use wire_derive::Wire;
+
 use crate::checksum::crc64;
 use crate::ids::{ClusterId, ImageId};
 
@@ -16,12 +18,13 @@ use crate::ids::{ClusterId, ImageId};
 pub const OUTBOXES: u64 = 16;
 
 /// A cluster to which this one sends images.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Debug, PartialEq, Eq, Default, Wire)]
+#[wire(table = ids::Link)]
 pub struct Link {
-    /// What this cluster calls the other one.
-    pub name: String,
     /// Where clients reach its nodes, "host:port": up to `LINK_ADDRESSES_MAX`, so that no single node is needed.
     pub addresses: Vec<String>,
+    /// What this cluster calls the other one.
+    pub name: String,
     /// Its identity. No other cluster gets the images.
     pub cluster: ClusterId,
     /// Random. The other cluster finds the sessions of this link by it.
@@ -31,6 +34,7 @@ pub struct Link {
     /// Whether new images are accepted for it.
     pub is_open: bool,
     /// The key file that it made for this cluster; empty if it admits everybody.
+    #[wire(with = sparse)]
     pub access: String,
 }
 
@@ -59,7 +63,8 @@ impl LinkAction {
 }
 
 /// A change of a link.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::LinkChange)]
 pub struct LinkChange {
     /// What happens.
     pub action: LinkAction,

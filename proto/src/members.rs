@@ -1,5 +1,7 @@
 //! What an operator changes in a running cluster.
 
+use wire_derive::Wire;
+
 use crate::grants::{Grant, KeyId};
 use crate::ids::NodeId;
 use crate::versions::Version;
@@ -41,29 +43,38 @@ impl Leaving {
 }
 
 /// What decides which clients a member serves, and which copies it stores; `None` leaves it as it is.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::Seat)]
 pub struct Seat {
     /// The member.
     pub node: NodeId,
     /// See `Member::weight`.
+    #[wire(with = weight)]
     pub weight: Option<u8>,
     /// See `Member::zone`.
     pub zone: Option<String>,
 }
 
 /// Settings of a cluster; `None` leaves one as it is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::Settings)]
 pub struct Settings {
     /// How many nodes must store an image before it is accepted.
+    #[wire(with = zero)]
     pub copies: Option<u8>,
     /// Largest image.
+    #[wire(with = zero)]
     pub image_bytes_max: Option<u64>,
     /// After how many seconds a node that is down counts as gone.
+    #[wire(with = zero)]
     pub gone_s: Option<u32>,
     /// How many nodes vote, if there are that many: 3, 5 or 7.
+    #[wire(with = zero)]
     pub voters: Option<u8>,
     /// Images that may wait for one receiver.
+    #[wire(with = zero)]
     pub inbox_images_max: Option<u64>,
     /// Their bytes.
+    #[wire(with = zero)]
     pub inbox_bytes_max: Option<u64>,
 }

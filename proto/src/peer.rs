@@ -8,6 +8,8 @@
 //! Lanes keep chunks from delaying the log and from deadlocking each other: a chunk waits only for the disk or for
 //! chunks of a later lane.
 
+use wire_derive::Wire;
+
 use crate::description::Description;
 use crate::error::Refusal;
 use crate::ids::{
@@ -37,7 +39,8 @@ impl Lane {
 }
 
 /// First frame of a link, by the dialler.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = link::Hello, kind = 0x0301)]
 pub struct PeerHello {
     /// Oldest version it speaks.
     pub version_min: u16,
@@ -56,13 +59,16 @@ pub struct PeerHello {
     /// What the link will carry.
     pub lane: Lane,
     /// Where peers reach it, for nodes that do not know yet that it is a member; may be empty.
+    #[wire(with = optional)]
     pub address: String,
 }
 
 /// Answer to `PeerHello`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(frames = link)]
 pub enum PeerWelcome {
     /// Frames may flow.
+    #[wire(kind = 0x0302)]
     Welcome {
         /// The version both speak.
         version: u16,
@@ -72,22 +78,28 @@ pub enum PeerWelcome {
         credit: u64,
     },
     /// The link ends.
+    #[wire(kind = 0x0303)]
     Refused {
         /// Why.
         refusal: Refusal,
         /// For people.
+        #[wire(with = text)]
         text: String,
     },
 }
 
 /// A message from one core to another, of the same node or not.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Wire)]
+#[wire(frames = peer)]
 pub enum PeerMessage {
     /// Forms a cluster, or readmits a member (`logic::group::membership::bootstrap`, `logic::group::rejoin`).
+    #[wire(nested)]
     Bootstrap(Bootstrap),
     /// The consensus group, core 0 to core 0.
+    #[wire(kind = 0x0403)]
     Raft(RaftMessage),
     /// Leader to a node that does not vote: I lead.
+    #[wire(kind = 0x0416)]
     Beat {
         /// The term that it leads.
         term: Term,
@@ -97,6 +109,7 @@ pub enum PeerMessage {
         parent: NodeId,
     },
     /// A node that does not vote, to its parent: pass the log on to me.
+    #[wire(kind = 0x0417)]
     Follow {
         /// The last committed entry that it has.
         after: LogIndex,
@@ -104,11 +117,14 @@ pub enum PeerMessage {
         anew: bool,
     },
     /// Answers `Follow`: committed entries, without gap.
+    #[wire(kind = 0x0418)]
     Passed {
         /// At most `RAFT_ENTRIES_MAX`.
+        #[wire(parts(entries, data))]
         entries: Vec<RaftEntry>,
     },
     /// A request on its way to the leader, core 0 to core 0.
+    #[wire(kind = 0x0404)]
     Request {
         /// Who waits for the answer.
         origin: Address,
@@ -117,16 +133,20 @@ pub enum PeerMessage {
         /// How many more times it may be forwarded on its way to the leader.
         hops: u8,
         /// What is asked.
+        #[wire(union)]
         body: LeaderRequest,
     },
     /// The leader's answer, to the origin.
+    #[wire(kind = 0x0405)]
     Answer {
         /// From the request.
         request: RequestId,
         /// What happened.
+        #[wire(union)]
         body: LeaderAnswer,
     },
     /// Ingest to holder: bytes of an image; the body of the frame.
+    #[wire(kind = 0x0406, body)]
     Store {
         /// The image.
         image: ImageId,
@@ -140,6 +160,7 @@ pub enum PeerMessage {
         leaves: bool,
     },
     /// Ingest to holder: how much of these bytes do you have? Whoever has all of them tells the leader again.
+    #[wire(kind = 0x0407)]
     StoreAsk {
         /// The image.
         image: ImageId,
@@ -147,6 +168,7 @@ pub enum PeerMessage {
         fingerprint: Fingerprint,
     },
     /// Answers `StoreAsk`, and reports progress of images with several chunks.
+    #[wire(kind = 0x0408)]
     StoreTold {
         /// The image.
         image: ImageId,
@@ -156,6 +178,7 @@ pub enum PeerMessage {
         stored_end: u64,
     },
     /// Answers `Store`: the bytes will not be stored here.
+    #[wire(kind = 0x0409)]
     StoreRefused {
         /// The image.
         image: ImageId,
@@ -164,9 +187,11 @@ pub enum PeerMessage {
         /// Why.
         refusal: Refusal,
         /// For people.
+        #[wire(with = text)]
         text: String,
     },
     /// Holder to leader, core 0: all bytes of the image are durable here, and their checksum is right.
+    #[wire(kind = 0x040a)]
     Stored {
         /// The image.
         image: ImageId,
@@ -176,6 +201,7 @@ pub enum PeerMessage {
         incarnation: Incarnation,
     },
     /// Home to holder: send a chunk of a complete image.
+    #[wire(kind = 0x040c)]
     Fetch {
         /// Comes back in the answer.
         request: RequestId,
@@ -187,6 +213,7 @@ pub enum PeerMessage {
         offset: u64,
     },
     /// Answers `Fetch`; the chunk is the body of the frame.
+    #[wire(kind = 0x040d, body)]
     Fetched {
         /// From the request.
         request: RequestId,
@@ -199,6 +226,7 @@ pub enum PeerMessage {
     },
     /// A member whose log lost entries asks the voters how far their logs go. It votes again only when it has every
     /// entry that it may have acknowledged.
+    #[wire(kind = 0x040f)]
     HealAsk {
         /// Comes back in the answer. Drawn at each start.
         nonce: u64,
@@ -206,6 +234,7 @@ pub enum PeerMessage {
         last: LogIndex,
     },
     /// Answers `HealAsk`.
+    #[wire(kind = 0x0410)]
     HealAnswer {
         /// From the question.
         nonce: u64,
@@ -218,9 +247,11 @@ pub enum PeerMessage {
         /// Whether it leads that term.
         leads: bool,
         /// Who votes, by its log.
+        #[wire(with = optional)]
         voters: Vec<NodeId>,
     },
     /// Leader to a member that lacks entries which the leader has deleted: this snapshot covers them.
+    #[wire(kind = 0x0411)]
     SnapshotOffer {
         /// The last entry that it covers.
         index: LogIndex,
@@ -228,6 +259,7 @@ pub enum PeerMessage {
         term: Term,
     },
     /// Asks for a part of a snapshot.
+    #[wire(kind = 0x0412)]
     SnapshotAsk {
         /// As offered.
         index: LogIndex,
@@ -237,6 +269,7 @@ pub enum PeerMessage {
         offset: u64,
     },
     /// Answers `SnapshotAsk`.
+    #[wire(kind = 0x0413)]
     SnapshotPart {
         /// From the question.
         index: LogIndex,
@@ -245,9 +278,11 @@ pub enum PeerMessage {
         /// From the question.
         offset: u64,
         /// Bytes of the file, at most `SNAPSHOT_PART_BYTES_MAX`, in whole sectors. Empty past the end of the file.
+        #[wire(with = bytes)]
         data: Vec<u8>,
     },
     /// Answers `SnapshotAsk`: this node does not have the snapshot.
+    #[wire(kind = 0x0414)]
     SnapshotGone {
         /// From the question.
         index: LogIndex,
@@ -255,16 +290,19 @@ pub enum PeerMessage {
         term: Term,
     },
     /// Home of an outbox to another node: send its images for a while, since I cannot reach the other cluster.
+    #[wire(kind = 0x0415)]
     Relay {
         /// The outbox.
         outbox: String,
     },
     /// Relay to the leader: another cluster says that too much waits for these clients.
+    #[wire(kind = 0x0419)]
     FullThere {
         /// As this cluster calls them: `gallery@east`.
         receivers: Vec<String>,
     },
     /// Answers `Fetch`: this node cannot send the chunk.
+    #[wire(kind = 0x040e)]
     FetchFailed {
         /// From the request.
         request: RequestId,
@@ -278,9 +316,11 @@ pub enum PeerMessage {
 /// Messages that form a cluster or readmit a member. A node with an empty data directory takes part in nothing else
 /// until all initial members have said that they are empty too, or the leader has readmitted it under a new
 /// incarnation.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(frames = peer)]
 pub enum Bootstrap {
     /// "I am empty; this is my durable nonce."
+    #[wire(kind = 0x0401, table = BootstrapEmpty)]
     Empty {
         /// Who says it.
         node: NodeId,
@@ -292,6 +332,7 @@ pub enum Bootstrap {
         cores: u16,
     },
     /// "The cluster exists; it was minted from these nonces." A node whose nonce is among them belongs to it.
+    #[wire(kind = 0x0402, table = BootstrapMinted)]
     Minted {
         /// The identity.
         cluster: ClusterId,
@@ -300,6 +341,7 @@ pub enum Bootstrap {
     },
     /// "I am a member whose data directory is gone for good: admit me again." Or: "I am new: admit me." Sent to every member until one
     /// answers.
+    #[wire(kind = 0x0420, table = BootstrapRejoin)]
     Rejoin {
         /// Who says it.
         node: NodeId,
@@ -316,9 +358,11 @@ pub enum Bootstrap {
         /// Whether it is new. Then no member may have its id.
         joins: bool,
         /// Its versions.
+        #[wire(flat(runs, floor))]
         span: Span,
     },
     /// The leader: "You are a member." The record that says so is committed and applied.
+    #[wire(kind = 0x0421, table = BootstrapAdmitted)]
     Admitted {
         /// The identity.
         cluster: ClusterId,
@@ -332,10 +376,12 @@ pub enum Bootstrap {
         term: Term,
     },
     /// The leader: "Not yet."
+    #[wire(kind = 0x0422, table = BootstrapDeferred)]
     Deferred {
         /// The asking node's life, as far as the leader knows.
         incarnation: Incarnation,
         /// Why, for people; empty if the answer only tells the incarnation.
+        #[wire(with = text)]
         text: String,
         /// What the cluster has enabled. The floor of the asking node must be as high.
         enabled: Version,
@@ -343,13 +389,15 @@ pub enum Bootstrap {
 }
 
 /// A request to the leader. Each may be repeated without harm.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(union = ask::LeaderRequest, of = peer::Request)]
 pub enum LeaderRequest {
     /// An inbox for a name.
     Register {
         /// The name.
         name: String,
         /// See `ClientRequest::Register`.
+        #[wire(with = sparse)]
         seal: String,
     },
     /// A session for a sender.
@@ -379,6 +427,7 @@ pub enum LeaderRequest {
         /// Why.
         refusal: Refusal,
         /// For people.
+        #[wire(with = text)]
         text: String,
         /// The key of the image's session, if its sender gives up the image. A node without it asks for that because nobody
         /// continues the image; if somebody does, the leader refuses.
@@ -392,6 +441,7 @@ pub enum LeaderRequest {
     /// A record that does nothing.
     Probe {
         /// At most `PROBE_BYTES_MAX`.
+        #[wire(with = bytes)]
         payload: Vec<u8>,
     },
     /// A node that the ring marks as down asks to be marked as up, once it has caught up with the leader.
@@ -412,19 +462,20 @@ pub enum LeaderRequest {
         heals: bool,
     },
     /// The asking core lost the bytes of these records, and no other holder could replace them.
-    Lost(Copies),
+    Lost(#[wire(flat(holder, records))] Copies),
     /// Deletes images that nobody will receive, or a whole inbox.
-    Drop(InboxDrop),
+    Drop(#[wire(flat(name, inbox, upto, unregister))] InboxDrop),
     /// Changes a link to another cluster.
-    ChangeLink(LinkChange),
+    ChangeLink(#[wire(name = change)] LinkChange),
     /// The asking core has all bytes of these records.
-    Copied(Copies),
+    Copied(#[wire(flat(holder, records))] Copies),
     /// Changes the cluster.
-    ChangeCluster(ClusterChange),
+    ChangeCluster(#[wire(name = change)] ClusterChange),
 }
 
 /// See `LeaderRequest::Intent`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ask::Intent)]
 pub struct Intent {
     /// The key of the image's session.
     pub key: u128,
@@ -434,18 +485,21 @@ pub struct Intent {
     pub low_water: Sequence,
     /// Length and checksum.
     pub fingerprint: Fingerprint,
-    /// What its sender says about it.
-    pub description: Description,
     /// The names of all receivers.
     pub receivers: Vec<String>,
+    /// What its sender says about it.
+    #[wire(parts(name))]
+    pub description: Description,
     /// Where it was sent first, if it came over a link.
+    #[wire(parts(origin_sender, origin_image))]
     pub origin: Option<Origin>,
     /// See `Begin::seals`.
     pub seals: u64,
 }
 
 /// An answer of the leader.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(union = answer::LeaderAnswer, of = peer::Answer)]
 pub enum LeaderAnswer {
     /// To `Register`.
     Registered {
@@ -463,10 +517,11 @@ pub enum LeaderAnswer {
     Ready {
         /// The record that made it so.
         index: LogIndex,
+        /// Receivers for whom too much waits, if another cluster sent the image.
+        #[wire(with = sparse)]
+        full: Vec<String>,
         /// The nodes that have the bytes; none once all receivers have acknowledged the image.
         holders: Vec<Holder>,
-        /// Receivers for whom too much waits, if another cluster sent the image.
-        full: Vec<String>,
     },
     /// To `Ack`: committed.
     Acked {
@@ -481,18 +536,20 @@ pub enum LeaderAnswer {
     /// To `Return` and `Lost`: received.
     Noted,
     /// To `Drop`: committed.
-    Dropped(InboxDropped),
+    Dropped(#[wire(flat(images, bytes, left))] InboxDropped),
     /// The request is refused.
     Refused {
         /// Why.
         refusal: Refusal,
         /// For people.
+        #[wire(with = text)]
         text: String,
     },
 }
 
 /// A raft message, field by field (raft 0.7 `eraftpb::Message`), never protobuf.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Debug, PartialEq, Eq, Default, Wire)]
+#[wire(table = peer::Raft)]
 pub struct RaftMessage {
     /// `MessageType` number.
     pub kind: u8,
@@ -507,6 +564,7 @@ pub struct RaftMessage {
     /// See raft.
     pub index: LogIndex,
     /// Entries, consecutive, the first at `index + 1`.
+    #[wire(parts(entries, data))]
     pub entries: Vec<RaftEntry>,
     /// See raft.
     pub commit: LogIndex,
@@ -519,6 +577,7 @@ pub struct RaftMessage {
     /// See raft.
     pub reject_hint: LogIndex,
     /// See raft.
+    #[wire(with = bytes)]
     pub context: Vec<u8>,
     /// See raft.
     pub priority: i64,
@@ -536,7 +595,8 @@ pub struct RaftEntry {
 }
 
 /// Body bytes the listener of a link has permitted since the link began. The only frame from listener to dialler.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
+#[wire(table = link::Credit, kind = 0x0304)]
 pub struct LinkCredit {
     /// Never falls.
     pub credit: u64,

@@ -1,5 +1,7 @@
 //! The records in the raft log, one for each entry. They are small, whatever the size of the image.
 
+use wire_derive::Wire;
+
 use crate::description::Description;
 use crate::error::Refusal;
 use crate::grants::{Grant, KeyId};
@@ -12,7 +14,8 @@ use crate::ring::Member;
 use crate::versions::Version;
 
 /// A log record, with the time at which it was proposed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = record::Record)]
 pub struct Record {
     /// Log time, by which everything is decided. It begins as milliseconds since the Unix epoch, never runs backwards, and skips the
     /// time between the last record of one leader and the election of the next.
@@ -20,6 +23,7 @@ pub struct Record {
     /// Seconds by which log time is behind the leader's wall clock.
     pub behind_s: i32,
     /// What happens.
+    #[wire(union)]
     pub body: RecordBody,
 }
 
@@ -37,7 +41,8 @@ impl Record {
 }
 
 /// The kinds of records.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(union = record::RecordBody, of = record::Record)]
 pub enum RecordBody {
     /// The first record of a cluster: its identity and initial members.
     Genesis {
@@ -55,6 +60,7 @@ pub enum RecordBody {
         /// The client's name.
         name: String,
         /// The public key for which images must be sealed from now on; empty leaves it as it was.
+        #[wire(with = sparse)]
         seal: String,
     },
     /// A sender's session begins; the index of this record is its `SessionId`.
@@ -96,16 +102,18 @@ pub enum RecordBody {
     /// It measures a commit, or it is a mark (`is_mark`). It changes nothing, unless its payload is a `versions::Report`.
     Probe {
         /// Any bytes; none in a mark.
+        #[wire(with = bytes)]
         payload: Vec<u8>,
     },
     /// A holder lost the bytes of these images, and no other holder could replace them. An image without any holder is
     /// damaged from then on: receivers get its place without bytes. One record damages at most one image: further
     /// images that would lose their last holder keep it.
-    Lost(Copies),
+    Lost(#[wire(flat(holder, records))] Copies),
     /// The oldest images of an inbox are deleted as if their receiver had acknowledged them: those up to `upto`, at
     /// most `DROP_IMAGES_MAX`. Other receivers of these images still get them.
     Dropped {
         /// Which inbox.
+        #[wire(name = upto)]
         inbox: InboxId,
         /// The last place that is deleted.
         upto: InboxSeq,
@@ -124,6 +132,7 @@ pub enum RecordBody {
         /// Why.
         refusal: Refusal,
         /// For people.
+        #[wire(with = text)]
         text: String,
     },
     /// The sender needs this session no more.
@@ -132,12 +141,12 @@ pub enum RecordBody {
         session: SessionId,
     },
     /// A link to another cluster changes. A new one counts only if its outboxes are registered.
-    ChangeLink(LinkChange),
+    ChangeLink(#[wire(name = change)] LinkChange),
     /// This core gets the bytes of these images from those that have them: too few have. It keeps them from now on, and counts as a
     /// holder once it has `Copied` them.
-    Copying(Copies),
+    Copying(#[wire(flat(holder, records))] Copies),
     /// This core has all bytes of these images.
-    Copied(Copies),
+    Copied(#[wire(flat(holder, records))] Copies),
     /// A node that is down is not expected back. It stops counting as a holder until it is up again.
     Gone {
         /// Which node.
@@ -146,9 +155,9 @@ pub enum RecordBody {
         incarnation: Incarnation,
     },
     /// Other settings apply from now on.
-    Set(Settings),
+    Set(#[wire(name = settings)] Settings),
     /// A member gets another place on the ring.
-    Seat(Seat),
+    Seat(#[wire(name = seat)] Seat),
     /// From now on these nodes vote, and no others. It counts for each node as soon as it is in its log (`logic::group::consensus`).
     Voters {
         /// All of them, ascending.
@@ -162,9 +171,9 @@ pub enum RecordBody {
         leaving: Leaving,
     },
     /// This core need not store these images any more: it is on a node that leaves, and others have enough copies.
-    Released(Copies),
+    Released(#[wire(flat(holder, records))] Copies),
     /// A key allows this from now on.
-    Grant(Grant),
+    Grant(#[wire(name = grant)] Grant),
     /// A key allows nothing any more.
     Revoke {
         /// The key.
@@ -201,7 +210,8 @@ pub struct Copies {
 }
 
 /// See `RecordBody::Ready`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = record::Ready)]
 pub struct Ready {
     /// Which image.
     pub image: ImageId,
@@ -209,13 +219,15 @@ pub struct Ready {
     pub low_water: Sequence,
     /// Length and checksum of the bytes.
     pub fingerprint: Fingerprint,
-    /// What its sender says about it.
-    pub description: Description,
     /// Its receivers, as the sender named them. Those in other clusters are followed by the outboxes in which the image
     /// waits for them.
     pub receivers: Vec<InboxId>,
     /// Who has the bytes.
     pub holders: Vec<Holder>,
+    /// What its sender says about it.
+    #[wire(parts(name))]
+    pub description: Description,
     /// Where it was sent first, if it came over a link.
+    #[wire(parts(origin_sender, origin_image))]
     pub origin: Option<Origin>,
 }

@@ -9,6 +9,8 @@
 
 use std::sync::Arc;
 
+use wire_derive::Wire;
+
 use crate::guide::{Contact, Guide};
 use crate::ids::{Address, CoreId, Incarnation, NodeId, RingEpoch};
 use crate::limits::{GUIDE_NEXT, WEIGHT_MAX};
@@ -23,7 +25,8 @@ const DRAWS_MAX: u64 = 64;
 const ZONE_CHOICE: usize = 16;
 
 /// A node as the ring sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::Member)]
 pub struct Member {
     /// The node.
     pub node: NodeId,
@@ -38,6 +41,7 @@ pub struct Member {
     /// Its share of the clients, compared with the other members'. With 0, it serves clients only if no other node is left.
     pub weight: u8,
     /// What it shares with other nodes that may fail together, such as a rack. Copies go to different zones.
+    #[wire(with = sparse)]
     pub zone: String,
     /// Whether it leaves the cluster. Then its weight is 0.
     pub leaving: Leaving,
@@ -67,6 +71,11 @@ impl Member {
     /// The core of this node that is responsible for `client`.
     pub fn core_for(&self, client: &str) -> Address {
         Address { node: self.node, core: core_of(client, self.cores) }
+    }
+
+    fn contact(&self) -> Contact {
+        let Member { node, cores, up, voter, ref client_address, .. } = *self;
+        Contact { node, cores, up, voter, address: client_address.clone() }
     }
 }
 
@@ -208,7 +217,7 @@ impl Ring {
                 found.push(member);
             }
         }
-        Guide { name: client.to_owned(), epoch: self.epoch, contacts: found.into_iter().map(Contact::of).collect() }
+        Guide { name: client.to_owned(), epoch: self.epoch, contacts: found.into_iter().map(Member::contact).collect() }
     }
 
     /// The share of the clients that each node is home of, in the order of `members`. A node that is down has 0. The sum is 1 if

@@ -8,6 +8,8 @@
 
 use std::sync::Arc;
 
+use wire_derive::Wire;
+
 use crate::description::Description;
 use crate::error::Refusal;
 use crate::grants::Grant;
@@ -22,24 +24,31 @@ use crate::versions::{Span, Version};
 pub const PIECE_ITEMS_MAX: usize = 256;
 
 /// A part of a snapshot. Only the first piece has the head.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Wire)]
+#[wire(table = snapshot::Piece)]
 pub struct Piece {
     /// What a snapshot has only once.
     pub head: Option<Head>,
     /// What keys allow, ascending by key.
+    #[wire(with = sparse)]
     pub grants: Vec<Arc<Grant>>,
     /// Receivers, ascending.
+    #[wire(with = sparse)]
     pub inboxes: Vec<InboxItem>,
     /// Open sessions, ascending.
+    #[wire(with = sparse)]
     pub sessions: Vec<SessionItem>,
     /// Images that a session remembers, ascending.
+    #[wire(with = sparse)]
     pub images: Vec<ImageItem>,
     /// Images that some receiver has not acknowledged, ascending by record.
+    #[wire(with = sparse)]
     pub undelivered: Vec<UndeliveredItem>,
 }
 
 /// See `Piece::head`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Wire)]
+#[wire(table = snapshot::Head)]
 pub struct Head {
     /// The cluster whose state this is.
     pub cluster: ClusterId,
@@ -52,16 +61,20 @@ pub struct Head {
     /// The members, and which of them are up.
     pub ring: Ring,
     /// Nodes that have rejoined, each with the nonce of the data directory with which it last did. Ascending by node.
+    #[wire(with = sparse)]
     pub rejoined: Vec<(NodeId, u128)>,
     /// The links to other clusters, by name.
+    #[wire(with = sparse)]
     pub links: Vec<Link>,
     /// Nodes that are down, ascending.
+    #[wire(with = sparse)]
     pub down: Vec<(NodeId, Down)>,
     /// After how many seconds such a node counts as gone; 0 in snapshots of older programs.
     pub gone_s: u32,
     /// How many nodes should vote; 0 in snapshots of older programs.
     pub voters: u8,
     /// Nodes that were removed, each with its last life. Ascending.
+    #[wire(with = sparse)]
     pub removed: Vec<(NodeId, Incarnation)>,
     /// Images that may wait for one receiver; 0 in snapshots of older programs.
     pub inbox_images_max: u64,
@@ -70,6 +83,7 @@ pub struct Head {
     /// The version whose records the cluster uses.
     pub enabled: Version,
     /// What members said about their versions, ascending. Snapshots of the first release have none.
+    #[wire(with = sparse)]
     pub reports: Vec<(NodeId, Reported)>,
 }
 
@@ -92,7 +106,8 @@ pub struct Down {
 }
 
 /// A client and its inbox.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = snapshot::Inbox)]
 pub struct InboxItem {
     /// The inbox.
     pub inbox: InboxId,
@@ -103,11 +118,13 @@ pub struct InboxItem {
     /// The record that made the image at `acked` ready; 0 if there is none.
     pub acked_record: LogIndex,
     /// The public key for which its images are sealed; empty if there is none.
+    #[wire(with = sparse)]
     pub seal: String,
 }
 
 /// A sender's session.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = snapshot::Session)]
 pub struct SessionItem {
     /// The session.
     pub session: SessionId,
@@ -124,7 +141,8 @@ pub struct SessionItem {
 }
 
 /// An image that a session remembers, so that a retry is recognised.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = snapshot::Image)]
 pub struct ImageItem {
     /// The image.
     pub image: ImageId,
@@ -135,11 +153,13 @@ pub struct ImageItem {
     /// The record that decided it.
     pub index: LogIndex,
     /// Why it was refused; `None` if it was accepted.
+    #[wire(with = zero)]
     pub refusal: Option<Refusal>,
 }
 
 /// An image that some receiver has not acknowledged.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = snapshot::Undelivered)]
 pub struct UndeliveredItem {
     /// The record that made it ready.
     pub index: LogIndex,
@@ -147,16 +167,18 @@ pub struct UndeliveredItem {
     pub image: ImageId,
     /// Length and checksum.
     pub fingerprint: Fingerprint,
-    /// The name of the sender.
-    pub sender: Arc<str>,
-    /// What its sender says about it.
-    pub description: Description,
     /// The receivers that this record names, including those that have acknowledged the image.
     pub receivers: Vec<InboxId>,
     /// The shards that have the bytes; none if the image is damaged.
     pub holders: Vec<Holder>,
+    /// The shards that are getting the bytes.
+    #[wire(with = sparse)]
+    pub coming: Vec<Holder>,
+    /// The name of the sender.
+    pub sender: Arc<str>,
+    /// What its sender says about it.
+    #[wire(parts(name))]
+    pub description: Description,
     /// Log time of the record, in seconds.
     pub accepted_s: u32,
-    /// The shards that are getting the bytes.
-    pub coming: Vec<Holder>,
 }

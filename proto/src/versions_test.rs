@@ -27,7 +27,7 @@ fn clients_of_protocol_7_are_welcome() {
 #[test]
 fn every_new_kind_of_frame_says_what_protocol_7_gets_instead() {
     let is_known = |code: u16| OTHER_KINDS_OF_7.iter().chain([&REPLIES_OF_7]).any(|known| known.contains(&code));
-    let later: Vec<Kind> = Kind::ALL.iter().copied().filter(|kind| !is_known(kind.code())).collect();
+    let later: Vec<Kind> = Kind::all().into_iter().filter(|kind| !is_known(kind.code())).collect();
     assert_eq!(later, LATER_KINDS.map(|(kind, _)| kind));
     let gone: Vec<u16> = (0..=u16::MAX).filter(|&code| is_known(code) && Kind::from_code(code).is_none()).collect();
     assert!(gone.is_empty(), "protocol 7 needs the kinds {gone:x?}");

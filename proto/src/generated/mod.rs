@@ -1,4 +1,4 @@
-//! Written by `schema/generate`; only this file is by hand. Private to the crate: nothing but `codec` may use it.
+//! Written by `schema/generate`; only this file is by hand. Private to the crate: nothing but the codecs may use it.
 
 mod client_generated;
 mod ids_generated;

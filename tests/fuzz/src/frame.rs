@@ -25,7 +25,7 @@ const HEADER_CRC_AT: usize = FRAME_HEADER_BYTES - 4;
 pub fn check(data: &[u8]) {
     match data {
         [RAW, frame @ ..] => check_raw(frame),
-        [kind, extra, meta @ ..] => check_meta(Kind::ALL[usize::from(*kind) % Kind::ALL.len()], *extra, meta),
+        [kind, extra, meta @ ..] => check_meta(Kind::all()[usize::from(*kind) % Kind::all().len()], *extra, meta),
         _ => {}
     }
 }
@@ -114,7 +114,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let metas = frames.iter().map(|frame| {
         let (header, meta) = frame.split_first_chunk().expect("a frame has a header");
         let header = FrameHeader::parse(header, FrameLimits::PEER).expect("it was encoded above");
-        let kind = Kind::ALL.iter().position(|kind| *kind == header.kind()).expect("all kinds are there");
+        let kind = Kind::all().iter().position(|kind| *kind == header.kind()).expect("all kinds are there");
         [&[kind as u8, 7], meta].concat()
     });
     let raw = frames.iter().step_by(9).map(|frame| [&[RAW], &frame[..]].concat());

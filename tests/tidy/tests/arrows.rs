@@ -9,7 +9,8 @@ use tidy::source;
 
 /// Each crate of the workspace and the crates of the workspace it may name, for whatever kind of dependency.
 const ARROWS: &[(&str, &[&str])] = &[
-    ("proto", &[]),
+    ("wire-derive", &[]),
+    ("proto", &["wire-derive"]),
     ("executor", &[]),
     ("logic", &["proto"]),
     ("disk", &["logic", "proto", "executor"]),

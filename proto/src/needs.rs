@@ -1,0 +1,84 @@
+//! Which version each record and request needs.
+//!
+//! Whatever older nodes cannot read, or would read differently, names its version here. That includes a new field, which they
+//! would drop without a word. See `engine/notes/029-versions.md`.
+
+use crate::error::Refusal;
+use crate::members::ClusterChange;
+use crate::peer::LeaderRequest;
+use crate::record::RecordBody;
+use crate::versions::Version;
+
+impl RecordBody {
+    /// The oldest version that applies this record correctly. No leader proposes it before that version is enabled.
+    pub fn needs(&self) -> Version {
+        match self {
+            RecordBody::Enable { version } => *version,
+            RecordBody::Refused { refusal, .. } => refusal.needs(),
+            RecordBody::Genesis { .. }
+            | RecordBody::Register { .. }
+            | RecordBody::OpenSession { .. }
+            | RecordBody::Ready(_)
+            | RecordBody::Acked { .. }
+            | RecordBody::RingChange { .. }
+            | RecordBody::ExpireSessions { .. }
+            | RecordBody::Probe { .. }
+            | RecordBody::Lost(_)
+            | RecordBody::Dropped { .. }
+            | RecordBody::EndSession { .. }
+            | RecordBody::ChangeLink(_)
+            | RecordBody::Copying(_)
+            | RecordBody::Copied(_)
+            | RecordBody::Gone { .. }
+            | RecordBody::Set(_)
+            | RecordBody::Seat(_)
+            | RecordBody::Voters { .. }
+            | RecordBody::Leave { .. }
+            | RecordBody::Released(_)
+            | RecordBody::Grant(_)
+            | RecordBody::Revoke { .. }
+            | RecordBody::Removed { .. } => Version::FIRST,
+        }
+    }
+}
+
+impl LeaderRequest {
+    /// The version that the cluster must have enabled. Until then the request is refused at the node where it arises.
+    pub fn needs(&self) -> Version {
+        match self {
+            LeaderRequest::ChangeCluster(change) => change.needs(),
+            LeaderRequest::Withdraw { refusal, .. } => refusal.needs(),
+            LeaderRequest::Register { .. }
+            | LeaderRequest::OpenSession { .. }
+            | LeaderRequest::EndSession { .. }
+            | LeaderRequest::Intent(_)
+            | LeaderRequest::Ack { .. }
+            | LeaderRequest::Probe { .. }
+            | LeaderRequest::Return { .. }
+            | LeaderRequest::Lost(_)
+            | LeaderRequest::Drop(_)
+            | LeaderRequest::ChangeLink(_)
+            | LeaderRequest::Copied(_) => Version::FIRST,
+        }
+    }
+}
+
+impl ClusterChange {
+    fn needs(&self) -> Version {
+        match self {
+            ClusterChange::Require(version) => *version,
+            ClusterChange::Gone(_)
+            | ClusterChange::Set(_)
+            | ClusterChange::Seat(_)
+            | ClusterChange::Leave(..)
+            | ClusterChange::Grant(_)
+            | ClusterChange::Revoke(_) => Version::FIRST,
+        }
+    }
+}
+
+impl Refusal {
+    fn needs(self) -> Version {
+        self.added().map_or(Version::FIRST, |(version, _)| version)
+    }
+}

@@ -1,0 +1,133 @@
+//! Types whose fields are not those of their schema.
+
+use flatbuffers::{ForwardsUOffset, Vector};
+
+use super::values::stored;
+use super::{DecodeError, Encoder, Item, Offset, Put, Take, with};
+use crate::check;
+use crate::client::Target;
+use crate::counts::TIMES;
+use crate::description::Description;
+use crate::generated::{ids, peer, reply};
+use crate::ids::{CoreId, NodeId, RingEpoch};
+use crate::inboxes::WaitingPage;
+use crate::links::Origin;
+use crate::members::ClusterChange;
+use crate::peer::RaftEntry;
+use crate::ring::{Member, Ring};
+use crate::versions::Version;
+
+type Text = Offset<&'static str>;
+type Images<'a> = Vector<'a, ForwardsUOffset<reply::WaitingImage<'a>>>;
+type Heads<'a> = Vector<'a, peer::RaftEntry>;
+
+stored! {
+    Description: |description, encoder| -> Text { encoder.builder.create_string(description.name()) },
+        |name: &str| Ok(Description::named(name));
+    [u64; TIMES]: |buckets, encoder| -> Offset<Vector<'static, u64>> { Item::list(buckets, encoder) },
+        |found: Vector<'_, u64>| Ok(std::array::from_fn(|at| if at < found.len() { found.get(at) } else { 0 }));
+    Target: |target, encoder| -> (Option<u16>, Option<Text>) { put_target(target, encoder) },
+        |found: (Option<u16>, Option<&str>)| take_target(found);
+    Ring: |ring, encoder| -> Offset<ids::Ring<'static>> { put_ring(ring, encoder) },
+        |found: ids::Ring<'_>| take_ring(found);
+    ClusterChange: |change, encoder| -> Offset<ids::ClusterChange<'static>> { put_change(change, encoder) },
+        |found: ids::ClusterChange<'_>| take_change(found);
+    Option<Origin>: |origin, encoder| -> (Option<Text>, Option<ids::ImageId>) {
+        origin.as_ref().map(|origin| (origin.sender.put(encoder), origin.image.put(encoder))).unzip()
+    }, |found: (Option<&str>, Option<&ids::ImageId>)| take_origin(found);
+    WaitingPage: |page, encoder| -> (Offset<ids::InboxStatus<'static>>, Offset<Images<'static>>) {
+        let images: Vec<_> = page.images.iter().map(|image| image.put(encoder)).collect();
+        (page.inbox.put(encoder), encoder.builder.create_vector(&images))
+    }, |found: (ids::InboxStatus<'_>, Images<'_>)| {
+        Ok(WaitingPage { inbox: Take::take(found.0)?, images: Take::take(found.1)? })
+    };
+    Vec<RaftEntry>: |entries, encoder| -> (Offset<Heads<'static>>, with::Bytes) { put_entries(entries, encoder) },
+        |found: (Heads<'_>, Vector<'_, u8>)| take_entries(found);
+}
+
+fn put_target(target: &Target, encoder: &mut Encoder) -> (Option<u16>, Option<Text>) {
+    match target {
+        Target::Any => (None, None),
+        Target::Core(core) => (Some(core.0), None),
+        Target::Client(name) => (None, Some(name.put(encoder))),
+    }
+}
+
+fn take_target(found: (Option<u16>, Option<&str>)) -> Result<Target, DecodeError> {
+    match found {
+        (None, None) => Ok(Target::Any),
+        (Some(core), None) => Ok(Target::Core(CoreId(core))),
+        (None, Some(name)) => Ok(Target::Client(name.to_owned())),
+        (Some(_), Some(_)) => Err(DecodeError::Contradiction { field: "target" }),
+    }
+}
+
+fn put_ring(ring: &Ring, encoder: &mut Encoder) -> Offset<ids::Ring<'static>> {
+    let members = Some(Item::list(ring.members(), encoder));
+    let seats = Some(encoder.builder.create_vector_from_iter(ring.seats().map(|node| node.0)));
+    ids::Ring::create(&mut encoder.builder, &ids::RingArgs { epoch: ring.epoch().0, members, seats })
+}
+
+/// Checks the members before it makes the `Ring`, which hides duplicates.
+fn take_ring(found: ids::Ring<'_>) -> Result<Ring, DecodeError> {
+    let (epoch, members) = (RingEpoch(found.epoch()), Vec::<Member>::take(found.members())?);
+    check::members(&members, 0)?;
+    let Some(seats) = found.seats() else { return Ok(Ring::new(epoch, members)) };
+    Ring::seated(epoch, members, &Vec::<NodeId>::take(seats)?).ok_or(DecodeError::Contradiction { field: "seats" })
+}
+
+fn put_change(change: &ClusterChange, encoder: &mut Encoder) -> Offset<ids::ClusterChange<'static>> {
+    let mut args = ids::ClusterChangeArgs::default();
+    match change {
+        ClusterChange::Gone(node) => args.gone = node.0,
+        ClusterChange::Set(settings) => args.settings = Some(settings.put(encoder)),
+        ClusterChange::Seat(seat) => args.seat = Some(seat.put(encoder)),
+        ClusterChange::Grant(grant) => args.grant = Some(grant.put(encoder)),
+        ClusterChange::Revoke(key) => args.revoke = Some(key.put(encoder)),
+        ClusterChange::Require(version) => args.require = version.0,
+        ClusterChange::Leave(node, leaving) => (args.leave, args.leaving) = (node.0, leaving.put(encoder)),
+    }
+    ids::ClusterChange::create(&mut encoder.builder, &args)
+}
+
+fn take_change(found: ids::ClusterChange<'_>) -> Result<ClusterChange, DecodeError> {
+    let (gone, leave, require) = (found.gone(), found.leave(), found.require());
+    Ok(match (gone, leave, require, found.settings(), found.seat(), found.grant(), found.revoke()) {
+        (_, 0, 0, None, None, None, None) => ClusterChange::Gone(NodeId(gone)),
+        (0, _, 0, None, None, None, None) => ClusterChange::Leave(NodeId(leave), Take::take(found.leaving())?),
+        (0, 0, _, None, None, None, None) => ClusterChange::Require(Version(require)),
+        (0, 0, 0, Some(settings), None, None, None) => ClusterChange::Set(Take::take(settings)?),
+        (0, 0, 0, None, Some(seat), None, None) => ClusterChange::Seat(Take::take(seat)?),
+        (0, 0, 0, None, None, Some(grant), None) => ClusterChange::Grant(Take::take(grant)?),
+        (0, 0, 0, None, None, None, Some(key)) => ClusterChange::Revoke(Take::take(key)?),
+        _ => return Err(DecodeError::Contradiction { field: "change" }),
+    })
+}
+
+fn take_origin(found: (Option<&str>, Option<&ids::ImageId>)) -> Result<Option<Origin>, DecodeError> {
+    match found {
+        (Some(sender), Some(image)) => Ok(Some(Origin { sender: sender.to_owned(), image: Take::take(image)? })),
+        (None, None) => Ok(None),
+        _ => Err(DecodeError::Contradiction { field: "origin" }),
+    }
+}
+
+/// The data of all entries is one list of bytes.
+fn put_entries(entries: &[RaftEntry], encoder: &mut Encoder) -> (Offset<Heads<'static>>, with::Bytes) {
+    encoder.bytes.clear();
+    entries.iter().for_each(|entry| encoder.bytes.extend_from_slice(&entry.data));
+    let data = Offset::new(encoder.builder.create_byte_string(&encoder.bytes).value());
+    // At most RAFT_MESSAGE_BYTES_MAX, which fits.
+    let heads = entries.iter().map(|entry| peer::RaftEntry::new(entry.term.0, entry.index.0, entry.data.len() as u32));
+    (encoder.builder.create_vector_from_iter(heads), data)
+}
+
+fn take_entries((heads, data): (Heads<'_>, Vector<'_, u8>)) -> Result<Vec<RaftEntry>, DecodeError> {
+    let wrong = || DecodeError::Contradiction { field: "entries.data" };
+    let (mut entries, mut rest) = (Vec::with_capacity(heads.len()), data.bytes());
+    for head in heads {
+        let data = rest.split_off(..head.bytes() as usize).ok_or_else(wrong)?.to_vec();
+        entries.push(RaftEntry { term: Take::take(head.term())?, index: Take::take(head.index())?, data });
+    }
+    if rest.is_empty() { Ok(entries) } else { Err(wrong()) }
+}
