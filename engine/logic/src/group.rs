@@ -7,31 +7,17 @@
 //!           committed entries -> state -> claims, inbox entries, view to the cores; answers to whoever asked (leader)
 //! ```
 
-pub(crate) mod admission;
 pub mod consensus;
-mod copying;
 pub mod forecast;
-mod full_there;
-mod gate;
-mod heard;
-mod inboxes;
-mod incoming;
+pub(crate) mod leader;
 pub mod log;
 pub mod membership;
 pub mod mending;
-mod questions;
+mod queries;
 mod recovery;
-mod rejoin;
-mod revoking;
 mod running;
-mod scrub;
 pub mod snapshot;
-mod snapshots;
 pub mod state;
-mod status;
-mod subscriptions;
-mod undecided;
-mod voting;
 
 use std::sync::Arc;
 
@@ -43,12 +29,12 @@ use proto::peer::{self, LeaderAnswer, PeerMessage};
 use proto::ring::Member;
 use proto::versions::{Span, Version};
 
-use self::gate::text_of_outdated;
-use self::heard::Heard;
+use self::membership::gate::text_of_outdated;
+use self::membership::heard::Heard;
+use self::membership::rejoin::{Rejoining, text_of_replaced};
+use self::queries::status::Reports;
 use self::recovery::FOR_GOOD;
-use self::rejoin::{Rejoining, text_of_replaced};
 use self::running::{Running, TEXT_OF_REMOVED};
-use self::status::Reports;
 use crate::group::consensus::{Outlook, RaftManager, group_address};
 use crate::group::forecast::Forecast;
 use crate::group::log::vote::Vote;

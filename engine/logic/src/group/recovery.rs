@@ -4,10 +4,10 @@ use proto::codec::decode_record;
 use proto::ids::{ClusterId, Incarnation, LogIndex};
 use proto::record::Record;
 
-use super::snapshots::{Kept, Snapshots};
 use crate::group::log::vote::{Healing, Vote};
 use crate::group::log::{Log, LogConfig, RecoverError, RecoverInput, SnapshotMark, StoreId};
 use crate::group::membership::identity::{Identity, Membership};
+use crate::group::snapshot::local::{Kept, Snapshots};
 use crate::group::snapshot::{LoadError, Preloaded, SnapshotHeader, load};
 use crate::group::state::{Outcome, State};
 use crate::seam::mutant::Mutant;

@@ -12,8 +12,8 @@ use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
 
 use super::Mutant;
-use crate::group::admission::{Admission, LeaderDesk};
 use crate::group::consensus::{Desk, LogRoom, Request};
+use crate::group::leader::admission::{Admission, LeaderDesk};
 use crate::group::log::disk_model::{Disk, append_flushed, start};
 use crate::group::log::vote::Healing;
 use crate::group::log::{Judgement, RecoverInput, examine};

@@ -14,7 +14,7 @@ type Report = (CoreStatus, Vec<RelayStatus>, Box<Counts>);
 
 /// The last report of each core, and who asked for new ones.
 #[derive(Debug, Default)]
-pub(super) struct Reports {
+pub(crate) struct Reports {
     last: BTreeMap<CoreId, Report>,
     asked: Vec<Asked>,
 }

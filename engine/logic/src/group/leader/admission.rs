@@ -19,9 +19,9 @@ use proto::ring::Member;
 use proto::versions::Version;
 
 use crate::group::consensus::{Desk, LogRoom, ProposeError, Request};
-use crate::group::full_there::FullThere;
+use crate::group::leader::full_there::FullThere;
+use crate::group::leader::undecided::{Asker, Undecided, answer_to};
 use crate::group::state::{Outcome, State, text_of_unknown};
-use crate::group::undecided::{Asker, Undecided, answer_to};
 use crate::seam::io::{Effect, Now};
 use crate::seam::limits::{PENDING_MAX, PENDING_RESERVED, REQUEST_RETRY_US, RETURN_LAG_MAX, RING_PATIENCE_US};
 use crate::seam::load::Load;
@@ -605,7 +605,7 @@ fn refuse(out: &mut Vec<Effect>, asker: (Address, RequestId), refusal: Refusal, 
 }
 
 /// The key that a record revokes or forgets.
-pub(super) fn revoked_by(record: &RecordBody) -> Option<KeyId> {
+pub(crate) fn revoked_by(record: &RecordBody) -> Option<KeyId> {
     match record {
         RecordBody::Grant(grant) if grant.is_revoked() => Some(grant.key),
         RecordBody::Revoke { key } => Some(*key),

@@ -11,8 +11,8 @@ use proto::versions::Version;
 
 use super::{Admission, LeaderDesk};
 use crate::group::consensus::{Desk, LogRoom, Request};
+use crate::group::leader::undecided::tests::cluster;
 use crate::group::state::{Outcome, State};
-use crate::group::undecided::tests::cluster;
 use crate::seam::io::Now;
 
 /// What a leader proposes for a request, and how many answers it gives at once.

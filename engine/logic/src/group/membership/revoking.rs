@@ -10,11 +10,11 @@ use proto::codec::decode_record;
 use proto::grants::KeyId;
 use proto::ids::LogIndex;
 
-use crate::group::admission::revoked_by;
+use crate::group::leader::admission::revoked_by;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
-pub(super) struct Revoking {
+pub(crate) struct Revoking {
     keys: Arc<BTreeSet<KeyId>>,
     upto: LogIndex, // the last entry that revokes one
 }

@@ -9,7 +9,7 @@ use crate::seam::limits::TICK_US;
 
 /// All times are on this process's clock.
 #[derive(Debug)]
-pub(super) struct Heard {
+pub(crate) struct Heard {
     last_us: BTreeMap<NodeId, u64>, // greetings do not count
     awake_us: u64,                  // since when this core has been running without a pause
     tick_us: u64,                   // the last tick

@@ -14,7 +14,7 @@ use proto::ids::{CoreId, InboxSeq, LogIndex, RequestId};
 use proto::inboxes::InboxPage;
 use proto::limits::RECEIVED_WAIT_MS_MAX;
 
-use super::running::Running;
+use crate::group::running::Running;
 use crate::group::state::{Freed, State};
 use crate::seam::context::Context;
 use crate::seam::io::{ConnId, CoreNote};
@@ -25,7 +25,7 @@ type Due = (u64, u64);
 
 /// A client that asks.
 #[derive(Debug)]
-pub(super) struct Asker {
+pub(crate) struct Asker {
     pub core: CoreId,
     pub conn: ConnId,
     pub grant: Option<Arc<Grant>>, // what it may see; everything if there is none
@@ -33,7 +33,7 @@ pub(super) struct Asker {
 
 /// Questions that wait until an image is received.
 #[derive(Debug, Default)]
-pub(super) struct Receipts {
+pub(crate) struct Receipts {
     waiting: BTreeMap<Due, (LogIndex, Question)>, // each with one of its records that still exists
     by_record: BTreeSet<(LogIndex, Due)>,         // the same
     asked: u64,                                   // number of questions so far
@@ -124,7 +124,7 @@ impl Running {
     /// A client asks something that the replicated state answers.
     ///
     /// `is_fresh` tells that the state has everything that was committed when the client asked.
-    pub(super) fn on_client(&mut self, cx: &mut Context<'_>, asker: Asker, message: ClientRequest, is_fresh: bool) {
+    pub(crate) fn on_client(&mut self, cx: &mut Context<'_>, asker: Asker, message: ClientRequest, is_fresh: bool) {
         let (core, conn) = (asker.core, asker.conn);
         match message {
             ClientRequest::Waiting { is_fresh: true, .. }
@@ -200,6 +200,6 @@ fn not_there(request: RequestId, refusal: Refusal, name: &str, seq: InboxSeq) ->
 }
 
 /// The answer to a request that failed.
-pub(super) fn failure(request: RequestId, refusal: Refusal, text: &str) -> ClientReply {
+pub(crate) fn failure(request: RequestId, refusal: Refusal, text: &str) -> ClientReply {
     ClientReply::Failure { request: Some(request), refusal, text: text.to_owned() }
 }

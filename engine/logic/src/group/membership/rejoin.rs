@@ -30,7 +30,7 @@ use crate::seam::start::{Beginning, ShardConfig};
 
 /// A node that asks to rejoin.
 #[derive(Debug)]
-pub(super) struct Rejoining {
+pub(crate) struct Rejoining {
     nonce: u128,
     replaces: Incarnation, // 0 until a leader has told it
     counter: u64,          // of the vote file, if it was written before
@@ -114,7 +114,7 @@ impl Rejoining {
 }
 
 /// The lives that begin with these records.
-pub(super) fn lives_in(records: &[(LogIndex, Vec<u8>)]) -> BTreeMap<NodeId, Incarnation> {
+pub(crate) fn lives_in(records: &[(LogIndex, Vec<u8>)]) -> BTreeMap<NodeId, Incarnation> {
     let mut lives = BTreeMap::new();
     for (_, data) in records.iter().filter(|(_, data)| !data.is_empty()) {
         if let Ok(Record { body: RecordBody::RingChange { node, incarnation, rejoin: Some(_), .. }, .. }) =
@@ -127,7 +127,7 @@ pub(super) fn lives_in(records: &[(LogIndex, Vec<u8>)]) -> BTreeMap<NodeId, Inca
 }
 
 /// Explains that a directory was replaced and must not be used.
-pub(super) fn text_of_replaced(node: NodeId, known: Incarnation, own: Incarnation) -> String {
+pub(crate) fn text_of_replaced(node: NodeId, known: Incarnation, own: Incarnation) -> String {
     format!(
         "node {node} rejoined as {known} with another data directory; this one belongs to {own} and must not \
          be used any more: start the node with the other one"

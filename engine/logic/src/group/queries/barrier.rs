@@ -14,8 +14,8 @@ use proto::grants::Grant;
 use proto::ids::{CoreId, LogIndex, RequestId};
 use proto::peer::{LeaderAnswer, LeaderRequest};
 
-use super::inboxes::{Asker, failure};
-use super::running::Running;
+use crate::group::queries::receipts::{Asker, failure};
+use crate::group::running::Running;
 use crate::seam::context::Context;
 use crate::seam::io::{ConnId, CoreNote};
 use crate::seam::limits::QUESTIONS_MAX;
@@ -49,7 +49,7 @@ enum Mark {
 
 /// See the top of this file. Bounded by the connections of the node.
 #[derive(Debug, Default)]
-pub(super) struct Questions {
+pub(crate) struct Questions {
     waiting: Batch, // for the next mark
     marked: Batch,  // asked before the mark under way was requested
     mark: Mark,
@@ -88,22 +88,22 @@ impl Questions {
 
 impl Running {
     /// A receiver wants its inbox.
-    pub(super) fn on_subscribe(&mut self, core: CoreId, conn: ConnId, name: String) {
+    pub(crate) fn on_subscribe(&mut self, core: CoreId, conn: ConnId, name: String) {
         self.questions.ask(core, conn).opens = Some(name);
     }
 
     /// A receiver asks for the last place in its inbox.
-    pub(super) fn on_end_ask(&mut self, core: CoreId, conn: ConnId, request: RequestId) {
+    pub(crate) fn on_end_ask(&mut self, core: CoreId, conn: ConnId, request: RequestId) {
         self.questions.ask(core, conn).end = Some(request);
     }
 
     /// A core asks what keys allow.
-    pub(super) fn on_grants_ask(&mut self, core: CoreId, round: u64) {
+    pub(crate) fn on_grants_ask(&mut self, core: CoreId, round: u64) {
         self.questions.waiting.cores.insert(core, round);
     }
 
     /// A client asks something that the state can answer only once it has everything that is committed now.
-    pub(super) fn ask_later(&mut self, cx: &mut Context<'_>, asker: Asker, message: ClientRequest) {
+    pub(crate) fn ask_later(&mut self, cx: &mut Context<'_>, asker: Asker, message: ClientRequest) {
         let Asker { core, conn, grant } = asker;
         let question = self.questions.ask(core, conn);
         if question.others.len() < QUESTIONS_MAX {
@@ -118,14 +118,14 @@ impl Running {
     }
 
     /// The connection is gone.
-    pub(super) fn on_unsubscribe(&mut self, conn: ConnId) {
+    pub(crate) fn on_unsubscribe(&mut self, conn: ConnId) {
         self.questions.waiting.conns.remove(&conn);
         self.questions.marked.conns.remove(&conn);
         self.subscriptions.on_unsubscribe(conn);
     }
 
     /// The mark is committed, or the leader refused it.
-    pub(super) fn on_mark(&mut self, cx: &mut Context<'_>, answer: &LeaderAnswer) {
+    pub(crate) fn on_mark(&mut self, cx: &mut Context<'_>, answer: &LeaderAnswer) {
         if let LeaderAnswer::Probed { index } = answer {
             self.questions.mark = Mark::At(*index);
             return;
@@ -147,7 +147,7 @@ impl Running {
     }
 
     /// Answers the questions that can be answered, and requests a mark for the others.
-    pub(super) fn answer_questions(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn answer_questions(&mut self, cx: &mut Context<'_>) {
         let Batch { conns, cores } = self.questions.take_ripe(self.state.applied());
         for (core, round) in cores {
             cx.tell(core, CoreNote::GrantsTold { round, grants: Arc::clone(self.state.grants()) });

@@ -26,7 +26,7 @@ use crate::seam::limits::{
 
 /// A snapshot that is durable here.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Kept {
+pub(crate) struct Kept {
     pub mark: SnapshotMark,
     pub bytes: u64,
     pub read_us: u64, // when another node last asked for a part of it; 0 if never
@@ -57,7 +57,7 @@ struct Read {
 }
 
 /// See the top of this file.
-pub(super) struct Snapshots {
+pub(crate) struct Snapshots {
     kept: Vec<Kept>,      // ascending
     bad: Vec<LogIndex>,   // damaged, but still on disk
     is_one_missing: bool, // a kept snapshot was found damaged, and no new one was made since

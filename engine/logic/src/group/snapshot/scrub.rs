@@ -9,16 +9,16 @@
 use proto::ids::{ClusterId, LogIndex};
 use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 
-use super::snapshots::Snapshots;
 use crate::group::consensus::RaftManager;
 use crate::group::log::SnapshotMark;
+use crate::group::snapshot::local::Snapshots;
 use crate::group::snapshot::{Checking, SnapshotHeader};
 use crate::seam::context::Context;
 use crate::seam::io::{DiskError, Effect, Ticket};
 use crate::seam::limits::SCRUB_GROUP_TICK_BYTES;
 
 /// Progress of a pass.
-pub(super) struct Scrub {
+pub(crate) struct Scrub {
     cluster: ClusterId,
     pass_us: u64,         // least time between the starts of two passes; 0 for no passes
     next_us: Option<u64>, // when the next pass begins; drawn with the first tick

@@ -18,7 +18,7 @@ use crate::seam::io::{DiskError, Effect, Ticket};
 use crate::seam::limits::{SNAPSHOT_ASK_US, SNAPSHOT_ASKS_MAX};
 
 /// See the top of this file.
-pub(super) struct Incoming {
+pub(crate) struct Incoming {
     from: Address,
     mark: SnapshotMark,
     offset: u64, // of the next part
@@ -40,7 +40,7 @@ enum Step {
 
 /// The transfer cannot continue. Its file is not needed.
 #[derive(Debug)]
-pub(super) struct Failed;
+pub(crate) struct Failed;
 
 impl Incoming {
     /// Begins to request the snapshot.

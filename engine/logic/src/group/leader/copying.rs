@@ -9,14 +9,14 @@ use proto::limits::LOST_MAX;
 use proto::record::{Copies, RecordBody};
 use proto::ring::Member;
 
-use super::admission::Admission;
-use super::state::{State, Wanting};
+use crate::group::leader::admission::Admission;
+use crate::group::state::{State, Wanting};
 use crate::seam::io::Now;
 use crate::seam::limits::{COPY_AVOID_US, COPY_BYTES_PER_SECOND, COPY_LOOK_US, COPY_LOOKS_MAX};
 
 /// See the top of this file.
 #[derive(Debug, Default)]
-pub(super) struct Copying {
+pub(crate) struct Copying {
     from: Option<LogIndex>,         // where the search continues; `None` while no image lacks a copy
     look_us: u64,                   // when to look again whether any does
     paid_us: u64,                   // the copies ordered so far may take until then

@@ -26,7 +26,7 @@ const NODES_SHOWN: usize = 20;
 
 /// A member's part in the gate.
 #[derive(Debug)]
-pub(super) struct Gate {
+pub(crate) struct Gate {
     own: Span,                 // its floor is durable
     reported_us: Option<u64>,  // when `own` was reported last
     led_since_us: Option<u64>, // since when this node has had a leader without a break
@@ -121,7 +121,7 @@ impl Gate {
 }
 
 /// Why a program of version `own` must not take part where `needed` is in use.
-pub(super) fn text_of_outdated(own: Version, needed: Version) -> String {
+pub(crate) fn text_of_outdated(own: Version, needed: Version) -> String {
     format!("this node runs version {own}, but its cluster has moved on to version {needed}: upgrade the program")
 }
 

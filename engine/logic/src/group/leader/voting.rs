@@ -10,12 +10,12 @@ use proto::ids::NodeId;
 use proto::members::Leaving;
 use proto::ring::Member;
 
-use super::state::State;
+use crate::group::state::State;
 use crate::seam::limits::VOTER_AWAY_MS;
 
 /// The next step towards the right voters.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(crate) enum Step {
     /// They are right, or nothing can be done now.
     Nothing,
     /// From now on these nodes vote.
@@ -25,7 +25,7 @@ pub(super) enum Step {
 }
 
 /// What the leader knows.
-pub(super) struct Leader<'a> {
+pub(crate) struct Leader<'a> {
     pub node: NodeId,
     pub state: &'a State,
     pub voters: &'a BTreeSet<NodeId>,
