@@ -3,10 +3,10 @@
 //! ```text
 //! empty directory -> Bootstrapping -> identity durable -> Running
 //!                 -> Rejoining -> vote durable -> identity durable -> Running, healing
-//! Running:  requests -> role (follower forwards, candidate holds, leader admits) -> records -> raft
-//!           committed entries -> state -> claims, inbox entries, view to the cores; answers to whoever asked (leader)
 //! ```
+//! A member (`running`) joins `consensus` and `state` with three parts: the `leader`'s duties, `queries`, and each `snapshot`.
 
+mod claims;
 pub mod consensus;
 pub mod forecast;
 pub(crate) mod leader;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use proto::client::NodeStatus;
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, Incarnation, NodeId};
+use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::{self, LeaderAnswer, PeerMessage};
 use proto::ring::Member;
@@ -31,14 +31,13 @@ use proto::versions::{Span, Version};
 
 use self::membership::gate::text_of_outdated;
 use self::membership::heard::Heard;
-use self::membership::rejoin::{Rejoining, text_of_replaced};
+use self::membership::rejoin::{Rejoining, TEXT_OF_REMOVED, text_of_replaced};
 use self::queries::status::Reports;
 use self::recovery::FOR_GOOD;
-use self::running::{Running, TEXT_OF_REMOVED};
-use crate::group::consensus::{Outlook, RaftManager, group_address};
-use crate::group::forecast::Forecast;
+use self::running::Running;
+use crate::group::consensus::{RaftManager, group_address};
 use crate::group::log::vote::Vote;
-use crate::group::membership::bootstrap::{Bootstrap, Founder, Minted, voters_of};
+use crate::group::membership::bootstrap::Bootstrap;
 use crate::group::membership::identity::{Identity, IdentityError, IdentityState, MemberIdentity, Membership};
 use crate::group::snapshot::Preloaded;
 use crate::group::state::State;
@@ -126,20 +125,12 @@ impl Group {
 
     /// Adds the figures of the leader.
     pub fn load(&self, load: Load) -> Load {
-        self.running().map_or(load, |running| running.load(load))
-    }
-
-    /// What was found at start, and what the node will do about it. Call it before anything else.
-    pub fn forecast(&self) -> Forecast {
-        let Some(running) = self.running() else {
-            return Forecast { outlook: Outlook::Begins, unusable_snapshots: Vec::new() };
-        };
-        Forecast { outlook: running.manager().outlook(), unusable_snapshots: running.unusable_snapshots() }
+        self.running().map_or(load, |running| running.duties.admission.load(load))
     }
 
     /// Leader election and log replication, if they run.
     pub fn consensus(&self) -> Option<&RaftManager> {
-        self.running().map(Running::manager)
+        self.running().map(|running| &running.manager)
     }
 
     /// The replicated state, once there is any.
@@ -172,9 +163,9 @@ impl Group {
         // stay a home.
         if from.node != cx.me.node && !matches!(message, PeerMessage::Bootstrap(_)) {
             if let Phase::Running(running) = &self.phase
-                && running.is_of_former_life(from.node, incarnation, &message)
+                && running.is_of_former_incarnation(from.node, incarnation, &message)
             {
-                tracing::debug!(%from, %incarnation, "dropped a message of a former life");
+                tracing::debug!(%from, %incarnation, "dropped a message of a former incarnation");
                 return running.tell_replaced(cx, from.node);
             }
             if self.view.shut_out.is_some() && matches!(message, PeerMessage::Raft(_)) {
@@ -190,16 +181,20 @@ impl Group {
                 let body = LeaderAnswer::Refused { refusal: Refusal::NotReady, text };
                 cx.send(origin, PeerMessage::Answer { request, body });
             }
-            _ => {}
+            _ => tracing::trace!(%from, "dropped a message: this node is no member yet"),
         }
     }
 
     /// A message about who belongs to the cluster.
     fn on_bootstrap(&mut self, cx: &mut Context<'_>, from: Address, message: peer::Bootstrap) {
         match (&mut self.phase, message) {
-            (Phase::Running(running), peer::Bootstrap::Empty { .. }) => running.tell_minted(cx, from),
+            (Phase::Running(running), peer::Bootstrap::Empty { .. }) => {
+                let (cluster, members) = (running.membership.cluster, running.membership.founders());
+                cx.send(from, PeerMessage::Bootstrap(peer::Bootstrap::Minted { cluster, members }));
+            }
             (Phase::Running(running), question @ peer::Bootstrap::Rejoin { .. }) => {
-                running.on_rejoin(cx, from, question, &self.heard);
+                let Running { duties, state, manager, membership, .. } = &mut **running;
+                duties.on_rejoin(cx, (state, manager.state()), (membership, &self.heard), from, question);
             }
             (Phase::Running(_), peer::Bootstrap::Deferred { incarnation, text, .. }) => {
                 let own = self.identity.incarnation();
@@ -226,12 +221,15 @@ impl Group {
             (Phase::Bootstrapping(bootstrap), message) => {
                 if let Some(minted) = bootstrap.on_message(from.node, &message) {
                     self.view = Arc::default();
-                    self.join(cx, minted);
+                    self.write_membership(cx, minted.membership(Incarnation(1)), None);
                 } else if bootstrap.is_stranger() {
                     self.shut_out(cx, STRANGER);
                 }
             }
-            _ => {}
+            // Late answers to what this node asked before it was a member.
+            (Phase::Running(_), peer::Bootstrap::Minted { .. } | peer::Bootstrap::Admitted { .. }) => {}
+            // This node waits for its disk. All these messages are repeated.
+            (Phase::Naming(..) | Phase::Voting(..) | Phase::Joining(..), _) => {}
         }
     }
 
@@ -285,10 +283,10 @@ impl Group {
         }
     }
 
-    /// The leader answered a request for a mark.
-    pub fn on_mark(&mut self, cx: &mut Context<'_>, answer: &LeaderAnswer) {
+    /// See `Queries::on_barrier`.
+    pub fn on_barrier(&mut self, cx: &mut Context<'_>, index: Option<LogIndex>) {
         if let Phase::Running(running) = &mut self.phase {
-            running.on_mark(cx, answer);
+            running.queries.on_barrier(cx, index);
         }
     }
 
@@ -335,21 +333,19 @@ impl Group {
             (_, CoreNote::StatusAsk { conn, request }) => {
                 self.reports.ask(cx, self.config.cores, (from, conn, request));
             }
-            (Phase::Running(running), note) => running.on_note(cx, from, note),
+            (Phase::Running(running), note) => running.queries.on_note(cx, &running.state, from, note),
             (_, CoreNote::InboxSubscribe { conn, .. }) => {
                 cx.tell(from, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });
             }
-            _ => {}
+            // No client is welcomed yet, and the cores ask about their images again.
+            _ => tracing::trace!(%from, "dropped a query: this node is no member yet"),
         }
     }
 
     /// The operator wants this node to end.
     pub fn on_end(&mut self, cx: &mut Context<'_>) {
         let end_us = *self.end_us.get_or_insert(cx.now.mono_us + FAREWELL_US);
-        let leads = match &mut self.phase {
-            Phase::Running(running) => running.resign(),
-            _ => false,
-        };
+        let leads = if let Phase::Running(running) = &mut self.phase { running.manager.resign() } else { false };
         if !leads || cx.now.mono_us >= end_us {
             cx.out.push(Effect::End { is_removed: false, text: "this node ends, as it was asked to".to_owned() });
         }
@@ -382,22 +378,27 @@ impl Group {
                 }
                 if cx.now.mono_us >= self.expiry_us {
                     self.expiry_us = cx.now.mono_us + EXPIRY_US;
-                    running.expire(cx.now, self.config.session_idle_ms);
+                    if running.manager.is_serving() {
+                        running.duties.expire(&running.state, cx.now, self.config.session_idle_ms);
+                    }
                 }
                 let floor = running.gate.floor_due(&running.state);
                 self.raise_floor(cx, floor);
             }
-            _ => {}
+            Phase::Naming(..)
+            | Phase::Bootstrapping(_)
+            | Phase::Rejoining(_)
+            | Phase::Voting(..)
+            | Phase::Joining(..) => {}
         }
         self.tell_news(cx);
     }
 
     /// All pending inputs were given: proposes, lets raft work, applies.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
-        let Phase::Running(running) = &mut self.phase else { return };
-        let is_view_new = running.turn(cx, &self.config);
-        running.answer_questions(cx);
-        if is_view_new {
+        if let Phase::Running(running) = &mut self.phase
+            && running.turn(cx, &self.config)
+        {
             self.tell_news(cx);
         }
     }
@@ -407,28 +408,16 @@ impl Group {
             self.phase = Phase::Rejoining(Rejoining::new(self.identity.nonce, vote));
             return;
         }
-        let me = Founder { node: self.identity.node, nonce: self.identity.nonce, cores: self.identity.cores };
+        let me = MemberIdentity { node: self.identity.node, nonce: self.identity.nonce, cores: self.identity.cores };
         let members = self.config.members.iter().map(|member| member.node).collect();
         let bootstrap = Bootstrap::new(me, members);
         match bootstrap.mint() {
-            Some(minted) => self.join(cx, minted), // A cluster of one.
+            Some(minted) => self.write_membership(cx, minted.membership(Incarnation(1)), None), // A cluster of one.
             None => {
                 tracing::info!("this node is new: waiting for all initial members to form a cluster");
                 self.phase = Phase::Bootstrapping(bootstrap);
             }
         }
-    }
-
-    fn join(&mut self, cx: &mut Context<'_>, minted: Minted) {
-        let nodes: Vec<NodeId> = minted.founders.iter().map(|founder| founder.node).collect();
-        let members = minted
-            .founders
-            .iter()
-            .map(|founder| MemberIdentity { node: founder.node, nonce: founder.nonce, cores: founder.cores })
-            .collect();
-        let voters = voters_of(&nodes);
-        let membership = Membership { cluster: minted.cluster, incarnation: Incarnation(1), members, voters };
-        self.write_membership(cx, membership, None);
     }
 
     fn write_membership(&mut self, cx: &mut Context<'_>, membership: Membership, vote: Option<VoteSector>) {

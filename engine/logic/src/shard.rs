@@ -187,7 +187,7 @@ impl Shard {
 
     /// What was found at start, and what the node will do about it. Only on core 0, before the first step.
     pub fn forecast(&self) -> Option<Forecast> {
-        self.stages.group.as_ref().map(Group::forecast)
+        self.stages.group.as_ref().map(Forecast::of)
     }
 
     /// Term and payload of the log entry at `index`, on core 0 of a member, if it is still in memory. For the
@@ -432,9 +432,12 @@ impl Stages {
                     Purpose::Image(object) => ingest.on_decided(cx, object, body, &mut clients.shares),
                     Purpose::Abandoned => holder.on_abandoned(cx, &asked, &body),
                     Purpose::Ack => delivery.on_ack_answer(cx, holder, asked, body),
-                    Purpose::Mark => {
+                    Purpose::Barrier => {
                         if let Some(group) = group {
-                            group.on_mark(cx, &body);
+                            group.on_barrier(
+                                cx,
+                                if let LeaderAnswer::Probed { index } = body { Some(index) } else { None },
+                            );
                         }
                     }
                     Purpose::Return | Purpose::EndSession => {}

@@ -21,10 +21,20 @@ pub struct Forecast {
     pub unusable_snapshots: Vec<LogIndex>,
 }
 
+impl Forecast {
+    /// What a group found at its start, and what it will do about it. Call it before the group's first turn.
+    pub(crate) fn of(group: &Group) -> Forecast {
+        let Some(running) = group.running() else {
+            return Forecast { outlook: Outlook::Begins, unusable_snapshots: Vec::new() };
+        };
+        Forecast { outlook: running.manager.outlook(), unusable_snapshots: running.snapshots.unusable() }
+    }
+}
+
 /// Judges the files as a start of `node` with `cores` cores does. Only reads.
 pub fn forecast(node: NodeId, cores: u16, start: &GroupStart<'_>) -> Forecast {
     match Group::new(config(node, cores), start, None, Now::default(), Ticket(1), &mut Vec::new()) {
-        Ok(group) => group.forecast(),
+        Ok(group) => Forecast::of(&group),
         Err(error) => Forecast { outlook: Outlook::Refuses(error.text), unusable_snapshots: Vec::new() },
     }
 }

@@ -8,8 +8,8 @@ use proto::counts::Counts;
 use proto::ids::{Address, CoreId, NodeId};
 
 use crate::group::Group;
-use crate::group::consensus::{Outlook, RaftManager};
-use crate::group::forecast::config;
+use crate::group::consensus::Outlook;
+use crate::group::forecast::{Forecast, config};
 use crate::seam::backlogs::Backlogs;
 use crate::seam::context::{Context, Suspects, Tickets};
 use crate::seam::io::{Effect, Input, Now, Ticket, View};
@@ -33,7 +33,7 @@ impl Mending {
     pub fn new(node: NodeId, cores: u16, start: &GroupStart<'_>) -> Result<Mending, StartError> {
         let me = Address { node, core: CoreId(0) };
         let group = Group::new(config(node, cores), start, None, Now::default(), Ticket(1), &mut Vec::new())?;
-        let outlook = group.forecast().outlook;
+        let outlook = Forecast::of(&group).outlook;
         let is_member = outlook != Outlook::Begins;
         let loses = matches!(outlook, Outlook::Heals(_, Some(_)));
         let is_vote_due = is_member && (loses || start.vote.as_ref().is_some_and(|[one, other]| one != other));
@@ -43,7 +43,7 @@ impl Mending {
     /// The next change: `Effect::VoteWrite` or `Effect::LogFlush`. Make it durable and call `done` before asking for
     /// the next.
     pub fn take_next(&mut self) -> Option<Effect> {
-        while self.group.consensus().is_some_and(RaftManager::needs_mending) || self.is_vote_due {
+        while self.group.consensus().is_some_and(|manager| manager.log().needs_mending()) || self.is_vote_due {
             assert!(self.turns < TURNS_MAX, "a start mends its files in {TURNS_MAX} turns");
             self.turns += 1;
             let mut effects = Vec::new();

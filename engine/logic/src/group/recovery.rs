@@ -7,8 +7,7 @@ use proto::record::Record;
 use crate::group::log::vote::{Healing, Vote};
 use crate::group::log::{Log, LogConfig, RecoverError, RecoverInput, SnapshotMark, StoreId};
 use crate::group::membership::identity::{Identity, Membership};
-use crate::group::snapshot::local::{Kept, Snapshots};
-use crate::group::snapshot::{LoadError, Preloaded, SnapshotHeader, load};
+use crate::group::snapshot::{Kept, LoadError, Preloaded, SnapshotHeader, Snapshots, load};
 use crate::group::state::{Outcome, State};
 use crate::seam::mutant::Mutant;
 use crate::seam::start::{GroupStart, ShardConfig, StartError};
@@ -57,7 +56,7 @@ impl Recovered {
             tracing::warn!("the log is not complete; fetching its entries from peers, cannot vote yet");
         }
         vote.healing = vote.healing.max(log.lost());
-        let snapshots = Snapshots::new(kept, bad, config.segment_bytes, identity.node.0);
+        let snapshots = Snapshots::new(config, membership.cluster, kept, bad);
         Ok(Recovered { vote, log, state, snapshots })
     }
 }

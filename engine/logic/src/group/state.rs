@@ -132,6 +132,20 @@ pub enum Outcome {
     Nothing,
 }
 
+impl Outcome {
+    /// The bytes that are not needed any more.
+    pub fn freed(&self) -> &[Freed] {
+        match self {
+            Outcome::Acked(_, freed)
+            | Outcome::Lost(freed, _)
+            | Outcome::Dropped(_, freed)
+            | Outcome::Copying(_, freed)
+            | Outcome::Copied(freed) => freed,
+            _ => &[],
+        }
+    }
+}
+
 /// The bytes of this record are not needed any more.
 #[derive(Debug, PartialEq, Clone)]
 pub struct Freed {

@@ -17,7 +17,8 @@ use crate::group::leader::admission::{Admission, LeaderDesk};
 use crate::group::log::disk_model::{Disk, append_flushed, start};
 use crate::group::log::vote::Healing;
 use crate::group::log::{Judgement, RecoverInput, examine};
-use crate::group::membership::bootstrap::{Bootstrap, Founder};
+use crate::group::membership::bootstrap::Bootstrap;
+use crate::group::membership::identity::MemberIdentity;
 use crate::group::state::{Outcome, State};
 use crate::seam::io::{Effect, LogFile, Now, SegmentId};
 
@@ -252,7 +253,8 @@ fn damaged_log_is_cut_off() {
 
 #[test]
 fn emptied_member_is_taken_in_again() {
-    let node = |id, nonce| Bootstrap::new(Founder { node: NodeId(id), nonce, cores: 1 }, vec![NodeId(1), NodeId(2)]);
+    let node =
+        |id, nonce| Bootstrap::new(MemberIdentity { node: NodeId(id), nonce, cores: 1 }, vec![NodeId(1), NodeId(2)]);
     let mut one = node(1, 11);
     let minted = one.on_message(NodeId(2), &node(2, 22).greeting().0).unwrap();
     let members = minted.founders.iter().map(|founder| (founder.node, founder.nonce, founder.cores)).collect();

@@ -25,8 +25,8 @@ pub(crate) enum Purpose {
     EndSession,
     /// Receivers acknowledged images (stage delivery).
     Ack,
-    /// A mark in the log, before questions of receivers are answered (core 0).
-    Mark,
+    /// A read barrier, before queries are answered (core 0).
+    Barrier,
     /// This node asks to be marked as up again.
     Return,
     /// This core lost bytes of images (stage holder).

@@ -46,19 +46,16 @@ impl Distance {
 
     /// Reads the context of a heartbeat, and takes that of an answer: to raft it would be a read.
     pub fn on_message(&mut self, message: &mut RaftMessage, voters: &BTreeSet<NodeId>, now: Now) {
-        match kind_of(message.kind) {
-            Some(MessageType::MsgHeartbeat) => {
-                self.told_ticks = message.context.get(8).map_or(0, |ticks| SLACK_TICKS_MAX.min(*ticks));
-            }
-            Some(MessageType::MsgHeartbeatResponse) => {
-                let context = std::mem::take(&mut message.context);
-                let Some(sent) = context.first_chunk() else { return };
-                let all = self.round_trips_us.entry(message.from).or_default();
-                all.truncate(ROUND_TRIPS_KEPT - 1);
-                all.push_front(now.mono_us.saturating_sub(u64::from_le_bytes(*sent)));
-                self.round_trips_us.retain(|node, _| voters.contains(node));
-            }
-            _ => {}
+        let kind = kind_of(message.kind);
+        if kind == Some(MessageType::MsgHeartbeat) {
+            self.told_ticks = message.context.get(8).map_or(0, |ticks| SLACK_TICKS_MAX.min(*ticks));
+        } else if kind == Some(MessageType::MsgHeartbeatResponse) {
+            let context = std::mem::take(&mut message.context);
+            let Some(sent) = context.first_chunk() else { return };
+            let all = self.round_trips_us.entry(message.from).or_default();
+            all.truncate(ROUND_TRIPS_KEPT - 1);
+            all.push_front(now.mono_us.saturating_sub(u64::from_le_bytes(*sent)));
+            self.round_trips_us.retain(|node, _| voters.contains(node));
         }
     }
 

@@ -7,24 +7,33 @@
 //! Only committed entries are passed on. They are the same on all nodes, so it does not matter who sent them, in which term, or how often.
 //! A child asks anew when its parent changes, and when entries that the leader named do not come.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use proto::ids::{LogIndex, NodeId};
+use proto::ids::{LogIndex, NodeId, Term};
+use proto::limits::RAFT_ENTRIES_MAX;
+use proto::peer::{PeerMessage, RaftEntry, RaftMessage};
+use raft::{GetEntriesContext, INVALID_ID, Raft, RawNode, StateRole, StorageError};
 
+use crate::group::consensus::settings::{APPEND_BYTES_MAX, FRAMING_BYTES};
+use crate::group::consensus::validate::{self, Invalid};
+use crate::group::consensus::{convert, outgoing};
+use crate::group::log::Log;
+use crate::seam::io::Effect;
 use crate::seam::limits::{CHILD_SILENT_TICKS, CHILDREN_KNOWN_MAX, FOLLOW_BEATS, PASSED_BYTES_MAX};
+use crate::seam::mutant::Mutant;
 
 /// A node that gets the log from this one.
 #[derive(Debug)]
-pub(super) struct Child {
-    pub next: u64,         // the next entry to send
-    pub bytes_left: usize, // until it asks again
-    ticks: u32,            // since it asked
+struct Child {
+    next: u64,         // the next entry to send
+    bytes_left: usize, // until it asks again
+    ticks: u32,        // since it asked
 }
 
 /// The nodes that get the log from this one.
 #[derive(Debug, Default)]
 pub(super) struct Children {
-    pub known: BTreeMap<NodeId, Child>,
+    known: BTreeMap<NodeId, Child>,
 }
 
 impl Children {
@@ -38,6 +47,38 @@ impl Children {
             _ => after.0 + 1,
         };
         self.known.insert(node, Child { next, bytes_left: PASSED_BYTES_MAX, ticks: 0 });
+    }
+
+    /// Sends the children what is committed here.
+    pub fn pass_on(&mut self, raw: &mut RawNode<Log>, effects: &mut Vec<Effect>) {
+        let log = &raw.raft.raft_log;
+        let upto = if Mutant::PassUncommitted.is_planted() { log.last_index() } else { log.committed };
+        for (node, child) in &mut self.known {
+            while child.next <= upto && child.bytes_left > 0 {
+                let high = (upto + 1).min(child.next + RAFT_ENTRIES_MAX as u64);
+                // What is not in memory is read meanwhile, and sent in a later turn.
+                match raw.raft.raft_log.slice(child.next, high, Some(APPEND_BYTES_MAX), GetEntriesContext::empty(true))
+                {
+                    Ok(entries) => {
+                        let bytes = entries.iter().map(|entry| bytes_of(&entry.data)).sum();
+                        child.next += entries.len() as u64;
+                        child.bytes_left = child.bytes_left.saturating_sub(bytes);
+                        let entries = entries.into_iter().map(convert::entry_to_wire).collect();
+                        effects.push(outgoing::to_group(*node, PeerMessage::Passed { entries }));
+                    }
+                    Err(raft::Error::Store(StorageError::Compacted)) => {
+                        raw.mut_store().want_snapshot(*node);
+                        child.bytes_left = 0; // Until it asks again, with the snapshot.
+                    }
+                    Err(_) => break,
+                }
+            }
+        }
+    }
+
+    /// Voters get the log from raft.
+    pub fn forget(&mut self, voters: &BTreeSet<NodeId>) {
+        self.known.retain(|node, _| !voters.contains(node));
     }
 
     /// A tick has passed. Nodes that do not ask any more are forgotten.
@@ -88,6 +129,40 @@ impl Following {
             anew
         })
     }
+}
+
+/// Asks the parent for the entries after that one.
+pub(super) fn ask(parent: NodeId, after: LogIndex, anew: bool) -> Effect {
+    outgoing::to_group(parent, PeerMessage::Follow { after, anew })
+}
+
+/// What a record counts towards `PASSED_BYTES_MAX`.
+pub(super) fn bytes_of(record: &[u8]) -> usize {
+    record.len() + FRAMING_BYTES as usize
+}
+
+/// Those of the passed entries that continue the committed log, if any do. After a gap, the leader's next messages show
+/// that something is missing.
+pub(super) fn news(raft: &Raft<Log>, mut entries: Vec<RaftEntry>) -> Option<Vec<RaftEntry>> {
+    entries.retain(|entry| entry.index.0 > raft.raft_log.committed);
+    (entries.first()?.index.0 == raft.raft_log.committed + 1 && raft.state != StateRole::Leader).then_some(entries)
+}
+
+/// Checks the entries from `news`, and appends them as committed.
+pub(super) fn append(raft: &mut Raft<Log>, entries: Vec<RaftEntry>) -> Result<(), Invalid> {
+    let index = raft.raft_log.committed;
+    let log_term = Term(raft.raft_log.term(index).expect("the last committed entry has a term"));
+    let &RaftEntry { term, index: last, .. } = entries.last().expect("news are not empty");
+    let message = RaftMessage { term, log_term, index: LogIndex(index), entries, ..RaftMessage::default() };
+    validate::check_entries(&message, raft.store().payload_bytes_max() as usize)?;
+    validate::check_jump(term, Term(raft.term))?;
+    if term.0 > raft.term {
+        // The term must be durable before its entries are. Its leader has not been heard yet.
+        raft.become_follower(term.0, INVALID_ID);
+    }
+    let entries: Vec<_> = message.entries.into_iter().map(convert::entry_from_wire).collect();
+    raft.raft_log.maybe_append(index, log_term.0, last.0, &entries).expect("the entry before is committed");
+    Ok(())
 }
 
 #[cfg(test)]

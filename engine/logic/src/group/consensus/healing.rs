@@ -22,11 +22,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ids::{LogIndex, NodeId, Term};
 use proto::limits::{NODES_MAX, VOTERS_MAX};
-use proto::peer::RaftMessage;
+use proto::peer::{PeerMessage, RaftMessage};
 use raft::eraftpb::MessageType;
+use raft::{Raft, StateRole};
 
-use crate::group::consensus::convert;
+use crate::group::consensus::durability::Durability;
+use crate::group::consensus::{convert, outgoing, report};
+use crate::group::log::Log;
 use crate::group::log::vote::Healing;
+use crate::seam::io::Effect;
 use crate::seam::limits::POSITION_MAX;
 use crate::seam::mutant::Mutant;
 
@@ -70,8 +74,47 @@ impl Patient {
         Patient { lost, nonce, node, answers: BTreeMap::new(), heard: BTreeSet::new(), leader: None, ticks: 0 }
     }
 
+    /// `leader` relies on an entry that `node` acknowledged and does not have. The disk does not show such a loss: somebody
+    /// may have put an old copy of the log in its place. The node heals as after any other loss.
+    pub fn after_loss(nonce: u64, node: NodeId, leader: NodeId, (counted, last): (LogIndex, LogIndex)) -> Patient {
+        tracing::error!(
+            %node, %leader, counted = counted.0, last = last.0,
+            "the log lacks entries that this node had acknowledged: was it replaced by an old copy? Recovering them from peers; \
+             cannot vote until then"
+        );
+        Patient::new(Healing::Rot, nonce, node)
+    }
+
+    /// A tick has passed. Asks the others, and tells the operator what this node waits for, each when it is time.
+    pub fn ask(&mut self, raft: &Raft<Log>, voters: &BTreeSet<NodeId>, effects: &mut Vec<Effect>) {
+        if let Some(what) = self.report(LogIndex(raft.raft_log.committed), voters) {
+            tracing::info!(node = %self.node, "recovering log entries from peers: {what}");
+        }
+        let Some(nonce) = self.on_tick() else { return };
+        let last = LogIndex(raft.raft_log.last_index());
+        // Voters may all have changed since this node was away, so the leader is asked in any case.
+        for node in self.others(voters, report::leader_of(raft)) {
+            effects.push(outgoing::to_group(node, PeerMessage::HealAsk { nonce, last }));
+        }
+    }
+
+    /// Whether the healing is over: the log has everything again, and the vote file says so.
+    pub fn ends(&self, raft: &Raft<Log>, is_serving: bool, durability: &mut Durability) -> bool {
+        let (log, leader) = (&raft.raft_log, report::leader_of(raft));
+        let is_early = Mutant::HealTooEarly.is_planted() && leader.is_some();
+        if self.is_whole(Term(raft.term), leader, LogIndex(log.committed.min(log.persisted))) || is_serving || is_early
+        {
+            durability.want_whole();
+        }
+        let is_over = durability.healing() == Healing::Whole && durability.vote_durable();
+        if is_over {
+            tracing::info!(node = %self.node, last = log.last_index(), "the log has everything again");
+        }
+        is_over
+    }
+
     /// A tick has passed. Returns the number of the question to send to the others now, if it is time.
-    pub fn on_tick(&mut self) -> Option<u64> {
+    fn on_tick(&mut self) -> Option<u64> {
         let is_due = self.ticks.is_multiple_of(ASK_TICKS);
         self.ticks = self.ticks.wrapping_add(1);
         is_due.then_some(self.nonce)
@@ -79,7 +122,7 @@ impl Patient {
 
     /// What the node waits for, as text for the operator, if it is time for a report. `committed`: the last entry
     /// committed here. `voters`: who votes, by this node's log.
-    pub fn report(&self, committed: LogIndex, voters: &BTreeSet<NodeId>) -> Option<String> {
+    fn report(&self, committed: LogIndex, voters: &BTreeSet<NodeId>) -> Option<String> {
         if self.ticks == 0 || !self.ticks.is_multiple_of(REPORT_TICKS) {
             return None;
         }
@@ -98,7 +141,7 @@ impl Patient {
     }
 
     /// The nodes to ask: all that vote by this node's log or by an answer, those that sent something, and the leader.
-    pub fn others(&self, voters: &BTreeSet<NodeId>, leader: Option<NodeId>) -> Vec<NodeId> {
+    fn others(&self, voters: &BTreeSet<NodeId>, leader: Option<NodeId>) -> Vec<NodeId> {
         let named = self.answers.values().flat_map(|answer| &answer.voters);
         let all: BTreeSet<NodeId> = voters.iter().chain(named).chain(&self.heard).copied().chain(leader).collect();
         all.into_iter().filter(|node| *node != self.node).collect()
@@ -121,7 +164,7 @@ impl Patient {
 
     /// Whether the log is complete again. `committed`: the last entry that the node knows to be committed, in that term
     /// of that leader.
-    pub fn is_whole(&self, term: Term, leader: Option<NodeId>, committed: LogIndex) -> bool {
+    fn is_whole(&self, term: Term, leader: Option<NodeId>, committed: LogIndex) -> bool {
         self.leader.is_some_and(|(from, of, last)| of == term && leader == Some(from) && committed >= last)
     }
 
@@ -154,6 +197,35 @@ impl Patient {
             && own <= extent
             && voters.iter().all(|node| *node == self.node || has_less(node))
     }
+}
+
+/// Term and index of the last entry.
+pub(super) fn extent(raft: &Raft<Log>) -> Extent {
+    (Term(raft.raft_log.last_term()), LogIndex(raft.raft_log.last_index()))
+}
+
+/// Answers a member whose log lost entries, or now begins after a snapshot. A leader sends entries again from `last`, the
+/// end of that log.
+pub(super) fn answer(
+    raft: &mut Raft<Log>,
+    voters: &BTreeSet<NodeId>,
+    from: NodeId,
+    nonce: u64,
+    last: LogIndex,
+) -> PeerMessage {
+    let (node, first, leads) = (NodeId(raft.id), raft.raft_log.first_index(), raft.state == StateRole::Leader);
+    let (last_term, own_last) = extent(raft);
+    if let Some(progress) = raft.mut_prs().get_mut(from.0).filter(|_| leads)
+        && (progress.matched > last.0 || progress.next_idx < first)
+    {
+        let matched = progress.matched;
+        tracing::info!(%node, %from, matched, last = last.0, "sending entries again from the end of its log");
+        progress.matched = if matched > last.0 { 0 } else { matched };
+        progress.become_probe();
+        progress.next_idx = own_last.min(last).0 + 1;
+    }
+    let voters = voters.iter().copied().collect();
+    PeerMessage::HealAnswer { nonce, term: Term(raft.term), last_term, last: own_last, leads, voters }
 }
 
 #[cfg(test)]

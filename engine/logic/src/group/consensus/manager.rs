@@ -24,30 +24,30 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::codec::voters_in;
 use proto::ids::{LogIndex, NodeId, Term};
-use proto::limits::{NODES_MAX, RAFT_ENTRIES_MAX};
+use proto::limits::NODES_MAX;
 use proto::peer::{PeerMessage, RaftEntry, RaftMessage};
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState, Entry, Message, MessageType};
-use raft::{GetEntriesContext, INVALID_ID, ProgressState, RawNode, StateRole, StorageError};
+use raft::{GetEntriesContext, ProgressState, RawNode, StateRole};
 
 use crate::group::consensus::distance::Distance;
 use crate::group::consensus::durability::Durability;
-use crate::group::consensus::following::{Children, Following};
+use crate::group::consensus::following::{self, Children, Following};
 use crate::group::consensus::hand_over::{HandOver, LogRoom};
-use crate::group::consensus::healing::{Extent, HealAnswer, Patient};
+use crate::group::consensus::healing::{self, HealAnswer, Patient};
 use crate::group::consensus::notices::{Audience, Notices};
 use crate::group::consensus::observers::Observers;
 use crate::group::consensus::outlook::{self, Outlook};
 use crate::group::consensus::random::Random;
 use crate::group::consensus::role::{self, Desk, Follower, Request, Role, RoleKind};
 use crate::group::consensus::settings::{
-    APPEND_BYTES_MAX, COMMITTED_ENTRIES_MAX, ManagerConfig, UNCOMMITTED_BYTES_MAX, raft_config,
+    COMMITTED_ENTRIES_MAX, FRAMING_BYTES, ManagerConfig, UNCOMMITTED_BYTES_MAX, raft_config,
 };
 use crate::group::consensus::standing::{Dropped, Standing};
 use crate::group::consensus::succession::Succession;
 use crate::group::consensus::validate::{self, Facts, Invalid};
 use crate::group::consensus::{convert, outgoing, report};
 use crate::group::log::vote::{Healing, Vote};
-use crate::group::log::{FetchId, Log, LogFetch, LogRead, LogStats, SnapshotMark};
+use crate::group::log::{FetchId, Log, LogFetch, LogRead, SnapshotMark};
 use crate::seam::io::{DiskError, Effect, Now, SegmentId, Ticket};
 use crate::seam::limits::{POSITION_MAX, RETURN_LAG_MAX, TICK_US};
 use crate::seam::mutant::Mutant;
@@ -56,8 +56,6 @@ use crate::seam::mutant::Mutant;
 pub const TICKET_SPACE: u64 = 1 << 62;
 /// Ticks until a segment that the disk refused is requested again.
 const PREPARE_AGAIN_TICKS: u32 = 20;
-/// More than the log adds to a record.
-const FRAMING_BYTES: u64 = 128;
 
 /// A committed entry.
 #[derive(Clone, Debug, PartialEq)]
@@ -129,7 +127,6 @@ pub struct RaftManager {
     asked: BTreeMap<Ticket, Asked>, // operations of the disk that have not finished
     ticket_last: u64,
     refused_ticks: u32, // since the disk refused a segment
-    scrub_bytes: u32,   // that may still be read again in this tick
     notices: Notices,
     notices_due: bool, // a tick has passed: they wait no longer
     beat_due: bool,    // observers may have to hear from this leader
@@ -185,7 +182,6 @@ impl RaftManager {
             asked: BTreeMap::new(),
             ticket_last: TICKET_SPACE,
             refused_ticks: 0,
-            scrub_bytes: 0,
             notices: Notices::default(),
             notices_due: false,
             beat_due: false,
@@ -219,7 +215,7 @@ impl RaftManager {
         if !self.takes_part() {
             return;
         }
-        if self.is_full() {
+        if self.log().is_full() {
             self.refused_ticks += 1;
             if self.refused_ticks >= PREPARE_AGAIN_TICKS {
                 self.refused_ticks = 0;
@@ -233,8 +229,7 @@ impl RaftManager {
         self.notices_due = true;
         self.children.on_tick();
         self.beat_due = true;
-        if self.healing.as_ref().is_some_and(|patient| !patient.may_elect(self.extent(), (self.extent(), &self.voters)))
-        {
+        if !self.may_campaign() {
             return; // Ticks only make a follower campaign, which this node must not do.
         }
         self.set_timeout();
@@ -257,9 +252,7 @@ impl RaftManager {
 
     /// Takes this node's turn to follow a leader that died, if it may lead.
     fn succeed(&mut self) {
-        let may_elect =
-            self.healing.as_ref().is_none_or(|patient| patient.may_elect(self.extent(), (self.extent(), &self.voters)));
-        if may_elect && self.takes_part() && self.unfit().is_none() {
+        if self.may_campaign() && self.takes_part() && self.unfit().is_none() {
             self.succession.advance(&mut self.raw, &self.voters, self.distance.told_ticks());
         }
     }
@@ -307,7 +300,7 @@ impl RaftManager {
         // A leader that hands over does not know who is unfit.
         let is_unfit_heir =
             convert::kind_of(message.kind) == Some(MessageType::MsgTimeoutNow) && self.unfit().is_some();
-        let own = self.extent();
+        let own = healing::extent(&self.raw.raft);
         let is_muted = |patient: &mut Patient| !patient.admits(from, &mut message, (own, &self.voters));
         if is_unfit_heir || self.healing.as_mut().is_some_and(is_muted) {
             self.dropped.stale += 1;
@@ -324,7 +317,12 @@ impl RaftManager {
                 if convert::kind_of(message.kind) == Some(MessageType::MsgHeartbeat) =>
             {
                 self.dropped.invalid += 1;
-                return self.note_loss(from, (index, last));
+                if self.healing.is_none() {
+                    self.durability.want_healing(Healing::Rot);
+                    let nonce = self.random.within(1, POSITION_MAX);
+                    self.healing = Some(Patient::after_loss(nonce, self.config.node, from, (index, last)));
+                }
+                return;
             }
             Err(invalid) => {
                 self.dropped.invalid += 1;
@@ -419,7 +417,7 @@ impl RaftManager {
     /// committed entries were taken and applied, until `take_committed` gives none. A leader that has just begun to
     /// serve admits the requests it held: propose what the desk got, and call it once more.
     pub fn turn(&mut self, now: Now, desk: &mut dyn Desk, effects: &mut Vec<Effect>) {
-        if self.raw.store().needs_mending() {
+        if self.log().needs_mending() {
             // The vote file must say that the log lost entries before the log is changed.
             if self.healing.is_none() || self.durability.vote_durable() {
                 self.mend(effects);
@@ -431,7 +429,10 @@ impl RaftManager {
         if self.is_paused {
             return;
         }
-        self.check_healing();
+        let is_serving = self.is_serving();
+        if self.healing.take_if(|patient| patient.ends(&self.raw.raft, is_serving, &mut self.durability)).is_some() {
+            self.note_others();
+        }
         loop {
             self.release(effects);
             let room = self.durability.has_room() && self.committed.len() < COMMITTED_ENTRIES_MAX;
@@ -446,7 +447,7 @@ impl RaftManager {
         // Before the term is durable, nobody may see it.
         if self.beat_due && self.durability.vote_durable() {
             self.beat_due = false;
-            self.beat(effects);
+            self.observers.beat(&self.raw.raft, &self.voters, effects);
         }
         self.ask_disk(effects);
         self.tell_leader(desk);
@@ -462,7 +463,7 @@ impl RaftManager {
             other => other.clone(),
         };
         outgoing::send(self.notices.take(&roots), effects);
-        self.pass_on(effects);
+        self.children.pass_on(&mut self.raw, effects);
     }
 
     /// Committed entries in order, each once. Bounded: `turn` stops at `COMMITTED_ENTRIES_MAX` plus one Ready.
@@ -516,10 +517,19 @@ impl RaftManager {
         }
     }
 
+    /// For which records the log has room.
+    pub fn log_room(&self) -> LogRoom {
+        self.hand_over.room(self.log(), self.voters.len().saturating_sub(1))
+    }
+
+    fn unfit(&self) -> Option<&'static str> {
+        self.hand_over.unfit(self.log())
+    }
+
     /// Whether messages and ticks reach raft. They do not while the log is being repaired or replaced, or too much
     /// waits for the disk. The others continue without this node then.
     fn takes_part(&self) -> bool {
-        self.durability.has_room() && !self.raw.store().needs_mending() && !self.is_paused
+        self.durability.has_room() && !self.log().needs_mending() && !self.is_paused
     }
 
     /// Whether term, vote and the whole log are durable, and raft was told so (`release`).
@@ -538,7 +548,7 @@ impl RaftManager {
             term: Term(raft.term),
             leader: self.leader(),
             last: LogIndex(raft.raft_log.last_index()),
-            entry_bytes_max: self.raw.store().payload_bytes_max() as usize,
+            entry_bytes_max: self.log().payload_bytes_max() as usize,
             settled: self.settled(),
         };
         validate::check(message, from, &facts)
@@ -658,11 +668,8 @@ impl RaftManager {
             let ticket = self.ask(Asked::Fetch(id));
             effects.push(Effect::LogRead { ticket, segment, offset, length });
         }
-        if self.scrub_bytes > 0
-            && let Some(LogRead { segment, offset, length }) = self.raw.mut_store().take_scrub()
-        {
+        if let Some(LogRead { segment, offset, length }) = self.raw.mut_store().take_scrub() {
             let ticket = self.ask(Asked::Scrub);
-            self.scrub_bytes = self.scrub_bytes.saturating_sub(length);
             effects.push(Effect::LogRead { ticket, segment, offset, length });
         }
     }
@@ -683,87 +690,29 @@ impl RaftManager {
 
 /// Healing after a log lost entries, on this node or another. `healing` explains why it is safe.
 impl RaftManager {
-    /// A leader relies on an entry that this node acknowledged and does not have. The disk does not show such a loss:
-    /// somebody may have put an old copy of the log in its place. The node heals as after any other loss.
-    fn note_loss(&mut self, leader: NodeId, (counted, last): (LogIndex, LogIndex)) {
-        if self.healing.is_some() {
-            return;
+    /// A tick has passed. If this node heals, it asks the others from time to time how far their logs go.
+    pub fn heal(&mut self, effects: &mut Vec<Effect>) {
+        if let Some(patient) = self.healing.as_mut().filter(|_| !self.raw.store().needs_mending()) {
+            patient.ask(&self.raw.raft, &self.voters, effects);
         }
-        tracing::error!(
-            node = %self.config.node, %leader, counted = counted.0, last = last.0,
-            "the log lacks entries that this node had acknowledged: was it replaced by an old copy? Recovering them from peers; \
-             cannot vote until then"
-        );
-        self.durability.want_healing(Healing::Rot);
-        let nonce = self.random.within(1, POSITION_MAX);
-        self.healing = Some(Patient::new(Healing::Rot, nonce, self.config.node));
     }
 
-    /// Term and index of the last entry.
-    fn extent(&self) -> Extent {
-        let log = &self.raw.raft.raft_log;
-        (Term(log.last_term()), LogIndex(log.last_index()))
+    fn may_campaign(&self) -> bool {
+        self.healing.as_ref().is_none_or(|patient| {
+            let own = healing::extent(&self.raw.raft);
+            patient.may_elect(own, (own, &self.voters))
+        })
     }
 
-    /// A tick has passed. If this node heals and it is time to ask, returns a nonce, the last entry, and the voters to
-    /// ask.
-    pub fn heal_ask(&mut self) -> Option<(u64, LogIndex, Vec<NodeId>)> {
-        if self.needs_mending() {
-            return None;
-        }
-        let log = &self.raw.raft.raft_log;
-        let leader = self.leader();
-        let patient = self.healing.as_mut()?;
-        if let Some(what) = patient.report(LogIndex(log.committed), &self.voters) {
-            tracing::info!(node = %self.config.node, "recovering log entries from peers: {what}");
-        }
-        let nonce = patient.on_tick()?;
-        // Voters may all have changed since this node was away, so the leader is asked in any case.
-        Some((nonce, LogIndex(log.last_index()), patient.others(&self.voters, leader)))
+    /// A member whose log ends at `last` asks how far this log goes. Returns the answer.
+    pub fn on_heal_ask(&mut self, from: NodeId, nonce: u64, last: LogIndex) -> Option<PeerMessage> {
+        (!self.log().needs_mending()).then(|| healing::answer(&mut self.raw.raft, &self.voters, from, nonce, last))
     }
 
-    /// A member whose log lost entries, or now begins after a snapshot, asks for the state of this node. If this node
-    /// is the leader, it sends entries again from the last one of that member.
-    pub fn on_heal_ask(&mut self, from: NodeId, last: LogIndex) -> Option<(Standing, Term)> {
-        if self.needs_mending() {
-            return None;
-        }
-        let raft = &mut self.raw.raft;
-        let own_last = raft.raft_log.last_index();
-        if raft.state == StateRole::Leader
-            && let first = raft.raft_log.first_index()
-            && let Some(progress) = raft.mut_prs().get_mut(from.0)
-            && (progress.matched > last.0 || progress.next_idx < first)
-        {
-            let (node, matched) = (self.config.node, progress.matched);
-            tracing::info!(%node, %from, matched, last = last.0, "sending entries again from the end of its log");
-            progress.matched = if progress.matched > last.0 { 0 } else { progress.matched };
-            progress.become_probe();
-            progress.next_idx = own_last.min(last.0) + 1;
-        }
-        Some((self.state(), self.extent().0))
-    }
-
-    /// A voter answered `heal_ask`.
+    /// A voter answered `heal`.
     pub fn on_heal_answer(&mut self, from: NodeId, nonce: u64, answer: HealAnswer) {
         if let Some(patient) = &mut self.healing {
             patient.on_answer(from, nonce, answer);
-        }
-    }
-
-    /// Ends the healing once the log has everything again, durably.
-    fn check_healing(&mut self) {
-        let Some(patient) = &self.healing else { return };
-        let raft = &self.raw.raft;
-        let committed = LogIndex(raft.raft_log.committed.min(raft.raft_log.persisted));
-        let is_early = Mutant::HealTooEarly.is_planted() && self.leader().is_some();
-        if patient.is_whole(Term(raft.term), self.leader(), committed) || self.is_serving() || is_early {
-            self.durability.want_whole();
-        }
-        if self.durability.healing() == Healing::Whole && self.durability.vote_durable() {
-            tracing::info!(node = %self.config.node, last = raft.raft_log.last_index(), "the log has everything again");
-            self.healing = None;
-            self.note_others();
         }
     }
 }
@@ -771,7 +720,7 @@ impl RaftManager {
 /// Entries that were deleted from the log: a snapshot covers them.
 ///
 /// raft itself sends no snapshots. It is always told that none is ready yet, and waits. Meanwhile the group offers its
-/// newest snapshot to the lagging node (`group::snapshots`). Once that node has it, its raft starts anew after it, as
+/// newest snapshot to the lagging node (`group::snapshot`). Once that node has it, its raft starts anew after it, as
 /// after a restart, and the leader continues from there. raft's own way (a snapshot as part of a Ready, and of a
 /// follower's progress) has more states, some of which end only if nobody crashes.
 impl RaftManager {
@@ -779,17 +728,6 @@ impl RaftManager {
     pub fn mark_of(&self, index: LogIndex) -> Option<SnapshotMark> {
         let term = self.raw.raft.raft_log.term(index.0).ok().filter(|term| *term > 0)?;
         (index <= self.applied()).then_some(SnapshotMark { index, term: Term(term) })
-    }
-
-    /// Deletes entries up to `index`, which a kept snapshot must cover. Returns the first segment that is still needed,
-    /// if earlier ones can be deleted.
-    pub fn compact(&mut self, index: LogIndex) -> Option<SegmentId> {
-        self.raw.mut_store().compact(index)
-    }
-
-    /// Members that lack entries which the log of this leader no longer has.
-    pub fn take_lagging(&mut self) -> Vec<NodeId> {
-        self.raw.mut_store().take_wanted().into_iter().map(NodeId).collect()
     }
 
     /// Whether a snapshot is newer than everything that is committed here, as far as this node knows.
@@ -816,7 +754,7 @@ impl RaftManager {
     }
 
     fn is_quiet(&self) -> bool {
-        self.asked.is_empty() && self.raw.store().is_quiet()
+        self.asked.is_empty() && self.log().is_quiet()
     }
 
     /// Starts anew after a snapshot of another node, as after a restart. No operation is running, and the snapshot is
@@ -824,46 +762,13 @@ impl RaftManager {
     pub fn begin_after(&mut self, snapshot: SnapshotMark, voters: Vec<NodeId>, observers: Vec<NodeId>) {
         assert!(self.is_quiet(), "{:?}", self.asked);
         assert!(self.lacks(snapshot) && self.knows_term_of(snapshot), "{snapshot:?}");
-        let log = self.raw.store().install(snapshot);
+        let log = self.log().install(snapshot);
         let config = ManagerConfig { voters, observers, ..self.config.clone() };
         let begun = RaftManager::new(config, log, self.durability.vote(), snapshot.index);
         let before = std::mem::replace(self, begun);
         // Tickets and random numbers must never repeat, and old links stay old.
         (self.ticket_last, self.random, self.links) = (before.ticket_last, before.random, before.links);
         self.dropped = before.dropped;
-    }
-}
-
-/// Corruption of the log on disk, and its room. `log::scrub` explains why corruption needs no more than this.
-impl RaftManager {
-    /// Begins to read the log again, from its first entry to its last durable one.
-    pub fn begin_scrub(&mut self) {
-        self.raw.mut_store().begin_scrub();
-    }
-
-    /// Lets the scrub read up to `bytes` bytes in this tick. Returns whether it has not finished yet.
-    pub fn go_on_scrubbing(&mut self, bytes: u32) -> bool {
-        self.scrub_bytes = bytes;
-        self.raw.store().is_scrubbing()
-    }
-
-    /// The entry up to which a snapshot must reach to cover all corruption in the log; `None` if there is none.
-    pub fn rotten_upto(&self) -> Option<LogIndex> {
-        self.raw.store().rot().map(|rot| rot.upto)
-    }
-
-    /// Whether the disk refused the next log segment.
-    pub fn is_full(&self) -> bool {
-        self.raw.store().is_full()
-    }
-
-    /// For which records the log has room.
-    pub fn log_room(&self) -> LogRoom {
-        self.hand_over.room(self.raw.store(), self.voters.len().saturating_sub(1))
-    }
-
-    fn unfit(&self) -> Option<&'static str> {
-        self.hand_over.unfit(self.raw.store())
     }
 }
 
@@ -898,7 +803,7 @@ impl RaftManager {
             let is_own = node == self.config.node;
             self.change(node, if is_own { ConfChangeType::AddLearnerNode } else { ConfChangeType::RemoveNode });
         }
-        self.children.known.retain(|node, _| !voters.contains(node));
+        self.children.forget(&voters);
         self.voters = voters;
         self.note_others();
     }
@@ -951,20 +856,6 @@ impl RaftManager {
 
 /// Members without a vote. See `observers` and `following`.
 impl RaftManager {
-    /// As leader, tells observers so, and whom to follow.
-    fn beat(&mut self, effects: &mut Vec<Effect>) {
-        let raft = &self.raw.raft;
-        if raft.state != StateRole::Leader {
-            return self.observers.rest();
-        }
-        let (term, committed) = (Term(raft.term), LogIndex(raft.raft_log.committed));
-        let due = self.observers.on_tick(self.config.node, &self.voters);
-        effects.extend(
-            due.into_iter()
-                .map(|(node, parent)| outgoing::to_group(node, PeerMessage::Beat { term, committed, parent })),
-        );
-    }
-
     /// The leader of a term says so, and whom to follow.
     pub fn on_beat(
         &mut self,
@@ -976,19 +867,10 @@ impl RaftManager {
         let kind = convert::number_of(MessageType::MsgHeartbeat);
         let heartbeat = RaftMessage { kind, from, to: self.config.node, term, ..RaftMessage::default() };
         self.on_message(now, from, link, heartbeat);
-        let raft = &self.raw.raft;
-        if raft.term != term.0 || self.leader() != Some(from) || parent == self.config.node {
-            return;
-        }
-        let own = LogIndex(raft.raft_log.committed);
-        let asks = self.following.on_beat(parent, committed, own);
-        self.follow(asks, effects);
-    }
-
-    fn follow(&self, asks: Option<bool>, effects: &mut Vec<Effect>) {
-        if let (Some(anew), Some(parent)) = (asks, self.following.parent()) {
-            let after = LogIndex(self.raw.raft.raft_log.committed);
-            effects.push(outgoing::to_group(parent, PeerMessage::Follow { after, anew }));
+        if self.raw.raft.term == term.0 && self.leader() == Some(from) && parent != self.config.node {
+            let own = LogIndex(self.raw.raft.raft_log.committed);
+            effects
+                .extend(self.following.on_beat(parent, committed, own).map(|anew| following::ask(parent, own, anew)));
         }
     }
 
@@ -1004,69 +886,21 @@ impl RaftManager {
         }
     }
 
-    /// Sends the children what is committed here.
-    fn pass_on(&mut self, effects: &mut Vec<Effect>) {
-        let entry_bytes = |entry: &Entry| entry.data.len() + FRAMING_BYTES as usize;
-        let mut lagging = Vec::new();
-        for (node, child) in &mut self.children.known {
-            let log = &self.raw.raft.raft_log;
-            let upto = if Mutant::PassUncommitted.is_planted() { log.last_index() } else { log.committed };
-            while child.next <= upto && child.bytes_left > 0 {
-                let high = (upto + 1).min(child.next + RAFT_ENTRIES_MAX as u64);
-                // What is not in memory is read meanwhile, and sent in a later turn.
-                match log.slice(child.next, high, Some(APPEND_BYTES_MAX), GetEntriesContext::empty(true)) {
-                    Ok(entries) => {
-                        child.next += entries.len() as u64;
-                        child.bytes_left = child.bytes_left.saturating_sub(entries.iter().map(entry_bytes).sum());
-                        let entries = entries.into_iter().map(convert::entry_to_wire).collect();
-                        effects.push(outgoing::to_group(*node, PeerMessage::Passed { entries }));
-                    }
-                    Err(raft::Error::Store(StorageError::Compacted)) => {
-                        lagging.push(*node);
-                        child.bytes_left = 0; // Until it asks again, with the snapshot.
-                    }
-                    Err(_) => break,
-                }
-            }
-        }
-        lagging.into_iter().for_each(|node| self.raw.mut_store().want_snapshot(node));
-    }
-
     /// A parent passes committed entries on.
-    pub fn on_passed(&mut self, from: NodeId, mut entries: Vec<RaftEntry>, effects: &mut Vec<Effect>) {
-        let bytes = entries.iter().map(|entry| entry.data.len() + FRAMING_BYTES as usize).sum();
-        let raft = &self.raw.raft;
-        let index = raft.raft_log.committed;
-        entries.retain(|entry| entry.index.0 > index);
-        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
-        // After a gap, the leader's next messages show that something is missing.
-        if first.index.0 != index + 1 || !self.takes_part() || raft.state == StateRole::Leader {
-            return;
-        }
-        let log_term = Term(raft.raft_log.term(index).expect("the last committed entry has a term"));
-        let (term, last) = (last.term, last.index.0);
-        let message = RaftMessage { term, log_term, index: LogIndex(index), entries, ..RaftMessage::default() };
-        let checked = validate::check_entries(&message, self.raw.store().payload_bytes_max() as usize)
-            .and_then(|()| validate::check_jump(term, Term(raft.term)));
-        if let Err(invalid) = checked {
+    pub fn on_passed(&mut self, from: NodeId, entries: Vec<RaftEntry>, effects: &mut Vec<Effect>) {
+        let bytes = entries.iter().map(|entry| following::bytes_of(&entry.data)).sum();
+        let Some(entries) = following::news(&self.raw.raft, entries).filter(|_| self.takes_part()) else { return };
+        let says_who_votes = entries.iter().any(|entry| voters_in(&entry.data).is_some());
+        if let Err(invalid) = following::append(&mut self.raw.raft, entries) {
             self.dropped.invalid += 1;
-            tracing::warn!(node = %self.config.node, %from, %invalid, "entries refused");
-            return;
+            return tracing::warn!(node = %self.config.node, %from, %invalid, "entries refused");
         }
-        let says_who_votes = message.entries.iter().any(|entry| voters_in(&entry.data).is_some());
-        let entries: Vec<Entry> = message.entries.into_iter().map(convert::entry_from_wire).collect();
-        let raft = &mut self.raw.raft;
-        if term.0 > raft.term {
-            // The term must be durable before its entries are. Its leader has not been heard yet.
-            raft.become_follower(term.0, INVALID_ID);
-        }
-        raft.raft_log.maybe_append(index, log_term.0, last, &entries).expect("the entry before is committed");
         if says_who_votes || self.voters_pending {
             self.read_voters();
         }
         self.observe();
-        let asks = self.following.on_passed(from, bytes);
-        self.follow(asks, effects);
+        let own = LogIndex(self.raw.raft.raft_log.committed);
+        effects.extend(self.following.on_passed(from, bytes).map(|anew| following::ask(from, own, anew)));
     }
 }
 
@@ -1089,33 +923,28 @@ impl RaftManager {
             applied: self.applied(),
             serving: self.is_serving(),
             healing: self.healing.is_some(),
-            rotten: self.rotten_upto().is_some(),
+            rotten: self.log().rot().is_some(),
         }
     }
 
     /// What was found at start, and what the node will do about it.
     pub fn outlook(&self) -> Outlook {
-        outlook::of_log(self.raw.store().judgement(), self.durability.healing())
+        outlook::of_log(self.log().judgement(), self.durability.healing())
     }
 
-    /// Whether the log must be repaired before anything else.
-    pub fn needs_mending(&self) -> bool {
-        self.raw.store().needs_mending()
+    /// The log.
+    pub fn log(&self) -> &Log {
+        self.raw.store()
     }
 
-    /// Figures of the log.
-    pub fn log_stats(&self) -> LogStats {
-        self.raw.store().stats()
-    }
-
-    /// About how many bytes of log come after the entry at `index`.
-    pub fn log_bytes_after(&self, index: LogIndex) -> u64 {
-        self.raw.store().bytes_after(index)
+    /// The log, to scrub it and to delete entries that a snapshot covers. Only raft adds entries.
+    pub(crate) fn log_mut(&mut self) -> &mut Log {
+        self.raw.mut_store()
     }
 
     /// Term and payload of an entry, if it is in memory. For the simulator.
     pub fn entry(&self, index: LogIndex) -> Option<(Term, &[u8])> {
-        let entry = self.raw.store().in_memory(index.0)?;
+        let entry = self.log().in_memory(index.0)?;
         Some((Term(entry.term), &entry.data))
     }
 
@@ -1153,7 +982,7 @@ impl RaftManager {
     }
 
     fn leader(&self) -> Option<NodeId> {
-        (self.raw.raft.leader_id != 0).then_some(NodeId(self.raw.raft.leader_id))
+        report::leader_of(&self.raw.raft)
     }
 }
 

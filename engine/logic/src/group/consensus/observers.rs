@@ -10,8 +10,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::ids::NodeId;
+use proto::ids::{LogIndex, NodeId, Term};
+use proto::peer::PeerMessage;
+use raft::{Raft, StateRole};
 
+use crate::group::consensus::outgoing;
+use crate::group::log::Log;
+use crate::seam::io::Effect;
 use crate::seam::limits::{BEAT_TICKS, BEAT_TICKS_OF_MANY, CHILDREN_MAX, CHILDREN_OF_LEADER, OBSERVER_SILENT_TICKS};
 
 /// What the leader knows of another member. See the top of this file.
@@ -53,14 +58,6 @@ impl Observers {
         self.others.remove(&node);
     }
 
-    /// This node does not lead. If it does again, all others count as up until they are silent.
-    pub fn rest(&mut self) {
-        if self.ticks > 0 {
-            (self.ticks, self.parents, self.order) = (0, BTreeMap::new(), Order::default());
-            self.others.values_mut().for_each(|heard| *heard = Heard::default());
-        }
-    }
-
     /// A node has the log up to `committed`.
     pub fn on_answer(&mut self, node: NodeId, committed: u64) {
         if let Some(heard) = self.others.get_mut(&node) {
@@ -73,8 +70,15 @@ impl Observers {
         self.others.get(&node).map(|heard| heard.committed)
     }
 
-    /// A tick has passed, and `leader` is this node. Returns the observers that hear from it now, with their parents.
-    pub fn on_tick(&mut self, leader: NodeId, voters: &BTreeSet<NodeId>) -> Vec<(NodeId, NodeId)> {
+    /// A tick has passed. As leader, tells the observers whose turn it is who leads, and whom to follow.
+    pub fn beat(&mut self, raft: &Raft<Log>, voters: &BTreeSet<NodeId>, effects: &mut Vec<Effect>) {
+        if raft.state != StateRole::Leader {
+            // If this node leads again, all others count as up until they are silent.
+            if self.ticks > 0 {
+                *self = Observers::new(self.others.keys().copied());
+            }
+            return;
+        }
         self.others.values_mut().for_each(|heard| heard.silent_ticks += 1);
         let is_up = |node: &NodeId| self.others[node].silent_ticks <= OBSERVER_SILENT_TICKS;
         let (up, down): (Vec<NodeId>, Vec<NodeId>) =
@@ -82,14 +86,17 @@ impl Observers {
         let is_feeder = |node: &&NodeId| self.others.contains_key(node) && is_up(node);
         let order = Order { feeders: voters.iter().filter(is_feeder).copied().collect(), up, down };
         if order != self.order {
-            self.parents = order.parents(leader);
+            self.parents = order.parents(NodeId(raft.id));
             self.order = order;
         }
         let is_first = self.ticks == 0;
         self.ticks = self.ticks.wrapping_add(1).max(1);
         let pace = if self.parents.len() > 100 { BEAT_TICKS_OF_MANY } else { BEAT_TICKS };
         let is_due = |node: NodeId| is_first || (node.0 + u64::from(self.ticks)).is_multiple_of(pace);
-        self.parents.iter().map(|(node, parent)| (*node, *parent)).filter(|(node, _)| is_due(*node)).collect()
+        let (term, committed) = (Term(raft.term), LogIndex(raft.raft_log.committed));
+        for (&node, &parent) in self.parents.iter().filter(|(node, _)| is_due(**node)) {
+            effects.push(outgoing::to_group(node, PeerMessage::Beat { term, committed, parent }));
+        }
     }
 
     /// The voter from which a node gets the log, perhaps over others.

@@ -3,7 +3,8 @@
 
 use std::fmt::{self, Write};
 
-use raft::StateRole;
+use proto::ids::NodeId;
+use raft::{Raft, StateRole, Storage};
 use slog::{Drain, KV, Key, Level, Logger, Never, OwnedKVList, Record, Serializer};
 
 use super::role::RoleKind;
@@ -22,6 +23,11 @@ pub fn kind_of(role: StateRole) -> RoleKind {
     }
 }
 
+/// The leader that raft knows.
+pub fn leader_of(raft: &Raft<impl Storage>) -> Option<NodeId> {
+    (raft.leader_id != 0).then_some(NodeId(raft.leader_id))
+}
+
 struct ToTracing;
 
 impl Drain for ToTracing {
@@ -30,16 +36,10 @@ impl Drain for ToTracing {
 
     fn log(&self, record: &Record<'_>, values: &OwnedKVList) -> Result<(), Never> {
         match record.level() {
-            Level::Critical | Level::Error if tracing::enabled!(tracing::Level::ERROR) => {
-                tracing::error!("raft: {}", line(record, values));
-            }
-            Level::Warning if tracing::enabled!(tracing::Level::WARN) => {
-                tracing::warn!("raft: {}", line(record, values));
-            }
-            Level::Info if tracing::enabled!(tracing::Level::DEBUG) => {
-                tracing::debug!("raft: {}", line(record, values));
-            }
-            _ => {}
+            Level::Critical | Level::Error => tracing::error!("raft: {}", line(record, values)),
+            Level::Warning => tracing::warn!("raft: {}", line(record, values)),
+            Level::Info => tracing::debug!("raft: {}", line(record, values)),
+            Level::Debug | Level::Trace => {}
         }
         Ok(())
     }

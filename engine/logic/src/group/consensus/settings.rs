@@ -23,6 +23,8 @@ pub const APPENDS_INFLIGHT_MAX: usize = 128;
 pub const UNCOMMITTED_BYTES_MAX: u64 = 16 << 20;
 /// Bytes of committed entries in one `Ready`: about 1,300 small records, a millisecond of applying.
 pub const COMMITTED_BYTES_MAX: u64 = 256 << 10;
+/// More than the log adds to a record.
+pub const FRAMING_BYTES: u64 = 128;
 /// Committed entries that wait to be taken. At this limit, no new `Ready` is requested until they are taken.
 pub const COMMITTED_ENTRIES_MAX: usize = 4096;
 /// Readies that wait for the disk. At this limit, messages of peers are dropped: such a slow disk acknowledges nothing

@@ -18,9 +18,10 @@ use proto::record::RecordBody;
 use proto::ring::Member;
 use proto::versions::Version;
 
-use crate::group::consensus::{Desk, LogRoom, ProposeError, Request};
+use crate::group::consensus::{Desk, LogRoom, ProposeError, Request, group_address};
 use crate::group::leader::full_there::FullThere;
 use crate::group::leader::undecided::{Asker, Undecided, answer_to};
+use crate::group::membership::revoking::revoked_by;
 use crate::group::state::{Outcome, State, text_of_unknown};
 use crate::seam::io::{Effect, Now};
 use crate::seam::limits::{PENDING_MAX, PENDING_RESERVED, REQUEST_RETRY_US, RETURN_LAG_MAX, RING_PATIENCE_US};
@@ -66,14 +67,12 @@ pub(crate) struct LeaderDesk<'a> {
 impl Desk for LeaderDesk<'_> {
     fn forward(&mut self, to: NodeId, request: Request) {
         let Request { origin, request, hops, body } = request;
-        let to = Address { node: to, core: proto::ids::CoreId(0) };
         let message = PeerMessage::Request { origin, request, hops, body };
-        self.out.push(Effect::Send { to, lane: Lane::Control, message, body: None });
+        self.out.push(Effect::Send { to: group_address(to), lane: Lane::Control, message, body: None });
     }
 
     fn refuse(&mut self, request: Request, refusal: Refusal, text: &str) {
-        let body = LeaderAnswer::Refused { refusal, text: text.to_owned() };
-        answer(self.out, (request.origin, request.request), body);
+        refuse(self.out, (request.origin, request.request), refusal, text);
     }
 
     fn admit(&mut self, request: Request) {
@@ -539,11 +538,6 @@ impl Admission {
         }
     }
 
-    /// This node no longer leads.
-    pub fn clear(&mut self) {
-        *self = Admission::default();
-    }
-
     /// Adds the figures of the leader.
     pub fn load(&self, load: Load) -> Load {
         Load { pending: (self.pending.len() + self.due.len()) as u64, undecided: self.undecided.count() as u64, ..load }
@@ -602,15 +596,6 @@ fn answer(out: &mut Vec<Effect>, (to, request): (Address, RequestId), body: Lead
 
 fn refuse(out: &mut Vec<Effect>, asker: (Address, RequestId), refusal: Refusal, text: &str) {
     answer(out, asker, LeaderAnswer::Refused { refusal, text: text.to_owned() });
-}
-
-/// The key that a record revokes or forgets.
-pub(crate) fn revoked_by(record: &RecordBody) -> Option<KeyId> {
-    match record {
-        RecordBody::Grant(grant) if grant.is_revoked() => Some(grant.key),
-        RecordBody::Revoke { key } => Some(*key),
-        _ => None,
-    }
 }
 
 /// The image that a record decides.

@@ -16,7 +16,7 @@ use crate::seam::limits::{COPY_AVOID_US, COPY_BYTES_PER_SECOND, COPY_LOOK_US, CO
 
 /// See the top of this file.
 #[derive(Debug, Default)]
-pub(crate) struct Copying {
+pub(super) struct Copying {
     from: Option<LogIndex>,         // where the search continues; `None` while no image lacks a copy
     look_us: u64,                   // when to look again whether any does
     paid_us: u64,                   // the copies ordered so far may take until then

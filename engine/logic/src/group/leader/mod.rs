@@ -1,7 +1,307 @@
-//! What a node does while it leads.
+//! The leader's duties: it turns requests into records, marks silent nodes as down, admits and removes members, chooses the
+//! voters, orders copies, ends idle sessions, and enables versions.
+//!
+//! Everything here is only in memory. A new leader finds its work in the replicated state.
 
 pub mod admission;
-pub mod copying;
+mod copying;
 mod full_there;
 mod undecided;
-pub mod voting;
+mod voting;
+
+use proto::codec::encode_record;
+use proto::ids::{Address, Incarnation, LogIndex, NodeId};
+use proto::limits::NODES_MAX;
+use proto::members::Leaving;
+use proto::peer::{self, PeerMessage};
+use proto::record::{Record, RecordBody};
+use proto::ring::Member;
+
+use self::admission::Admission;
+use self::copying::Copying;
+use self::voting::Step;
+use crate::group::consensus::{RaftManager, Standing};
+use crate::group::membership::gate::{Gate, text_of_outdated};
+use crate::group::membership::heard::Heard;
+use crate::group::membership::identity::Membership;
+use crate::group::state::{Outcome, State};
+use crate::seam::context::Context;
+use crate::seam::io::{Effect, Now};
+use crate::seam::limits::{DOWN_US, ENABLE_AFTER_REMOVAL_US, FORMER_LOOKS_MAX, MEMBERS_LOOK_US, PARTING_US};
+use crate::seam::mutant::Mutant;
+use crate::seam::start::ShardConfig;
+
+/// See the top of this file. Every member has them, since it may lead at any time.
+#[derive(Default)]
+pub(super) struct Duties {
+    pub admission: Admission,
+    leading: Option<Leading>,    // as of the last turn
+    parting: Vec<(NodeId, u64)>, // nodes that were removed, and until when they still get the log
+}
+
+/// What a node keeps while it leads and serves.
+#[derive(Default)]
+struct Leading {
+    since_us: u64,
+    since_ms: u64,    // the same moment in log time
+    is_founded: bool, // a genesis was proposed
+    // Where the search for superfluous holders continues, and whether it has found any since it began at record 0.
+    former_from: Option<LogIndex>,
+    found_former: bool,
+    copying: Copying,
+    members_look_us: u64, // when to look again at who votes and who leaves
+}
+
+impl Duties {
+    /// A turn ends. Notes whether this node leads and serves.
+    pub fn note_leading(&mut self, state: &State, is_serving: bool, now: Now) {
+        if is_serving && self.leading.is_none() {
+            let (since_us, since_ms) = (now.mono_us, self.log_time_ms(state, now));
+            self.leading = Some(Leading { since_us, since_ms, former_from: Some(LogIndex(0)), ..Leading::default() });
+        } else if !is_serving && self.leading.take().is_some() && !Mutant::AnswerByIndex.is_planted() {
+            self.admission = Admission::default();
+        }
+    }
+
+    /// The log has no record yet, and this node serves: proposes the first one, once.
+    pub fn found(&mut self, membership: &Membership, config: &ShardConfig) {
+        if let Some(leading) = self.leading.as_mut().filter(|leading| !leading.is_founded) {
+            leading.is_founded = true;
+            self.admission.propose(None, genesis(membership, config));
+        }
+    }
+
+    /// Passes the records of this turn to raft. Returns them only for `Mutant::DeliverBeforeReady`.
+    pub fn propose(&mut self, cx: &mut Context<'_>, state: &State, manager: &mut RaftManager) -> Vec<Record> {
+        let (time_ms, wall_ms) = (self.log_time_ms(state, cx.now), cx.now.wall_ms);
+        let (room, enabled, mut shown) = (manager.log_room(), state.enabled(), Vec::new());
+        self.admission.turn(cx.out, room, |bodies| {
+            for body in bodies.iter().filter(|body| !matches!(body, RecordBody::Enable { .. })) {
+                assert!(body.needs() <= enabled, "{body:?} is proposed while version {enabled} is enabled");
+            }
+            let records = bodies.into_iter().map(|body| Record::at(time_ms, wall_ms, body));
+            if Mutant::DeliverBeforeReady.is_planted() {
+                shown.extend(records.clone());
+            }
+            let batch = records.map(|record| encode_record(&record)).collect();
+            manager.propose(batch, room).map(|proposed| (proposed.term, proposed.first))
+        });
+        shown
+    }
+
+    /// A record was applied.
+    pub fn on_record(&mut self, cx: &mut Context<'_>, state: &State, record: &RecordBody, outcome: &Outcome) {
+        self.admission.on_image(cx.out, state, record, outcome);
+        if let Outcome::Removed(node) = *outcome
+            && node != cx.me.node
+        {
+            self.parting.push((node, cx.now.mono_us + PARTING_US));
+        }
+        let Some(leading) = &mut self.leading else { return };
+        if let RecordBody::Lost(lost) = record
+            && state.is_living(&lost.holder)
+        {
+            leading.copying.avoid(lost.holder.address.node, cx.now);
+        }
+        if *outcome == Outcome::RingChanged {
+            leading.former_from = Some(LogIndex(0));
+        }
+    }
+
+    /// Time passes.
+    pub fn on_tick(
+        &mut self,
+        cx: &Context<'_>,
+        (state, manager): (&State, &mut RaftManager),
+        gate: &Gate,
+        heard: &Heard,
+    ) {
+        let (now, log_time_ms) = (cx.now, self.log_time_ms(state, cx.now));
+        if let Some(leading) = self.leading.as_mut().filter(|_| manager.is_serving()) {
+            let admission = &mut self.admission;
+            for member in state.ring().members().iter().filter(|member| member.up && member.node != cx.me.node) {
+                if now.mono_us > leading.silent_after_us(heard, member.node) + manager.slack_us(member.node) {
+                    admission.mark_down(state, member.node, now);
+                }
+            }
+            admission.look_after(state, now);
+            leading.release_holders(state, admission);
+            leading.look_at_members(cx, (state, manager), admission, log_time_ms);
+            let has_parted =
+                |&(_, until_us): &(NodeId, u64)| until_us + ENABLE_AFTER_REMOVAL_US <= now.mono_us + PARTING_US;
+            if let Some(version) = gate.openable(state).filter(|_| self.parting.iter().all(has_parted)) {
+                admission.enable(version);
+            }
+            leading.copying.on_tick(state, admission, now, log_time_ms);
+        } else {
+            manager.retire(false);
+        }
+        for (node, _) in self.parting.extract_if(.., |(_, until_us)| now.mono_us >= *until_us) {
+            if state.is_removed(node) {
+                manager.remove_member(node);
+            }
+        }
+    }
+
+    /// Ends sessions that were idle for too long. This node must serve.
+    pub fn expire(&mut self, state: &State, now: Now, idle_ms: u64) {
+        let idle_since_ms = self.log_time_ms(state, now).saturating_sub(idle_ms);
+        if state.oldest_use_ms().is_some_and(|used_ms| used_ms < idle_since_ms) {
+            self.admission.propose(None, RecordBody::ExpireSessions { idle_since_ms });
+        }
+    }
+
+    /// Admits a node, for the first time or again (`peer::Bootstrap::Rejoin`), or says why not yet.
+    pub fn on_rejoin(
+        &mut self,
+        cx: &mut Context<'_>,
+        (state, standing): (&State, Standing),
+        (membership, heard): (&Membership, &Heard),
+        from: Address,
+        question: peer::Bootstrap,
+    ) {
+        let peer::Bootstrap::Rejoin { node, nonce, replaces, cores, client_address, peer_address, joins, span } =
+            question
+        else {
+            return;
+        };
+        let Some(leading) = self.leading.as_ref().filter(|_| standing.serving) else { return };
+        let member = state.ring().member(node);
+        if node != from.node || node == cx.me.node {
+            return;
+        }
+        let known = state.life_of(node);
+        let next = Incarnation(known.0 + 1);
+        if member.is_none_or(|member| !member.up && !joins) {
+            // For the answer.
+            cx.out.push(Effect::PeerAddress { node, address: peer_address.clone() });
+        }
+        let enabled = state.enabled();
+        let deferred = |text| PeerMessage::Bootstrap(peer::Bootstrap::Deferred { incarnation: known, text, enabled });
+        if span.floor < enabled && !Mutant::AdmitOlder.is_planted() {
+            // A node that is new enough raises its floor, and asks again.
+            let text = if span.runs < enabled { text_of_outdated(span.runs, enabled) } else { String::new() };
+            return cx.send(from, deferred(text));
+        }
+        let is_early = Mutant::RejoinBeforeCommit.is_planted();
+        if state.rejoined_with(node) == Some(nonce) || is_early {
+            let (cluster, members, term) = (membership.cluster, membership.founders(), standing.term);
+            let incarnation = if is_early { next } else { known };
+            let admitted = peer::Bootstrap::Admitted { cluster, members, incarnation, nonce, term };
+            return cx.send(from, PeerMessage::Bootstrap(admitted));
+        }
+        let silent_us = leading.silent_after_us(heard, node);
+        let text = match member {
+            None if !joins => format!("the cluster has no node {node}: start it with --join, and not with --rejoin"),
+            Some(_) if joins => format!(
+                "the cluster already has a node {}: start the new one with another --id. If node {0} lost its data directory for \
+                 good, start it with --rejoin",
+                node.0
+            ),
+            None if state.ring().members().len() >= NODES_MAX => {
+                format!("the cluster has {NODES_MAX} nodes, and cannot have more")
+            }
+            Some(member) if member.up || cx.now.mono_us <= silent_us => {
+                tracing::debug!(%node, "a node asks to rejoin, but ran a moment ago");
+                format!(
+                    "node {node} ran a moment ago. If it does not end, another process has its id: stop that one first"
+                )
+            }
+            _ => {
+                if replaces == known && !self.admission.is_enabling() && self.admission.may_change_ring(node, cx.now) {
+                    tracing::info!(%node, life = %next, "admitting a node with a new data directory");
+                    self.admission.begin_life(node, next);
+                    let (incarnation, up, rejoin) = (next, false, Some(nonce));
+                    let change =
+                        RecordBody::RingChange { node, incarnation, cores, up, client_address, peer_address, rejoin };
+                    self.admission.propose(None, change);
+                }
+                String::new()
+            }
+        };
+        cx.send(from, deferred(text));
+    }
+
+    /// The oldest incarnation of a node whose messages count: by the state, and by what this node proposed.
+    pub fn incarnation_min(&self, state: &State, node: NodeId) -> Incarnation {
+        // A node that was removed still has to learn it from the log.
+        let is_over = state.is_removed(node) && self.parting.iter().all(|(parting, _)| *parting != node);
+        Incarnation(state.life_of(node).0 + u32::from(is_over)).max(self.admission.life_of(node))
+    }
+
+    /// Log time, which only leaders advance: by their monotonic clocks, so that no wrong clock ends or keeps sessions.
+    fn log_time_ms(&self, state: &State, now: Now) -> u64 {
+        let log_time_ms = state.log_time_ms();
+        match &self.leading {
+            _ if log_time_ms == 0 => now.wall_ms, // It begins with the cluster.
+            Some(leading) => log_time_ms.max(leading.since_ms + (now.mono_us - leading.since_us) / 1000),
+            None => log_time_ms,
+        }
+    }
+}
+
+impl Leading {
+    /// The time after which a nearby node counts as down, unless it is heard again.
+    fn silent_after_us(&self, heard: &Heard, node: NodeId) -> u64 {
+        heard.silent_since_us(node).max(self.since_us) + DOWN_US
+    }
+
+    /// Removes holders from records that do not need them: their incarnations are over, or their nodes leave.
+    fn release_holders(&mut self, state: &State, admission: &mut Admission) {
+        let Some(from) = self.former_from else { return };
+        let (record, next) = state.superfluous(from, FORMER_LOOKS_MAX);
+        self.found_former |= record.is_some();
+        // A `Lost` record makes at most one image damaged, so the search is repeated until it finds nothing.
+        self.former_from = next.or_else(|| std::mem::take(&mut self.found_former).then_some(LogIndex(0)));
+        record.into_iter().for_each(|record| admission.propose(None, record));
+    }
+
+    /// Takes the next step towards the right voters, and removes members from which nothing is needed any more.
+    fn look_at_members(
+        &mut self,
+        cx: &Context<'_>,
+        (state, manager): (&State, &mut RaftManager),
+        admission: &mut Admission,
+        log_time_ms: u64,
+    ) {
+        if cx.now.mono_us < self.members_look_us {
+            return;
+        }
+        self.members_look_us = cx.now.mono_us + MEMBERS_LOOK_US;
+        let leaving = || state.ring().members().iter().filter(|member| member.leaving != Leaving::No);
+        if leaving().next().is_some() {
+            self.former_from.get_or_insert(LogIndex(0));
+        }
+        // Nothing else may be proposed about who votes or belongs to the cluster until all this is applied.
+        if manager.is_changing_voters() {
+            return;
+        }
+        let is_in_step = |node| manager.is_in_step(node);
+        let (node, voters) = (cx.me.node, manager.voters());
+        let step = voting::Leader { node, state, voters, log_time_ms, is_in_step: &is_in_step }.next();
+        let is_free = |member: &Member| member.node != node && !voters.contains(&member.node) && state.is_free(member);
+        if let Step::Vote(nodes) = &step {
+            admission.propose(None, RecordBody::Voters { nodes: nodes.iter().copied().collect() });
+        } else if let Some(free) = leaving().find(|member| is_free(member)) {
+            admission.propose(None, RecordBody::Removed { node: free.node, incarnation: free.incarnation });
+        }
+        manager.retire(step == Step::Retire);
+    }
+}
+
+fn genesis(membership: &Membership, config: &ShardConfig) -> RecordBody {
+    let address_of = |node: NodeId| config.members.iter().find(|member| member.node == node);
+    let members: Vec<Member> = membership
+        .members
+        .iter()
+        .map(|member| Member {
+            cores: member.cores,
+            voter: membership.voters.contains(&member.node),
+            client_address: address_of(member.node).map(|found| found.client_address.clone()).unwrap_or_default(),
+            peer_address: address_of(member.node).map(|found| found.peer_address.clone()).unwrap_or_default(),
+            ..Member::new(member.node)
+        })
+        .collect();
+    let (cluster, copies) = (membership.cluster, config.copies);
+    RecordBody::Genesis { cluster, members, copies, image_bytes_max: config.image_bytes_max }
+}

@@ -15,7 +15,7 @@ use crate::seam::limits::VOTER_AWAY_MS;
 
 /// The next step towards the right voters.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(super) enum Step {
     /// They are right, or nothing can be done now.
     Nothing,
     /// From now on these nodes vote.
@@ -25,7 +25,7 @@ pub(crate) enum Step {
 }
 
 /// What the leader knows.
-pub(crate) struct Leader<'a> {
+pub(super) struct Leader<'a> {
     pub node: NodeId,
     pub state: &'a State,
     pub voters: &'a BTreeSet<NodeId>,

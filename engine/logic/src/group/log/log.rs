@@ -363,6 +363,11 @@ impl Log {
         self.scrub.begin(&self.segments);
     }
 
+    /// Lets the scrub read about `bytes` more bytes, until the next call.
+    pub fn limit_scrub(&mut self, bytes: u32) {
+        self.scrub.budget = bytes;
+    }
+
     /// Whether a scrub is under way.
     pub fn is_scrubbing(&self) -> bool {
         self.scrub.is_running()

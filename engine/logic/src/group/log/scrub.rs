@@ -79,6 +79,8 @@ pub(super) struct Scrub {
     // Size of the entry at `at`, if it is known.
     entry_bytes: u32,
     under_way: Option<LogRead>,
+    // Bytes that may still be read; the last read may exceed them.
+    pub budget: u32,
     rot: Option<Rot>,
     // Replaced entries up to this index are still in the segments.
     replaced_upto: u64,
@@ -99,7 +101,7 @@ impl Scrub {
     pub fn begin(&mut self, segments: &Segments) {
         self.at = segments.first_position().map(begin_of);
         self.end = segments.durable_end();
-        (self.round, self.entry_bytes) = (0, 0);
+        (self.round, self.entry_bytes, self.budget) = (0, 0, u32::MAX);
     }
 
     /// Whether a pass is under way.
@@ -112,14 +114,15 @@ impl Scrub {
         self.rot
     }
 
-    /// The next part to read. `None` while another part is being read, and at the end of a pass.
+    /// The next part to read. `None` while another part is being read, without budget, and at the end of a pass.
     pub fn take(&mut self, segments: &Segments) -> Option<LogRead> {
-        if self.under_way.is_some() {
+        if self.under_way.is_some() || self.budget == 0 {
             return None;
         }
         let read = self.at.and_then(|at| self.next_read(segments, at));
-        if read.is_none() {
-            self.at = None;
+        match read {
+            Some(read) => self.budget = self.budget.saturating_sub(read.length),
+            None => self.at = None,
         }
         self.under_way = read;
         read

@@ -11,24 +11,14 @@
 
 use std::collections::BTreeMap;
 
-use proto::ids::{ClusterId, NodeId};
+use proto::ids::{ClusterId, Incarnation, NodeId};
 use proto::peer;
 
+use crate::group::membership::identity::{MemberIdentity, Membership};
 use crate::seam::mutant::Mutant;
 
 /// Seed of the hash that mints the cluster's identity.
 const MINT_SEED: u64 = 0x4845_4c49_4f4d_494e; // "HELIOMIN"
-
-/// An initial member that announced itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Founder {
-    /// Which node.
-    pub node: NodeId,
-    /// Nonce of its data directory.
-    pub nonce: u128,
-    /// Number of its cores.
-    pub cores: u16,
-}
 
 /// The result: the cluster exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,16 +26,16 @@ pub struct Minted {
     /// Its identity.
     pub cluster: ClusterId,
     /// Its initial members, by node id.
-    pub founders: Vec<Founder>,
+    pub founders: Vec<MemberIdentity>,
 }
 
 /// An empty node's view of the bootstrap.
 #[derive(Debug)]
 pub struct Bootstrap {
-    me: Founder,
+    me: MemberIdentity,
     members: Vec<NodeId>,
     members_hash: u64,
-    heard: BTreeMap<NodeId, Founder>,
+    heard: BTreeMap<NodeId, MemberIdentity>,
     warned: bool,
     is_stranger: bool,
 }
@@ -53,7 +43,7 @@ pub struct Bootstrap {
 impl Bootstrap {
     /// Begins with an empty node that has a durable nonce, and with the configured initial members, including this
     /// node.
-    pub fn new(me: Founder, mut members: Vec<NodeId>) -> Bootstrap {
+    pub fn new(me: MemberIdentity, mut members: Vec<NodeId>) -> Bootstrap {
         members.sort_unstable();
         members.dedup();
         assert!(members.contains(&me.node), "the configuration was checked");
@@ -70,7 +60,7 @@ impl Bootstrap {
 
     /// The greeting, and the initial members to send it to.
     pub fn greeting(&self) -> (peer::Bootstrap, Vec<NodeId>) {
-        let Founder { node, nonce, cores } = self.me;
+        let MemberIdentity { node, nonce, cores } = self.me;
         let others = self.members.iter().copied().filter(|&other| other != node).collect();
         (peer::Bootstrap::Empty { node, nonce, members: self.members_hash, cores }, others)
     }
@@ -85,18 +75,16 @@ impl Bootstrap {
                     }
                     return None;
                 }
-                self.heard.insert(*node, Founder { node: *node, nonce: *nonce, cores: *cores });
+                self.heard.insert(*node, MemberIdentity { node: *node, nonce: *nonce, cores: *cores });
                 self.mint()
             }
             peer::Bootstrap::Minted { cluster, members } => {
-                let founders: Vec<Founder> =
-                    members.iter().map(|&(node, nonce, cores)| Founder { node, nonce, cores }).collect();
-                let is_true = mint(&founders) == *cluster;
-                let was_member = founders.iter().any(|founder| founder.node == self.me.node);
-                if is_true && (founders.contains(&self.me) || was_member && Mutant::EmptiedRejoins.is_planted()) {
-                    return Some(Minted { cluster: *cluster, founders });
+                let minted = Minted::checked(*cluster, members)?;
+                let was_member = minted.founders.iter().any(|founder| founder.node == self.me.node);
+                if minted.founders.contains(&self.me) || was_member && Mutant::EmptiedRejoins.is_planted() {
+                    return Some(minted);
                 }
-                self.is_stranger |= is_true;
+                self.is_stranger = true;
                 None
             }
             // Only nodes that belong to a cluster, or once did, send these.
@@ -116,14 +104,24 @@ impl Bootstrap {
         if self.heard.len() < self.members.len() {
             return None;
         }
-        let founders: Vec<Founder> = self.heard.values().copied().collect();
+        let founders: Vec<MemberIdentity> = self.heard.values().copied().collect();
         Some(Minted { cluster: mint(&founders), founders })
     }
 }
 
-/// The identity of a cluster that was minted by these founders.
-pub fn cluster_of(minted: &Minted) -> ClusterId {
-    mint(&minted.founders)
+impl Minted {
+    /// What another node says about the cluster; `None` if the cluster is not minted from these members.
+    pub fn checked(cluster: ClusterId, members: &[(NodeId, u128, u16)]) -> Option<Minted> {
+        let founders: Vec<_> =
+            members.iter().map(|&(node, nonce, cores)| MemberIdentity { node, nonce, cores }).collect();
+        (mint(&founders) == cluster).then_some(Minted { cluster, founders })
+    }
+
+    /// What a member of this cluster stores about it.
+    pub fn membership(self, incarnation: Incarnation) -> Membership {
+        let voters = voters_of(&self.founders.iter().map(|founder| founder.node).collect::<Vec<_>>());
+        Membership { cluster: self.cluster, incarnation, members: self.founders, voters }
+    }
 }
 
 /// The nodes that vote: the first 7, 5, 3 or 1 of the initial members by node id, so that their number is odd.
@@ -140,7 +138,7 @@ pub fn voters_of(members: &[NodeId]) -> Vec<NodeId> {
     members
 }
 
-fn mint(founders: &[Founder]) -> ClusterId {
+fn mint(founders: &[MemberIdentity]) -> ClusterId {
     let mut sorted = founders.to_vec();
     sorted.sort_by_key(|founder| founder.node);
     let mut bytes = Vec::with_capacity(sorted.len() * 24);
@@ -159,13 +157,13 @@ fn hash_of_members(members: &[NodeId]) -> u64 {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::{Bootstrap, Founder, voters_of};
+    use super::{Bootstrap, MemberIdentity, voters_of};
     use proto::ids::NodeId;
     use proto::peer;
 
     fn node(id: u64, nonce: u128) -> Bootstrap {
         let members = [1, 2, 3].map(NodeId).to_vec();
-        Bootstrap::new(Founder { node: NodeId(id), nonce, cores: 2 }, members)
+        Bootstrap::new(MemberIdentity { node: NodeId(id), nonce, cores: 2 }, members)
     }
 
     #[test]
@@ -199,7 +197,7 @@ mod tests {
     fn node_with_other_initial_members_is_not_counted() {
         let mut one = node(1, 11);
         let members = [1, 2].map(NodeId).to_vec();
-        let stranger = Bootstrap::new(Founder { node: NodeId(2), nonce: 22, cores: 2 }, members);
+        let stranger = Bootstrap::new(MemberIdentity { node: NodeId(2), nonce: 22, cores: 2 }, members);
         one.on_message(NodeId(2), &stranger.greeting().0);
         assert_eq!(one.on_message(NodeId(3), &node(3, 33).greeting().0), None);
     }

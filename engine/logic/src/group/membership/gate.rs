@@ -98,10 +98,11 @@ impl Gate {
         }
         let (mut older, mut down) = (Vec::new(), Vec::new());
         for member in state.ring().members() {
-            match state.span_of(member) {
-                span if span.runs < needs => older.push(member.node),
-                span if span.floor < needs && !member.up => down.push(member.node),
-                _ => {}
+            let span = state.span_of(member);
+            if span.runs < needs {
+                older.push(member.node);
+            } else if span.floor < needs && !member.up {
+                down.push(member.node);
             }
         }
         let steps = [("upgrade", older), ("start", down)].into_iter().filter(|(_, nodes)| !nodes.is_empty());

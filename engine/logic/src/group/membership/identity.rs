@@ -74,6 +74,13 @@ pub struct Membership {
     pub voters: Vec<NodeId>,
 }
 
+impl Membership {
+    /// The initial members, as messages name them.
+    pub fn founders(&self) -> Vec<(NodeId, u128, u16)> {
+        self.members.iter().map(|member| (member.node, member.nonce, member.cores)).collect()
+    }
+}
+
 /// An initial member as it announced itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemberIdentity {

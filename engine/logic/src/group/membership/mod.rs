@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: how it forms, and what a node stores about it.
+//! Who belongs to the cluster: how it forms, how nodes join, who is heard, and which versions and keys count.
 
 pub mod bootstrap;
 pub(crate) mod gate;

@@ -14,15 +14,15 @@
 use std::collections::BTreeMap;
 
 use proto::codec::decode_record;
-use proto::ids::{ClusterId, Incarnation, LogIndex, NodeId, Term};
+use proto::ids::{Incarnation, LogIndex, NodeId};
 use proto::peer::{self, PeerMessage};
 use proto::record::{Record, RecordBody};
 use proto::versions::Span;
 
 use crate::group::consensus::group_address;
 use crate::group::log::vote::{Healing, Vote};
-use crate::group::membership::bootstrap::{Founder, Minted, cluster_of, voters_of};
-use crate::group::membership::identity::{MemberIdentity, Membership};
+use crate::group::membership::bootstrap::Minted;
+use crate::group::membership::identity::Membership;
 use crate::seam::context::Context;
 use crate::seam::limits::POSITION_START_MAX;
 use crate::seam::mutant::Mutant;
@@ -81,35 +81,19 @@ impl Rejoining {
                 None
             }
             peer::Bootstrap::Admitted { cluster, members, incarnation, nonce, term } => {
-                let founders = members.iter().map(|&(node, nonce, cores)| Founder { node, nonce, cores }).collect();
-                let is_true = cluster_of(&Minted { cluster, founders }) == cluster;
                 let is_sane = nonce == self.nonce && term.0 > 0 && term.0 <= POSITION_START_MAX;
-                if !is_true || !is_sane {
-                    return None;
-                }
+                let minted = Minted::checked(cluster, &members).filter(|_| is_sane)?;
                 tracing::info!(%cluster, %incarnation, "joined the cluster; recovering the log from peers");
-                Some(self.begin(cx, from, (cluster, incarnation, term), &members))
+                // The node counts as having voted for the leader that admitted it, in that leader's term. It cannot vote
+                // again until it has everything that this leader had.
+                let healing = if Mutant::RejoinVotes.is_planted() { Healing::Whole } else { Healing::Rot };
+                let (counter, node) = (self.counter + 1, cx.me.node);
+                let vote = Vote { counter, term, voted: from, cluster, node, healing, others_vote: true };
+                Some((minted.membership(incarnation), vote))
             }
-            _ => None,
+            // These are for members, and for nodes that form a cluster.
+            peer::Bootstrap::Empty { .. } | peer::Bootstrap::Minted { .. } | peer::Bootstrap::Rejoin { .. } => None,
         }
-    }
-
-    /// The membership and the first vote. The node counts as having voted for the leader that admitted it, in that
-    /// leader's term. It cannot vote again until it has everything that this leader had.
-    fn begin(
-        &self,
-        cx: &Context<'_>,
-        leader: NodeId,
-        (cluster, incarnation, term): (ClusterId, Incarnation, Term),
-        members: &[(NodeId, u128, u16)],
-    ) -> (Membership, Vote) {
-        let nodes: Vec<NodeId> = members.iter().map(|&(node, _, _)| node).collect();
-        let members = members.iter().map(|&(node, nonce, cores)| MemberIdentity { node, nonce, cores }).collect();
-        let membership = Membership { cluster, incarnation, members, voters: voters_of(&nodes) };
-        let healing = if Mutant::RejoinVotes.is_planted() { Healing::Whole } else { Healing::Rot };
-        let (counter, node) = (self.counter + 1, cx.me.node);
-        let vote = Vote { counter, term, voted: leader, cluster, node, healing, others_vote: true };
-        (membership, vote)
     }
 }
 
@@ -125,6 +109,10 @@ pub(crate) fn lives_in(records: &[(LogIndex, Vec<u8>)]) -> BTreeMap<NodeId, Inca
     }
     lives
 }
+
+/// For a node that was removed from its cluster.
+pub(crate) const TEXT_OF_REMOVED: &str = "this node was removed from its cluster, and its data directory is not needed any more. To add \
+     the machine again, start it with a new directory and --join";
 
 /// Explains that a directory was replaced and must not be used.
 pub(crate) fn text_of_replaced(node: NodeId, known: Incarnation, own: Incarnation) -> String {

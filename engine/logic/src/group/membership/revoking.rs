@@ -9,8 +9,7 @@ use std::sync::Arc;
 use proto::codec::decode_record;
 use proto::grants::KeyId;
 use proto::ids::LogIndex;
-
-use crate::group::leader::admission::revoked_by;
+use proto::record::RecordBody;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
@@ -44,5 +43,14 @@ impl Revoking {
             *self = Revoking::default();
         }
         is_over
+    }
+}
+
+/// The key that a record revokes or forgets.
+pub(crate) fn revoked_by(record: &RecordBody) -> Option<KeyId> {
+    match record {
+        RecordBody::Grant(grant) if grant.is_revoked() => Some(grant.key),
+        RecordBody::Revoke { key } => Some(*key),
+        _ => None,
     }
 }

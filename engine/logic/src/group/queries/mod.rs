@@ -1,6 +1,206 @@
-//! Answers from the replicated state.
+//! Queries: what core 0 answers from the replicated state, to clients and to the other cores.
 
-pub mod barrier;
-pub mod receipts;
+mod asker;
+mod barrier;
+mod receipts;
 pub mod status;
-pub mod subscriptions;
+mod subscriptions;
+
+use std::sync::Arc;
+
+use proto::client::{ClientReply, ClientRequest};
+use proto::error::Refusal;
+use proto::ids::{CoreId, Holder, InboxSeq, LogIndex};
+use proto::inboxes::InboxPage;
+use proto::limits::RECEIVED_WAIT_MS_MAX;
+use proto::peer::LeaderRequest;
+
+use self::asker::Asker;
+use self::barrier::{Barrier, Batch, Progress, Waiter};
+use self::receipts::{Question, Receipts};
+use self::subscriptions::Subscriptions;
+use crate::group::state::{Outcome, State};
+use crate::seam::context::Context;
+use crate::seam::io::CoreNote;
+use crate::seam::limits::QUESTIONS_MAX;
+use crate::seam::requests::Purpose;
+
+/// The queries that wait: for a read barrier, for an image to be received, or for new images.
+#[derive(Debug, Default)]
+pub(super) struct Queries {
+    barrier: Barrier,
+    receipts: Receipts,
+    subscriptions: Subscriptions,
+}
+
+impl Queries {
+    /// A core of this node asks.
+    pub fn on_note(&mut self, cx: &mut Context<'_>, state: &State, core: CoreId, note: CoreNote) {
+        match note {
+            CoreNote::Unclaimed { mut images } => {
+                images.retain(|&image| state.is_decided(image));
+                if !images.is_empty() {
+                    cx.tell(core, CoreNote::Finished { images });
+                }
+            }
+            CoreNote::HoldersAsk { image, index } => {
+                let holders = state.holders_of(index).map(<[Holder]>::to_vec);
+                cx.tell(core, CoreNote::Holders { image, index, holders });
+            }
+            CoreNote::InboxSubscribe { name, conn } => self.barrier.waiter(core, conn).opens = Some(name),
+            CoreNote::InboxEndAsk { conn, request } => self.barrier.waiter(core, conn).end = Some(request),
+            CoreNote::InboxPull { conn, after, .. } => self.subscriptions.on_pull(state, conn, after, cx.out),
+            CoreNote::InboxUnsubscribe { conn } => {
+                self.barrier.forget(conn);
+                self.subscriptions.on_unsubscribe(conn);
+            }
+            CoreNote::ClientAsk { conn, message, grant } => {
+                self.on_query(cx, state, Asker { core, conn, grant }, message, false);
+            }
+            CoreNote::GrantsAsk { round } => drop(self.barrier.next.cores.insert(core, round)),
+            other => unreachable!("{other:?} is no query"),
+        }
+    }
+
+    /// A record was applied.
+    pub fn on_applied(&mut self, cx: &mut Context<'_>, state: &State, outcome: &Outcome) {
+        if let Outcome::Ready(fresh) = outcome {
+            self.subscriptions.on_fresh(state, fresh, cx.out);
+        } else if let Outcome::Lost(_, Some(inbox)) = outcome {
+            self.subscriptions.on_fresh(state, &[*inbox], cx.out);
+        } else if let Outcome::Dropped(Some(dropped), _) = outcome {
+            self.subscriptions.on_dropped(state, &dropped.left, cx.out);
+        }
+        self.receipts.on_freed(cx, state, outcome.freed());
+    }
+
+    /// A snapshot has replaced the state.
+    pub fn on_installed(&mut self, cx: &mut Context<'_>, state: &State) {
+        self.subscriptions.on_anew(state, cx.out);
+    }
+
+    /// Time passes.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
+        self.receipts.on_tick(cx, state);
+    }
+
+    /// The read barrier is committed at this index; `None` if the leader refused it.
+    pub fn on_barrier(&mut self, cx: &mut Context<'_>, index: Option<LogIndex>) {
+        if let Some(index) = index {
+            self.barrier.progress = Progress::At(index);
+            return;
+        }
+        // Cores ask for the grants again by themselves.
+        for (conn, Waiter { asker, opens, end, queries }) in self.barrier.end().conns {
+            for request in queries.iter().filter_map(ClientRequest::request) {
+                asker.refuse(cx, request, Refusal::NotReady, "this node hears no leader; try again");
+            }
+            if opens.is_some() {
+                cx.tell(asker.core, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });
+            } else if let Some(request) = end {
+                cx.tell(asker.core, CoreNote::InboxEndTold { conn, request, result: Err(Refusal::NotReady) });
+            }
+        }
+    }
+
+    /// Answers those whose read barrier is applied, and requests one for the others.
+    pub fn turn(&mut self, cx: &mut Context<'_>, state: &State) {
+        let Batch { conns, cores } = self.barrier.take_ripe(state.applied());
+        for (core, round) in cores {
+            cx.tell(core, CoreNote::GrantsTold { round, grants: Arc::clone(state.grants()) });
+        }
+        for (conn, Waiter { asker, opens, end, queries }) in conns {
+            for query in queries {
+                self.on_query(cx, state, asker.clone(), query, true);
+            }
+            if let Some(name) = opens {
+                self.subscriptions.on_subscribe(state, asker.core, &name, conn, cx.out);
+            }
+            if let Some(request) = end
+                && let Some(last) = self.subscriptions.end_of(state, conn)
+            {
+                cx.tell(asker.core, CoreNote::InboxEndTold { conn, request, result: Ok(last) });
+            }
+        }
+        if cx.requests.has_room() && self.barrier.begin() {
+            let probe = LeaderRequest::Probe { payload: Vec::new() };
+            cx.requests.ask(cx.me, cx.now, Purpose::Barrier, probe, cx.out);
+        }
+    }
+
+    /// A client asks. `is_fresh` tells that the state has everything that was committed when it did.
+    fn on_query(&mut self, cx: &mut Context<'_>, state: &State, asker: Asker, query: ClientRequest, is_fresh: bool) {
+        match query {
+            ClientRequest::Waiting { is_fresh: true, .. }
+            | ClientRequest::Links { is_fresh: true, .. }
+            | ClientRequest::Seals { .. }
+                if !is_fresh =>
+            {
+                self.defer(cx, asker, query);
+            }
+            // Whoever revokes the keys of a name must find all of them.
+            ClientRequest::Grants { after: None, .. } if !is_fresh && cx.view.contact => self.defer(cx, asker, query),
+            ClientRequest::Inboxes { request, prefix, after } => {
+                let found = match &asker.grant {
+                    Some(grant) => state.readable_after(grant, &prefix, &after),
+                    None => Some(state.inboxes_after(&prefix, &after)),
+                };
+                let Some((inboxes, more)) = found else {
+                    let text = "too many names must be searched for those that this key may read: give a longer prefix";
+                    return asker.refuse(cx, request, Refusal::BadRequest, text);
+                };
+                let page = InboxPage { applied: state.applied(), contact: cx.view.contact, inboxes, more };
+                asker.tell(cx, ClientReply::Inboxes { request, page });
+            }
+            ClientRequest::Received { request, records, wait_ms } => {
+                let until_us = cx.now.mono_us + u64::from(wait_ms.min(RECEIVED_WAIT_MS_MAX)) * 1000;
+                self.receipts.ask(cx, state, until_us, Question { asker, request, records });
+            }
+            ClientRequest::Waiting { request, ref name, after, .. } => match state.waiting_after(name, after) {
+                Some(page) => asker.tell(cx, ClientReply::Waiting { request, page }),
+                None if !is_fresh => self.defer(cx, asker, query),
+                None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(name)),
+            },
+            ClientRequest::Peek { request, ref name, seq, offset } => match state.waiting_at(name, seq) {
+                Ok(entry) => {
+                    cx.tell(asker.core, CoreNote::Peek { conn: asker.conn, request, offset, entry: Box::new(entry) })
+                }
+                Err(_) if !is_fresh => self.defer(cx, asker, query),
+                Err(refusal @ Refusal::UnknownReceiver) => {
+                    asker.refuse(cx, request, refusal, &text_of_unregistered(name))
+                }
+                Err(refusal) => asker.refuse(cx, request, refusal, &text_of_absent(name, seq)),
+            },
+            ClientRequest::Seals { request, names } => {
+                let seals = names.iter().map(|name| state.seal_of(name).to_owned()).collect();
+                asker.tell(cx, ClientReply::Seals { request, seals });
+            }
+            ClientRequest::Grants { request, after } => {
+                asker.tell(cx, ClientReply::Grants { request, page: state.grants_after(after) })
+            }
+            ClientRequest::Links { request, .. } => {
+                asker.tell(cx, ClientReply::Links { request, links: state.links().to_vec() })
+            }
+            other => unreachable!("{other:?} is no query"),
+        }
+    }
+
+    /// Lets a query wait for the next read barrier.
+    fn defer(&mut self, cx: &mut Context<'_>, asker: Asker, query: ClientRequest) {
+        let waiter = self.barrier.waiter(asker.core, asker.conn);
+        if waiter.queries.len() < QUESTIONS_MAX {
+            waiter.asker = asker;
+            waiter.queries.push(query);
+        } else if let Some(request) = query.request() {
+            asker.refuse(cx, request, Refusal::Busy, "too many questions of this connection wait; try again");
+        }
+    }
+}
+
+fn text_of_unregistered(name: &str) -> String {
+    format!("client '{name}' is not registered; register it first")
+}
+
+fn text_of_absent(name: &str, seq: InboxSeq) -> String {
+    format!("no image waits at place {seq} of the inbox of '{name}': it was received, or comes later")
+}

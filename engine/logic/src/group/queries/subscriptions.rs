@@ -12,7 +12,7 @@ use crate::seam::limits::INBOX_PULL_ENTRIES;
 
 /// The receivers connected to this node. At most one subscription per client connection.
 #[derive(Debug, Default)]
-pub(crate) struct Subscriptions {
+pub(super) struct Subscriptions {
     by_conn: BTreeMap<ConnId, Subscription>,
     by_inbox: BTreeMap<InboxId, Vec<ConnId>>,
 }

@@ -18,9 +18,9 @@ use crate::seam::io::{DiskError, Effect, Ticket};
 use crate::seam::limits::{SNAPSHOT_ASK_US, SNAPSHOT_ASKS_MAX};
 
 /// See the top of this file.
-pub(crate) struct Incoming {
-    from: Address,
-    mark: SnapshotMark,
+pub(super) struct Incoming {
+    pub from: Address,
+    pub mark: SnapshotMark,
     offset: u64, // of the next part
     loading: Option<Loading>,
     state: Option<State>, // once everything has arrived
@@ -40,7 +40,7 @@ enum Step {
 
 /// The transfer cannot continue. Its file is not needed.
 #[derive(Debug)]
-pub(crate) struct Failed;
+pub(super) struct Failed;
 
 impl Incoming {
     /// Begins to request the snapshot.
@@ -60,21 +60,6 @@ impl Incoming {
         };
         incoming.ask(cx);
         incoming
-    }
-
-    /// The position of the snapshot in the log.
-    pub fn mark(&self) -> SnapshotMark {
-        self.mark
-    }
-
-    /// Bytes received so far.
-    pub fn bytes(&self) -> u64 {
-        self.offset
-    }
-
-    /// The node that sends the snapshot.
-    pub fn source(&self) -> Address {
-        self.from
     }
 
     fn ask(&mut self, cx: &mut Context<'_>) {
@@ -170,9 +155,9 @@ impl Incoming {
         self.step == Step::Durable
     }
 
-    /// The state. The snapshot must be durable.
-    pub fn into_state(self) -> State {
+    /// The state, and the bytes of the file. The snapshot must be durable.
+    pub fn into_state(self) -> (State, u64) {
         assert!(self.is_durable());
-        self.state.expect("it was read before it was finished")
+        (self.state.expect("it was read before it was finished"), self.offset)
     }
 }

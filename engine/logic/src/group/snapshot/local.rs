@@ -14,9 +14,8 @@ use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 use proto::peer::PeerMessage;
 
 use crate::group::consensus::RaftManager;
-use crate::group::log::SnapshotMark;
-use crate::group::snapshot::SnapshotHeader;
-use crate::group::snapshot::layout::put_piece;
+use crate::group::log::{Log, SnapshotMark};
+use crate::group::snapshot::layout::{SnapshotHeader, put_piece};
 use crate::group::state::State;
 use crate::seam::context::Context;
 use crate::seam::io::{DiskError, Effect, Ticket};
@@ -57,7 +56,7 @@ struct Read {
 }
 
 /// See the top of this file.
-pub(crate) struct Snapshots {
+pub(super) struct Local {
     kept: Vec<Kept>,      // ascending
     bad: Vec<LogIndex>,   // damaged, but still on disk
     is_one_missing: bool, // a kept snapshot was found damaged, and no new one was made since
@@ -69,12 +68,12 @@ pub(crate) struct Snapshots {
     encoder: Encoder,
 }
 
-impl Snapshots {
+impl Local {
     /// `kept`: the usable snapshots found at start, ascending. `bad`: the damaged ones. `number`: the node's id, so
     /// that the nodes of a cluster do not all write at the same time.
-    pub fn new(kept: Vec<Kept>, bad: Vec<LogIndex>, segment_bytes: u32, number: u64) -> Snapshots {
+    pub fn new(kept: Vec<Kept>, bad: Vec<LogIndex>, segment_bytes: u32, number: u64) -> Local {
         let half = u64::from(segment_bytes) / 2;
-        Snapshots {
+        Local {
             kept,
             bad,
             is_one_missing: false,
@@ -106,7 +105,7 @@ impl Snapshots {
     /// Time passes: begins a snapshot if one is due, and continues the one that is being made.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &mut State, manager: &RaftManager) {
         self.budget = SNAPSHOT_TICK_BYTES;
-        if self.making.is_none() && cx.now.mono_us >= self.again_us && self.is_due(state, manager) {
+        if self.making.is_none() && cx.now.mono_us >= self.again_us && self.is_due(state, manager.log()) {
             self.begin(state, manager);
         }
         self.go_on(cx, state);
@@ -114,30 +113,26 @@ impl Snapshots {
 
     /// A snapshot is worth its bytes once the log after the newest one is as large as the next one will be. On a full
     /// disk one is also made to free a segment for new entries.
-    fn is_due(&self, state: &State, manager: &RaftManager) -> bool {
+    fn is_due(&self, state: &State, log: &Log) -> bool {
         let newest = self.newest().map_or(LogIndex(0), |kept| kept.mark.index);
         if state.cluster() == ClusterId::UNKNOWN || state.applied() <= newest {
             return false;
         }
-        let is_rotten = manager.rotten_upto().is_some_and(|upto| newest < upto && upto <= state.applied());
-        let frees_a_segment = manager.is_full() && manager.log_stats().segments > 1;
+        let is_corrupt = log.rot().is_some_and(|rot| newest < rot.upto && rot.upto <= state.applied());
+        let frees_a_segment = log.is_full() && log.stats().segments > 1;
         let next_bytes = SNAPSHOT_ITEM_BYTES * items_of(state);
-        is_rotten
+        is_corrupt
             || self.is_one_missing
             || frees_a_segment
-            || manager.log_bytes_after(newest) >= self.log_bytes_min.max(next_bytes)
+            || log.bytes_after(newest) >= self.log_bytes_min.max(next_bytes)
     }
 
-    /// Corrupt log entries that the newest snapshot covers are deleted.
-    pub fn cover_rot(&self, cx: &mut Context<'_>, manager: &mut RaftManager) {
-        let (Some(upto), Some(newest)) = (manager.rotten_upto(), self.newest()) else { return };
-        let index = newest.mark.index;
-        if index < upto {
-            return;
-        }
-        tracing::info!(%index, "the corrupt part of the log was deleted: a snapshot covers it");
-        if let Some(end) = manager.compact(index) {
-            cx.out.push(Effect::SegmentsRetire { end });
+    /// Deletes corrupt log entries that the newest snapshot covers.
+    pub fn cover_corruption(&self, cx: &mut Context<'_>, log: &mut Log) {
+        let Some(index) = self.newest().map(|newest| newest.mark.index) else { return };
+        if log.rot().is_some_and(|rot| rot.upto <= index) {
+            tracing::info!(%index, "the corrupt part of the log was deleted: a snapshot covers it");
+            cx.out.extend(log.compact(index).map(|end| Effect::SegmentsRetire { end }));
         }
     }
 
@@ -192,15 +187,10 @@ impl Snapshots {
                 other => break other,
             }
         };
-        match piece {
-            Some(piece) => {
-                put_piece(making.seed, making.number, Some(encode_piece(&mut self.encoder, &piece)), &mut bytes);
-            }
-            None => {
-                put_piece(making.seed, making.number, None, &mut bytes);
-                making.phase = Phase::Written;
-            }
+        if piece.is_none() {
+            making.phase = Phase::Written;
         }
+        put_piece(making.seed, making.number, piece.map(|piece| encode_piece(&mut self.encoder, &piece)), &mut bytes);
         let offset = making.offset;
         making.number += 1;
         making.offset += bytes.len() as u64;
@@ -208,39 +198,24 @@ impl Snapshots {
         cx.out.push(Effect::SnapshotWrite { ticket, index, offset, bytes });
     }
 
-    /// A write is done. Returns false if it was not for the snapshot that is being made.
-    pub fn on_written(
+    /// A write or the finish is done. Returns false if it was not for the snapshot that is being made.
+    pub fn on_done(
         &mut self,
         cx: &mut Context<'_>,
-        state: &mut State,
+        (state, log): (&mut State, &mut Log),
         (ticket, result): (Ticket, Result<(), DiskError>),
     ) -> bool {
         let Some(making) = self.making.as_mut().filter(|making| making.under_way == Some(ticket)) else { return false };
         making.under_way = None;
+        let (mark, bytes) = (making.mark, making.offset);
         match result {
+            Ok(()) if making.phase == Phase::Finishing => {
+                tracing::info!(index = mark.index.0, bytes, "a snapshot was made");
+                self.making = None;
+                self.keep(cx, log, Kept { mark, bytes, read_us: 0 });
+            }
             Ok(()) => self.go_on(cx, state),
             Err(_) => self.give_up(cx, state),
-        }
-        true
-    }
-
-    /// A snapshot is durable, or there was no space. Returns false if it was not the one that is being made.
-    pub fn on_finished(
-        &mut self,
-        cx: &mut Context<'_>,
-        (state, manager): (&mut State, &mut RaftManager),
-        (ticket, result): (Ticket, Result<(), DiskError>),
-    ) -> bool {
-        let Some(making) = self.making.take_if(|making| making.under_way == Some(ticket)) else { return false };
-        match result {
-            Ok(()) => {
-                tracing::info!(index = making.mark.index.0, bytes = making.offset, "a snapshot was made");
-                self.keep(cx, manager, Kept { mark: making.mark, bytes: making.offset, read_us: 0 });
-            }
-            Err(_) => {
-                self.making = Some(making);
-                self.give_up(cx, state);
-            }
         }
         true
     }
@@ -254,13 +229,15 @@ impl Snapshots {
         cx.out.push(Effect::SnapshotRemove { index: making.mark.index });
     }
 
-    /// Damaged snapshots that are still on disk.
-    pub fn unusable(&self) -> &[LogIndex] {
-        &self.bad
+    /// Damaged snapshots that are still on disk, ascending.
+    pub fn unusable(&self) -> Vec<LogIndex> {
+        let mut indexes = self.bad.clone();
+        indexes.sort_unstable();
+        indexes
     }
 
     /// A new snapshot is durable here: removes older ones, and the log that only they needed.
-    pub fn keep(&mut self, cx: &mut Context<'_>, manager: &mut RaftManager, new: Kept) {
+    pub fn keep(&mut self, cx: &mut Context<'_>, log: &mut Log, new: Kept) {
         self.kept.push(new);
         self.is_one_missing = false;
         let is_read = |kept: &Kept| kept.read_us > 0 && cx.now.mono_us < kept.read_us + SNAPSHOT_PINNED_US;
@@ -277,9 +254,7 @@ impl Snapshots {
         {
             cx.out.push(Effect::SnapshotRemove { index });
         }
-        if let Some(end) = manager.compact(self.kept[0].mark.index) {
-            cx.out.push(Effect::SegmentsRetire { end });
-        }
+        cx.out.extend(log.compact(self.kept[0].mark.index).map(|end| Effect::SegmentsRetire { end }));
     }
 
     /// A node that lags asks for a part of a snapshot.

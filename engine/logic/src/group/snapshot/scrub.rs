@@ -9,16 +9,15 @@
 use proto::ids::{ClusterId, LogIndex};
 use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 
-use crate::group::consensus::RaftManager;
-use crate::group::log::SnapshotMark;
-use crate::group::snapshot::local::Snapshots;
+use crate::group::log::{Log, SnapshotMark};
+use crate::group::snapshot::local::Local;
 use crate::group::snapshot::{Checking, SnapshotHeader};
 use crate::seam::context::Context;
 use crate::seam::io::{DiskError, Effect, Ticket};
 use crate::seam::limits::SCRUB_GROUP_TICK_BYTES;
 
 /// Progress of a pass.
-pub(crate) struct Scrub {
+pub(super) struct Scrub {
     cluster: ClusterId,
     pass_us: u64,         // least time between the starts of two passes; 0 for no passes
     next_us: Option<u64>, // when the next pass begins; drawn with the first tick
@@ -47,7 +46,7 @@ impl Scrub {
     }
 
     /// Time passes: continues a pass, or begins one.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>, manager: &mut RaftManager, snapshots: &Snapshots) {
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, log: &mut Log, snapshots: &Local) {
         let next_us = *self.next_us.get_or_insert(cx.now.mono_us + self.pass_us);
         if matches!(self.phase, Phase::Idle) {
             if self.pass_us == 0 || cx.now.mono_us < next_us {
@@ -55,18 +54,18 @@ impl Scrub {
             }
             self.next_us = Some(cx.now.mono_us + self.pass_us);
             self.phase = Phase::Log;
-            manager.begin_scrub();
+            log.begin_scrub();
         }
         self.bytes = SCRUB_GROUP_TICK_BYTES;
-        let is_log_open = manager.go_on_scrubbing(SCRUB_GROUP_TICK_BYTES);
-        if matches!(self.phase, Phase::Log) && !is_log_open {
+        log.limit_scrub(SCRUB_GROUP_TICK_BYTES);
+        if matches!(self.phase, Phase::Log) && !log.is_scrubbing() {
             self.phase = Phase::Snapshots(LogIndex(0));
         }
         self.read_on(cx, snapshots);
     }
 
     /// Requests the next part of a snapshot, or ends the pass.
-    fn read_on(&mut self, cx: &mut Context<'_>, snapshots: &Snapshots) {
+    fn read_on(&mut self, cx: &mut Context<'_>, snapshots: &Local) {
         if let Phase::Snapshots(upto) = self.phase {
             let Some(mark) = snapshots.kept_after(upto) else {
                 self.phase = Phase::Idle;
@@ -94,7 +93,7 @@ impl Scrub {
     pub fn on_read(
         &mut self,
         cx: &mut Context<'_>,
-        snapshots: &mut Snapshots,
+        snapshots: &mut Local,
         ticket: Ticket,
         result: Result<Vec<u8>, DiskError>,
     ) {

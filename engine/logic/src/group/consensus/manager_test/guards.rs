@@ -243,12 +243,12 @@ fn full_disk_makes_proposals_busy_until_there_is_room() {
         }
         world.settle();
     }
-    assert!(world.node(1).up().is_full());
+    assert!(world.node(1).up().log().is_full());
     assert!((3..20).contains(&taken), "{taken}");
     assert_eq!(world.records(1).len(), taken, "accepted proposals are committed");
     world.held.clear();
     world.pass(25);
-    assert!(!world.node(1).up().is_full());
+    assert!(!world.node(1).up().log().is_full());
     world.propose(1, &[&record]).unwrap();
     world.settle();
     assert_eq!(world.records(1).len(), taken + 1);

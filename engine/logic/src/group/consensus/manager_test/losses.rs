@@ -1,10 +1,12 @@
 //! Nodes that lack room for their log, or lost a part of it.
 
 use proto::ids::NodeId;
+use proto::peer::PeerMessage;
 
 use super::world::{OpKind, World};
-use crate::group::consensus::{HealAnswer, LogRoom, RoleKind};
+use crate::group::consensus::{HealAnswer, LogRoom};
 use crate::group::log::vote::Healing;
+use crate::seam::io::Effect;
 
 /// Time passes, and the disks of those nodes refuse further segments.
 fn pass_without_room(world: &mut World, nodes: &[u64], ticks: usize) {
@@ -76,16 +78,18 @@ fn log_that_was_put_back_to_an_old_copy_is_healed_as_soon_as_a_leader_counts_on_
     // The healing is durable, and the node does not vote.
     assert_eq!(world.node(3).disk.vote_surely(NodeId(3)).healing, Healing::Rot);
     for _ in 0..40 {
-        let asked = world.node(3).up().heal_ask();
-        if let Some((nonce, last, _)) = asked {
-            for voter in [1, 2] {
-                let answer = world.node(voter).up().on_heal_ask(NodeId(3), last);
-                let (standing, term) = answer.unwrap();
-                let leads = standing.role == RoleKind::Leader;
-                let voters = [1, 2, 3].map(NodeId).to_vec();
-                let answer = HealAnswer { term: standing.term, extent: (term, standing.last), leads, voters };
-                world.node(3).up().on_heal_answer(NodeId(voter), nonce, answer);
-            }
+        let mut asked = Vec::new();
+        world.node(3).up().heal(&mut asked);
+        for effect in asked {
+            let Effect::Send { to, message: PeerMessage::HealAsk { nonce, last }, .. } = effect else {
+                panic!("{effect:?}")
+            };
+            let told = world.node(to.node.0).up().on_heal_ask(NodeId(3), nonce, last);
+            let Some(PeerMessage::HealAnswer { nonce, term, last_term, last, leads, voters }) = told else {
+                panic!("{told:?}")
+            };
+            let answer = HealAnswer { term, extent: (last_term, last), leads, voters };
+            world.node(3).up().on_heal_answer(to.node, nonce, answer);
         }
         world.pass(1);
     }

@@ -349,7 +349,7 @@ fn group_that_restarts_together_keeps_what_was_committed() {
     (1..=3).for_each(|node| world.crash(node, 0, 0));
     (1..=3).for_each(|node| world.start(node));
     world.pass(60);
-    assert!(world.node(1).up().log_stats().segments > 3);
+    assert!(world.node(1).up().log().stats().segments > 3);
     for node in 1..=3 {
         assert_eq!(world.records(node), records);
     }
