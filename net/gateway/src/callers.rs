@@ -12,7 +12,7 @@ use proto::limits::IMAGE_BYTES_MAX;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::blocking;
+use crate::blocking::blocking;
 use crate::limits::{CALLERS_MAX, CLIENTS_IDLE_MAX, LIMIT_KEPT, PATIENCE, SENDER_IDLE, SENDERS_MAX, TURN};
 use crate::problem::Problem;
 

@@ -31,11 +31,12 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::callers::Caller;
+use crate::door::{Door, Shared};
+use crate::guard;
 use crate::limits::WATCH_EVERY;
 use crate::openapi::Name;
 use crate::problem::{Path, Problem, Query};
 use crate::viewer::{Meant, Viewer};
-use crate::{Door, Shared, guard};
 
 /// How often a claim is confirmed. The modules begin no image when two confirmations are missing.
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);
@@ -133,10 +134,11 @@ fn arrivals(viewer: Viewer, last: InboxSeq) -> impl Stream<Item = News> {
     stream::unfold((viewer, last), |(mut viewer, last)| async move {
         loop {
             sleep(WATCH_EVERY).await;
-            match viewer.page(last, false).await.map(|page| Fill::of(&page.inbox)) {
-                Ok(fill) if fill.last > last => return Some((News::Filled(fill), (viewer, fill.last))),
-                // Whatever ends the claim, the home says so.
-                _ => {}
+            // Whatever ends the claim, the home says so.
+            let Ok(page) = viewer.page(last, false).await else { continue };
+            let fill = Fill::of(&page.inbox);
+            if fill.last > last {
+                return Some((News::Filled(fill), (viewer, fill.last)));
             }
         }
     })

@@ -11,10 +11,12 @@ use serde_json::Value;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use crate::blocking::blocking;
 use crate::callers::Caller;
+use crate::door::{Door, Shared};
+use crate::guard;
 use crate::limits::GLANCE_PATIENCE;
 use crate::problem::Problem;
-use crate::{Door, Shared, blocking, guard};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {

@@ -27,8 +27,18 @@ use tokio_rustls::TlsAcceptor;
 use self::crowd::Crowd;
 use self::line::{Line, Socket};
 use self::request::Arrival;
-use crate::Plain;
 use crate::limits::{ACCEPT_AGAIN, BUFFER_BYTES, LINGER, LINGER_MALFORMED};
+
+/// Who may speak HTTP without TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Plain {
+    /// Whoever reaches the port.
+    Anybody,
+    /// Clients with a loopback address.
+    Loopback,
+    /// Nobody.
+    Nobody,
+}
 
 /// What all connections of a gateway share.
 pub struct Server {

@@ -21,11 +21,12 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use crate::door::{Door, Shared};
+use crate::guard;
 use crate::limits::WATCH_EVERY;
 use crate::openapi::Name;
 use crate::problem::{Notes, Path, Problem, Query, quoted};
 use crate::viewer::{Meant, Viewer};
-use crate::{Door, Shared, guard};
 
 /// A quiet stream has a comment this often. By default, proxies end one that is silent for 30 to 60 s.
 const HEARTBEAT: Duration = Duration::from_secs(15);

@@ -16,8 +16,8 @@ use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
 use crate::https::Certificates;
 use crate::limits::PREFLIGHT_AGE;
+use crate::probes;
 use crate::problem::Problem;
-use crate::{Shared, probes};
 
 /// Headers of answers that pages of other sites may read.
 const SHOWN: &[&str] = &[
@@ -57,9 +57,9 @@ enum Asker {
 }
 
 /// Refuses requests of foreign pages.
-pub async fn check(State(door): Shared, request: Request, next: Next) -> Result<Response, Problem> {
-    match door.guard.judge(request.headers(), request.version()) {
-        Ok(Asker::Friend) => Ok(door.guard.answer_friend(request, next).await),
+pub async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Result<Response, Problem> {
+    match guard.judge(request.headers(), request.version()) {
+        Ok(Asker::Friend) => Ok(guard.answer_friend(request, next).await),
         Err(problem) if !probes::is_probe(&request) => Err(problem),
         _ => Ok(next.run(request).await),
     }

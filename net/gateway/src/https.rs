@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 use x509_parser::time::ASN1Time;
 
-use crate::blocking;
+use crate::blocking::blocking;
 use crate::limits::CERTIFICATE_LOOK;
 
 /// What a gateway shows to clients of HTTPS. By default nothing: it speaks only plain HTTP.

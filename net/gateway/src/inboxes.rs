@@ -18,13 +18,15 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use crate::blocking::blocking;
 use crate::callers::Caller;
+use crate::door::{Door, Shared};
+use crate::guard;
 use crate::limits::{JSON_BYTES_MAX, LIST_MAX};
 use crate::openapi::{Name, Receivers};
 use crate::problem::{Notes, Path, Problem, Query};
 use crate::send::{Content, receivers_of};
 use crate::viewer::{Image, Meant, Viewer};
-use crate::{Door, Shared, blocking, guard};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {

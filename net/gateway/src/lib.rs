@@ -8,11 +8,13 @@
 //!
 //! Bounds: clients and the time that they may stay silent (`connections`), memory for bodies (`spool`), keys (`callers`).
 
+mod blocking;
 mod callers;
 mod claims;
 mod cluster;
 mod connections;
 mod console;
+mod door;
 mod events;
 mod guard;
 mod https;
@@ -36,18 +38,20 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, State};
+use axum::extract::DefaultBodyLimit;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware;
-use client::{ClientError, Options};
+use client::Options;
 use proto::ids::NodeId;
-use serde_json::Value;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tower_http::set_header::SetResponseHeaderLayer;
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::callers::Callers;
+pub use crate::connections::Plain;
 use crate::connections::Server;
+use crate::door::Door;
+pub use crate::door::{Metrics, Report};
 use crate::guard::Guard;
 pub use crate::https::{CertificateError, Certificates};
 use crate::limits::{CONNECTIONS_MAX, PASSED_MAX, SILENCE, THREADS, WATCHES_MAX};
@@ -55,12 +59,6 @@ use crate::probes::Readiness;
 use crate::problem::Problem;
 pub use crate::relay::MARK as RELAY_MARK;
 use crate::resumable::Resumables;
-
-/// Says how the cluster is, as JSON; it may block.
-pub type Report = Arc<dyn Fn() -> Value + Send + Sync>;
-
-/// Says what a node has done, as Prometheus reads it; it may block.
-pub type Metrics = Arc<dyn Fn() -> Result<String, ClientError> + Send + Sync>;
 
 /// What a gateway needs to know.
 pub struct Gateway {
@@ -91,17 +89,6 @@ pub struct Settings {
     pub silence: Duration,
 }
 
-/// Who may speak HTTP without TLS.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Plain {
-    /// Whoever reaches the port.
-    Anybody,
-    /// Clients with a loopback address.
-    Loopback,
-    /// Nobody.
-    Nobody,
-}
-
 /// Gives a gateway a connection of another gateway, which came through the node's port for clients. It never blocks.
 pub type Entrance = Arc<dyn Fn(TcpStream) + Send + Sync>;
 
@@ -117,22 +104,6 @@ pub struct Running {
 #[derive(Debug, thiserror::Error)]
 #[error("cannot serve HTTP: {0}")]
 pub struct StartError(#[from] std::io::Error);
-
-/// What all requests share.
-struct Door {
-    callers: Callers,
-    spool: PathBuf,
-    options: Options,
-    node: Option<NodeId>,
-    guard: Guard,
-    readiness: Arc<Readiness>,
-    watches: Semaphore,
-    resumables: Resumables,
-    report: Report,
-    metrics: Option<Metrics>,
-}
-
-type Shared = State<Arc<Door>>;
 
 impl Settings {
     /// The defaults: plain HTTP for anybody, and HTTPS if the key in `options` is a node's.
@@ -157,19 +128,10 @@ pub fn serve_with(listener: TcpListener, gateway: Gateway, settings: Settings) -
     listener.set_nonblocking(true)?;
     let watches = Semaphore::new(WATCHES_MAX);
     let (certificates, has_keys) = (Arc::new(certificates), options.key.is_some());
-    let door = Door {
-        callers: Callers::new(options.clone()),
-        guard: Guard::new(&names, certificates.clone(), has_keys),
-        readiness: Readiness::new(options.clone(), report.clone(), node.is_some()),
-        spool,
-        options,
-        node,
-        watches,
-        resumables,
-        report,
-        metrics,
-    };
-    let (routes, tls) = (routes(Arc::new(door)), certificates.acceptor());
+    let (callers, guard) = (Callers::new(options.clone()), Guard::new(&names, certificates.clone(), has_keys));
+    let readiness = Readiness::new(options.clone(), report.clone(), node.is_some());
+    let door = Door { callers, spool, options, node, watches, resumables, report, metrics };
+    let (routes, tls) = (routes(door, guard, readiness), certificates.acceptor());
     let is_reloading = tls.is_some();
     let server = Server { routes, tls, plain, has_keys, silence, connections_max };
     let (entrance, passed) = mpsc::channel(PASSED_MAX);
@@ -222,7 +184,7 @@ impl Drop for Running {
     }
 }
 
-fn routes(door: Arc<Door>) -> Router {
+fn routes(door: Door, guard: Guard, readiness: Arc<Readiness>) -> Router {
     let routes = OpenApiRouter::new()
         .merge(send::routes())
         .merge(inboxes::routes())
@@ -231,7 +193,7 @@ fn routes(door: Arc<Door>) -> Router {
         .merge(claims::routes())
         .merge(resumable::routes())
         .merge(cluster::routes())
-        .merge(probes::routes())
+        .merge(probes::routes().with_state(readiness))
         .merge(console::routes());
     openapi::finish(routes)
         .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "there is nothing here; see GUIDE.md, section HTTP") })
@@ -240,14 +202,7 @@ fn routes(door: Arc<Door>) -> Router {
         })
         // `send` counts by itself, against the cluster's limit.
         .layer(DefaultBodyLimit::disable())
-        .layer(middleware::from_fn_with_state(door.clone(), guard::check))
+        .layer(middleware::from_fn_with_state(Arc::new(guard), guard::check))
         .layer(SetResponseHeaderLayer::overriding(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")))
-        .with_state(door)
-}
-
-/// Runs what may block on a thread for that.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
-    let failed =
-        |_| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the request failed; the log of the node says why");
-    tokio::task::spawn_blocking(work).await.map_err(failed)
+        .with_state(Arc::new(door))
 }

@@ -15,7 +15,7 @@ use utoipa::{PartialSchema, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::Door;
+use crate::door::Door;
 use crate::problem::{Notes, quoted};
 
 /// Declares types that stand for a shared schema in annotations.

@@ -17,9 +17,9 @@ use tokio::time::timeout;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use crate::door::Report;
 use crate::limits::{GLANCE_PATIENCE, PROBE_NODES_MAX, PROBE_PATIENCE, READY_FRESH, READY_STALE};
 use crate::problem::Problem;
-use crate::{Door, Report, Shared};
 
 /// Finds out whether images can be accepted, once for all probes that come together.
 pub struct Readiness {
@@ -37,7 +37,7 @@ struct Known {
 }
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Readiness>> {
     OpenApiRouter::new().routes(routes!(is_alive)).routes(routes!(is_ready))
 }
 
@@ -69,9 +69,9 @@ async fn is_alive() -> &'static str {
 ///
 /// The node answers from its own knowledge. `OPTIONS /` gets the same answer.
 #[utoipa::path(get, path = "/readyz", tag = "state", responses((status = 200, description = "It can.", body = String)))]
-async fn is_ready(State(door): Shared) -> Result<&'static str, Problem> {
+async fn is_ready(State(readiness): State<Arc<Readiness>>) -> Result<&'static str, Problem> {
     let text = "this node knows no leader, or does not answer; see `helio status`";
-    door.readiness.get().await.then_some("ready\n").ok_or_else(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
+    readiness.get().await.then_some("ready\n").ok_or_else(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
 }
 
 impl Readiness {
@@ -122,7 +122,7 @@ impl Readiness {
                     return true;
                 }
                 Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => is_refused = true,
-                _ => {}
+                Ok(_) | Err(_) => {}
             }
         }
         // `Gateway::options` need not have a key that the nodes admit.

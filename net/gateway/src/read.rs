@@ -19,10 +19,11 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::reader::Reader;
+use crate::door::{Door, Shared};
+use crate::guard;
 use crate::openapi::{Binary, Name};
 use crate::problem::{Path, Problem, Query};
 use crate::viewer::{Meant, Viewer};
-use crate::{Door, Shared, guard};
 
 /// Bytes of a file name that a header has as %XX.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');

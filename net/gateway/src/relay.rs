@@ -37,7 +37,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
-use crate::blocking;
+use crate::blocking::blocking;
 use crate::callers::Caller;
 use crate::limits::RELAY_PATIENCE;
 use crate::problem::Problem;

@@ -34,12 +34,14 @@ use self::table::Home;
 pub use self::table::Resumables;
 use self::upload::{Turn, Upload, too_long};
 use self::wish::{Endpoint, Wish, number, single};
+use crate::blocking::blocking;
 use crate::callers::Caller;
+use crate::door::{Door, Shared};
 use crate::limits::RESUMABLE_IDLE;
 use crate::openapi::{Binary, Name, Receivers};
 use crate::problem::{Notes, Path, Problem, Query};
 use crate::send::{Sending, Way, check_plain, receivers_of};
-use crate::{Door, Shared, blocking, guard, relay, spool};
+use crate::{guard, relay, spool};
 
 const VERSION: &str = "1.0.0";
 const EXTENSIONS: &str = "creation,creation-with-upload,termination,expiration,checksum";

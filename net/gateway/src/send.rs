@@ -12,6 +12,7 @@ mod form;
 mod head;
 mod parameters;
 mod parts;
+mod plain;
 mod way;
 
 use std::sync::Arc;
@@ -20,35 +21,28 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 pub use self::content::Content;
-pub use self::head::{check_plain, check_plain_trailers};
+pub use self::plain::{check_plain, check_plain_trailers};
 pub use self::way::{Sending, Way, receivers_of};
 
-use self::form::Form;
+use self::form::{Address, Form};
 use self::parameters::Parameters;
 use self::parts::Parts;
 use crate::callers::Caller;
+use crate::door::{Door, Shared};
+use crate::guard;
 use crate::openapi::{Binary, FormOfFiles, IdempotencyKey, Name, Receivers};
 use crate::problem::{Notes, Problem, Query, quoted};
 use crate::spool::{self, Spool, Spooled};
-use crate::{Door, Shared, guard};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
     OpenApiRouter::new().routes(routes!(send))
-}
-
-/// The query of `send`. A form may have `from` and `to` as fields instead.
-#[derive(Deserialize)]
-struct Address {
-    from: Option<String>,
-    to: Option<String>,
-    name: Option<String>,
 }
 
 impl Address {

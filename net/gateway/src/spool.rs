@@ -18,7 +18,7 @@ use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::Fingerprint;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::blocking;
+use crate::blocking::blocking;
 use crate::limits::{DISK_RESERVE_BYTES, MEMORY_BYTES_MAX, WRITE_BYTES};
 use crate::problem::Problem;
 

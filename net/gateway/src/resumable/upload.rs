@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use super::checksum::Checksum;
 use super::wish::Wish;
-use crate::blocking;
+use crate::blocking::blocking;
 use crate::limits::PATIENCE;
 use crate::problem::Problem;
 use crate::send::check_plain_trailers;

@@ -2,12 +2,13 @@
 
 use axum::http::{HeaderMap, StatusCode};
 use proto::limits::IMAGE_BYTES_MAX;
+use serde::Deserialize;
 
 use crate::problem::{Notes, Problem, quoted};
 use crate::send::digests::{self, Claims};
+use crate::send::head;
 use crate::send::parameters::Parameters;
 use crate::send::parts::Parts;
-use crate::send::{Address, head};
 use crate::spool::Spool;
 
 /// Files of one form.
@@ -32,6 +33,14 @@ pub fn bytes_max(headers: &HeaderMap, image_bytes_max: u64) -> u64 {
 pub fn too_large(bytes_max: u64) -> Problem {
     let text = format!("the form has more than {bytes_max} bytes: send fewer or smaller files");
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+}
+
+/// The query of a request that sends. A form may have `from` and `to` as fields instead.
+#[derive(Deserialize)]
+pub struct Address {
+    pub from: Option<String>,
+    pub to: Option<String>,
+    pub name: Option<String>,
 }
 
 /// A form that is being read.

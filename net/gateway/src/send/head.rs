@@ -1,9 +1,8 @@
 //! Headers that say how a body is wrapped, or under which condition it is sent. Each is honoured or refused.
 
-use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 
 use crate::problem::{Problem, quoted};
-use crate::send::digests;
 
 /// Refuses what no request with a body may ask for.
 pub fn check_request(headers: &HeaderMap) -> Result<(), Problem> {
@@ -47,32 +46,6 @@ pub fn check_not_encoded(headers: &HeaderMap) -> Result<(), Problem> {
     }
     let text = "Content-Encoding is not supported here: send the bytes as they are";
     Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text).with_header(header::ACCEPT_ENCODING, "identity"))
-}
-
-/// For bodies that are stored as they come: refuses all that wraps, cuts or describes them.
-pub fn check_plain(headers: &HeaderMap) -> Result<(), Problem> {
-    check_request(headers)?;
-    check_unconditional(headers)?;
-    check_not_encoded(headers)?;
-    let announced = list(headers, "trailer");
-    let mut names = headers.keys().map(HeaderName::as_str).chain(announced.iter().map(String::as_str));
-    match names.find(|name| digests::is_digest(name) || *name == header::CONTENT_RANGE) {
-        Some(name) => Err(not_checked(name)),
-        None => Ok(()),
-    }
-}
-
-/// The same for the fields after a chunked body.
-pub fn check_plain_trailers(trailers: &HeaderMap) -> Result<(), Problem> {
-    match trailers.keys().map(HeaderName::as_str).find(|name| digests::is_digest(name) || name.starts_with("content-"))
-    {
-        Some(name) => Err(not_checked(name)),
-        None => Ok(()),
-    }
-}
-
-fn not_checked(name: &str) -> Problem {
-    Problem::bad(format!("{name} cannot be honoured here: leave it out, or send the whole image to /v1/images"))
 }
 
 /// The content codings that change the bytes.

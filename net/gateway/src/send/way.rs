@@ -9,11 +9,12 @@ use proto::name::{check_file_name, check_name, check_receiver};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use crate::blocking::blocking;
 use crate::callers::Caller;
 use crate::limits::{KEY_BYTES_MAX, PATIENCE, UPLOADS_MAX};
 use crate::problem::{Notes, Problem, quoted};
+use crate::spool;
 use crate::spool::Spooled;
-use crate::{blocking, spool};
 
 /// Images that are sent from a file at the same time, each in a session of its own. Such a session needs memory for a chunk.
 const BUFFERS_MAX: usize = 48;
