@@ -27,13 +27,14 @@ use proto::ids::{CoreId, LogIndex, NodeId};
 use proto::limits::SECTOR_BYTES;
 
 use crate::reading;
-use crate::set_aside::SET_ASIDE;
 
 const LOCK: &str = "LOCK";
 const MARKER: &str = "HELIOGRAPH";
 const MARKER_NEW: &str = "HELIOGRAPH.new";
 const IDENTITY: &str = "identity";
 const VOTE: &str = "vote";
+/// The beginning of the name of a folder with old contents.
+pub(crate) const SET_ASIDE: &str = "before-rejoin-";
 const LOG: &str = "log";
 const ROUNDS: &str = "rounds";
 const SPARE: &str = "spare";

@@ -21,6 +21,7 @@ pub mod descriptors;
 pub mod dir;
 mod direct_io;
 pub mod error;
+mod finding;
 pub mod log_device;
 mod log_direct;
 pub mod log_files;

@@ -1,6 +1,5 @@
 //! Checks the machine before a node starts on it, and says what to change. Blocking.
 
-use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -16,47 +15,12 @@ use executor::MEMLOCK_BYTES_MIN;
 use crate::descriptors;
 use crate::dir::DataDirView;
 use crate::error::is_no_space;
+pub use crate::finding::{Finding, Severity};
 
 /// Locked memory that one executor takes of the user's budget (measured: 0.23 MiB).
 const MEMLOCK_PER_CORE_BYTES: u64 = 256 << 10;
 /// Maximum cores for each CPU in a new directory. More would only wait for each other.
 const CORES_PER_CPU_MAX: usize = 4;
-
-/// How bad a finding is.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Severity {
-    /// The node runs, but is slower or less safe.
-    Warning,
-    /// The node cannot run.
-    Refusal,
-}
-
-/// A problem of the machine, with its remedy.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Finding {
-    /// How bad.
-    pub severity: Severity,
-    /// What it is and what to do.
-    pub text: String,
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl Finding {
-    /// A problem that keeps a node from running, and what to do about it.
-    pub(crate) fn refusal(what: impl fmt::Display, remedy: impl fmt::Display) -> Finding {
-        Finding { severity: Severity::Refusal, text: format!("{what}: {remedy}") }
-    }
-
-    /// A problem that a node can live with, and what to do about it.
-    pub(crate) fn warning(what: impl fmt::Display, remedy: impl fmt::Display) -> Finding {
-        Finding { severity: Severity::Warning, text: format!("{what}: {remedy}") }
-    }
-}
 
 /// Checks everything a node needs: CPUs, io_uring, locked memory and descriptors for `cores` executors and `clients`, and a
 /// filesystem with O_DIRECT and `bytes_needed` free. `data_dir` need not exist yet. Without findings the node can start.

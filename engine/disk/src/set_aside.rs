@@ -12,10 +12,7 @@ use std::path::{Path, PathBuf};
 
 use proto::ids::CoreId;
 
-use crate::dir::{DataDir, DirError, make_part, sync_dir, system};
-
-/// The beginning of such a folder's name.
-pub(crate) const SET_ASIDE: &str = "before-rejoin-";
+use crate::dir::{DataDir, DirError, SET_ASIDE, make_part, sync_dir, system};
 
 impl DataDir {
     /// Moves everything that the node wrote into a new folder in the data directory, durably, and creates the parts of

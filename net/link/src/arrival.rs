@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::limits::{BREATH_BYTES, FRAME_TIMEOUT, PULSE_INTERVAL};
 use crate::local::{Deadline, breathe};
-use crate::reader::ReadError;
+use crate::read_error::ReadError;
 use crate::stream::Stream;
 
 /// The receiving side of a connection.

@@ -12,11 +12,11 @@ use proto::frame::FrameLimits;
 use proto::tunnel::Tunnel;
 
 use crate::limits::{LINGER_BYTES_MAX, LINGER_TIMEOUT};
-use crate::listen::Slot;
 use crate::local::{breathe, within};
 use crate::outbox::{Outbox, WriteEnd, WriteError};
 use crate::raw::RawStream;
 use crate::reader::{FrameReader, ReadError};
+use crate::slots::Slot;
 use crate::stream::Stream;
 
 /// A TCP connection that belongs to this core's executor. It closes when both it and its reader are dropped.

@@ -22,8 +22,10 @@ pub mod mesh;
 pub mod outbox;
 pub mod peers;
 pub mod raw;
+mod read_error;
 pub mod reader;
 pub mod secure;
+mod slots;
 mod stream;
 mod whereabouts;
 

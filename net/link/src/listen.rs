@@ -32,8 +32,8 @@ use crate::connection::Connection;
 use crate::limits::{ACCEPT_BACKLOG, ACCEPT_PAUSE, HANDSHAKE_TIMEOUT, HASTY_TIMEOUT, WARN_INTERVAL};
 use crate::local::{Tasks, breathe, within};
 use crate::reader::ReadError;
-use crate::secure;
-use crate::secure::Keys;
+use crate::secure::{self, Keys};
+use crate::slots::{Slot, Slots};
 
 /// Counts the connections that this process accepted. It orders links: a later one has a larger number.
 static ACCEPTED: AtomicU64 = AtomicU64::new(0);
@@ -235,31 +235,6 @@ impl Greeting {
 impl Drop for Greeting {
     fn drop(&mut self) {
         self.all.set(self.all.get() - 1);
-    }
-}
-
-/// Counts the open connections of a listener against its maximum.
-pub(crate) struct Slots {
-    taken: AtomicUsize,
-    max: usize,
-}
-
-impl Slots {
-    pub(crate) fn take(self: &Arc<Slots>) -> Option<Slot> {
-        let taken = self.taken.fetch_add(1, Ordering::Relaxed);
-        let slot = Slot { slots: Arc::clone(self) };
-        (taken < self.max).then_some(slot)
-    }
-}
-
-/// One counted connection. It is dropped together with the connection, on any core.
-pub(crate) struct Slot {
-    pub(crate) slots: Arc<Slots>,
-}
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        self.slots.taken.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::limits::{BREATH_BYTES, ENCRYPTED_BYTES_MAX};
-use crate::listen::{Slot, Slots};
 use crate::local::{breathe, within};
+use crate::slots::{Slot, Slots};
 use crate::stream::Stream;
 
 /// A second handle of a connection. Whoever reads or writes with it must be the only one to do so.

@@ -10,7 +10,6 @@
 //! A malformed frame ends the connection: after any `ReadError` the reader must not be used again.
 
 use std::future::Future;
-use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -18,14 +17,13 @@ use futures_lite::future::poll_once;
 use glommio::allocate_dma_buffer_global;
 use glommio::io::DmaBuffer;
 use proto::checksum::Sums;
-use proto::codec::DecodeError;
-use proto::frame::{BodyMismatch, FRAME_HEADER_BYTES, FrameError, FrameHeader, FrameLimits, Kept};
-use proto::ids::Address;
+use proto::frame::{BodyMismatch, FRAME_HEADER_BYTES, FrameHeader, FrameLimits, Kept};
 use proto::limits::{BLOCK_BYTES, CHUNK_HEADER_BYTES};
 
 use crate::arrival::Arrival;
-use crate::credit::{CreditExceeded, CreditGuard, CreditMeter};
+use crate::credit::{CreditGuard, CreditMeter};
 use crate::limits::{BODY_COPIED_BYTES_MAX, PIECE_BYTES, READ_AHEAD_BYTES, READ_AHEAD_CHUNK_BYTES};
+pub use crate::read_error::ReadError;
 use crate::stream::Stream;
 
 /// Provides the buffers into which bodies are received.
@@ -88,43 +86,6 @@ pub struct Frame<'a, B> {
     pub meta: &'a [u8],
     /// The body, for kinds that have one.
     pub body: Option<ReceivedBody<B>>,
-}
-
-/// Why no more frames can be read.
-#[derive(Debug, thiserror::Error)]
-pub enum ReadError {
-    /// The other end closed between two frames: the regular end.
-    #[error("closed by the other end")]
-    Closed,
-    /// The other end closed in the middle of a frame.
-    #[error("closed by the other end in the middle of a frame")]
-    Truncated,
-    /// The header is malformed, or its frame is not allowed on this connection.
-    #[error(transparent)]
-    Frame(#[from] FrameError),
-    /// The message is malformed, or not allowed on this connection.
-    #[error(transparent)]
-    Message(#[from] DecodeError),
-    /// A peer message whose source or target is not that of its link.
-    #[error("a message from {from} to {to} came on a link between others", from = source_address, to = target_address)]
-    Misrouted {
-        /// From the header.
-        source_address: Address,
-        /// From the header.
-        target_address: Address,
-    },
-    /// The body changed on its way.
-    #[error(transparent)]
-    Body(#[from] BodyMismatch),
-    /// The sender had no credit for the body.
-    #[error(transparent)]
-    Credit(#[from] CreditExceeded),
-    /// A frame began, or an answer was due, and nothing more came.
-    #[error("nothing has arrived for {0:?}")]
-    TimedOut(Duration),
-    /// The connection failed.
-    #[error("cannot read: {0}")]
-    Io(#[from] io::Error),
 }
 
 /// What a reader has done so far.
