@@ -2,19 +2,21 @@
 //! how snapshots of them slow down commits, how long a node that was down takes to catch up, and how long the nodes
 //! take to start.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use clap::Args;
 use client::{Client, Inbox, MemorySource, Options, PendingImage, ProbeLoad, ProbePlan, Routing, Sender};
-use cluster::{Cluster, Setup};
+use cluster::Cluster;
 use hdrhistogram::Histogram;
 use proto::client::{NodeStatus, Target};
 
 use crate::load::Snapshot;
+use crate::node;
 use crate::numbers::{at_us, histogram, record, round, table};
-use crate::{BacklogArguments, failed};
 
 /// Time limit for a request to the cluster.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -34,12 +36,41 @@ const BAR_LEVEL: f64 = 60.0;
 /// Bar: segments of the log that are left when all images were received.
 const BAR_SEGMENTS: u64 = 4;
 
+/// `bench backlog`. Starts three nodes on loopback.
+#[derive(Args, Debug)]
+pub struct BacklogArguments {
+    /// Images to send.
+    #[arg(long, default_value_t = 100_000, value_name = "N")]
+    images: u64,
+    /// Size of each image.
+    #[arg(long, default_value_t = 100, value_name = "BYTES")]
+    size: usize,
+    /// Receivers; each image goes to one of them, in turn.
+    #[arg(long, default_value_t = 50, value_name = "N")]
+    receivers: usize,
+    /// Senders that work at the same time.
+    #[arg(long, default_value_t = 4, value_name = "N")]
+    senders: u64,
+    /// How long to measure commits.
+    #[arg(long, default_value_t = 20.0, value_name = "SECONDS")]
+    seconds: f64,
+    /// Receive all images instead, and show what is left on disk.
+    #[arg(long)]
+    receive: bool,
+    /// With --receive: send and receive all images this many times.
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "receive")]
+    turns: u64,
+    /// Cores of each node.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    cores: u16,
+    /// Directory for the nodes' data, which is removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR")]
+    dir: PathBuf,
+}
+
 /// Measures and prints.
 pub fn run(arguments: &BacklogArguments) -> Result<(), String> {
-    let mut setup = Setup::new(std::env::current_exe().map_err(failed("own executable"))?);
-    setup.settings = vec![format!("cores = {}", arguments.cores)];
-    setup.parent = Some(arguments.dir.clone());
-    setup.log = "warn".to_owned();
+    let setup = node::setup(&arguments.dir, arguments.cores)?;
     let mut cluster = Cluster::start(setup).map_err(text)?;
     cluster.wait_ready(PATIENCE).map_err(text)?;
     let names: Vec<String> = (1..=arguments.receivers.max(1)).map(|number| format!("receiver-{number}")).collect();

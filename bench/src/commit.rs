@@ -4,18 +4,21 @@
 //! follower with `--via any`), appended, replicated, synced on a majority, applied, answered. The same run measures the
 //! physical costs that no design can avoid: one flush, one round trip to the client and one to a follower.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::{Args, ValueEnum};
 use client::{Client, Options, ProbeLoad, ProbePlan, Routing};
-use cluster::{Cluster, Setup};
+use cluster::Cluster;
 use hdrhistogram::Histogram;
 use proto::client::{NodeStatus, Target};
 use proto::limits::PROBE_BYTES_MAX;
 use serde_json::{Value, json};
 
+use crate::failure::failed;
 use crate::load::{Load, Snapshot};
 use crate::numbers::{PERCENTILES, at_us, histogram, percentiles_json, record, round, table};
-use crate::{CommitArguments, Flush, Via, failed, loopback};
+use crate::{loopback, node};
 
 /// Blocking flushes of each baseline.
 const FLOOR_COUNT: usize = 1000;
@@ -29,6 +32,57 @@ const BAR_FACTOR: f64 = 2.0;
 /// Bar: commits per second with `BAR_RATE_IN_FLIGHT` requests in flight.
 const BAR_RATE: f64 = 20_000.0;
 const BAR_RATE_IN_FLIGHT: usize = 64;
+
+#[derive(Args, Debug)]
+pub struct CommitArguments {
+    /// Client addresses of a running cluster. Without it, three nodes are started on this machine.
+    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,...")]
+    nodes: Vec<String>,
+    /// The node that the requests go to.
+    #[arg(long, default_value = "leader")]
+    via: Via,
+    /// Size of each record, at most 1024.
+    #[arg(long, default_value_t = 150, value_name = "BYTES")]
+    size: usize,
+    /// Requests in flight; each number is measured by itself.
+    #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_name = "N,...")]
+    in_flight: Vec<usize>,
+    /// How long to measure each number, after a warm-up of a quarter of that time.
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS")]
+    seconds: f64,
+    /// Directory for the data of started nodes, and for measuring the speed of disk flushes.
+    #[arg(long, default_value = ".", value_name = "DIR")]
+    dir: PathBuf,
+    /// How started nodes flush their log.
+    #[arg(long, default_value = "auto")]
+    flush: Flush,
+    /// Cores of each started node.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    cores: u16,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// The node that the requests go to.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Via {
+    /// The leader.
+    Leader,
+    /// A follower, which forwards each request to the leader.
+    Any,
+}
+
+/// How started nodes flush their log.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flush {
+    /// The node's default.
+    Auto,
+    /// Through a memory map, then fdatasync.
+    Mmap,
+    /// By writes with O_DIRECT and O_DSYNC.
+    Direct,
+}
 
 /// The physical costs: p50 in microseconds.
 #[derive(Clone, Copy)]
@@ -102,16 +156,13 @@ fn subject(arguments: &CommitArguments) -> Result<Subject, String> {
 }
 
 fn start(arguments: &CommitArguments) -> Result<Subject, String> {
-    let program = std::env::current_exe().map_err(failed("own executable"))?;
-    let mut setup = Setup::new(program);
+    let mut setup = node::setup(&arguments.dir, arguments.cores)?;
     let flush = match arguments.flush {
         Flush::Auto => "auto",
         Flush::Mmap => "mmap",
         Flush::Direct => "direct",
     };
-    setup.settings = vec![format!("cores = {}", arguments.cores), format!("flush = {flush:?}")];
-    setup.parent = Some(arguments.dir.clone());
-    setup.log = "warn".to_owned();
+    setup.settings.push(format!("flush = {flush:?}"));
     let mut cluster = Cluster::start(setup).map_err(|problem| problem.to_string())?;
     let leader = cluster.wait_leader(PATIENCE).map_err(|problem| problem.to_string())?.0;
     let via = match arguments.via {

@@ -1,16 +1,18 @@
 //! `bench disk`: measures each physical limit as directly as possible, and both ways to flush the log.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use ::disk::FlushMethod;
 use ::disk::baseline::{self, Bandwidth, FlushRun, Samples};
+use clap::Args;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
+use crate::failure::failed;
 use crate::load::{Load, Snapshot};
+use crate::loopback;
 use crate::numbers::{self, at_us, percentiles_json, round, table};
-use crate::{DiskArguments, failed, loopback};
 
 /// Bytes moved to measure bandwidth.
 const BANDWIDTH_BYTES: u64 = 512 << 20;
@@ -24,6 +26,19 @@ const BATCHES: [usize; 3] = [1, 64, 256];
 const RECORD_BYTES: usize = 200;
 /// Bytes to compute a checksum of, again and again: once they fit into the cache, once they do not.
 const CRC_BYTES: [(&str, usize); 2] = [("in cache (1 MiB)", 1 << 20), ("from memory (256 MiB)", 256 << 20)];
+
+#[derive(Args, Debug)]
+pub struct DiskArguments {
+    /// Directory to measure in; the files written there are removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR")]
+    dir: PathBuf,
+    /// Length of each measurement.
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS")]
+    seconds: f64,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
 
 struct Limits {
     fdatasync: Samples,

@@ -1,15 +1,17 @@
 //! `bench failover`: how long no image is accepted after a node is killed under load: the leader, or the home of the receiver.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use clap::Args;
 use client::{Client, Routing};
 use cluster::Cluster;
 use serde_json::json;
 
+use crate::images;
 use crate::stream::{self, Audit, Plan};
-use crate::{FailoverArguments, images};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long images flow before a kill.
@@ -18,6 +20,29 @@ const BEFORE: Duration = Duration::from_millis(700);
 const ALL: Duration = Duration::from_millis(3000);
 /// Names among which there is one for each home.
 const NAMES: u64 = 16;
+
+/// `bench failover`. Starts three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of order.
+#[derive(Args, Debug)]
+pub struct FailoverArguments {
+    /// Kills of leaders, and then as many of homes.
+    #[arg(long, default_value_t = 20, value_name = "N")]
+    kills: usize,
+    /// Size of each image.
+    #[arg(long, default_value_t = 65_536, value_name = "BYTES")]
+    size: usize,
+    /// Images in flight.
+    #[arg(long, default_value_t = 16, value_name = "N")]
+    in_flight: usize,
+    /// Directory for the nodes' data, which is removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR")]
+    dir: PathBuf,
+    /// Cores of each node.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    cores: u16,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Victim {

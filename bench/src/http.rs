@@ -5,29 +5,53 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use clap::Args;
 use client::{Client, MemorySource, Options, Routing, Sender};
-use cluster::{Cluster, Setup};
+use cluster::Cluster;
 use gateway::{Gateway, serve};
 use proto::ids::InboxSeq;
 use serde_json::json;
 
+use crate::failure::failed;
+use crate::node;
 use crate::numbers::table;
-use crate::{HttpArguments, failed};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVER: &str = "bench";
 /// Part of the client's rate that HTTP must reach.
 const BAR: f64 = 0.5;
 
+/// `bench http`. Starts three nodes and a gateway on loopback.
+#[derive(Args, Debug)]
+pub struct HttpArguments {
+    /// Size of each image.
+    #[arg(long, default_value_t = 256 << 10, value_name = "BYTES")]
+    size: usize,
+    /// Images in flight.
+    #[arg(long, default_value_t = 64, value_name = "N")]
+    in_flight: usize,
+    /// Turns of each.
+    #[arg(long, default_value_t = 3, value_name = "N")]
+    rounds: usize,
+    /// Length of each turn.
+    #[arg(long, default_value_t = 3.0, value_name = "SECONDS")]
+    seconds: f64,
+    /// Directory for the nodes' data, which is removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR")]
+    dir: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
 /// Measures and prints.
 pub fn run(arguments: &HttpArguments) -> Result<(), String> {
-    let mut setup = Setup::new(std::env::current_exe().map_err(failed("own executable"))?);
-    setup.settings = vec!["cores = 1".to_owned()];
-    (setup.parent, setup.log) = (Some(arguments.dir.clone()), "warn".to_owned());
+    let setup = node::setup(&arguments.dir, 1)?;
     let cluster = Cluster::start(setup).map_err(|problem| problem.to_string())?;
     let options = cluster.options(Routing::Home, PATIENCE);
     let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;

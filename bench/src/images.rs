@@ -8,16 +8,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ::disk::baseline::flush_floor;
+use clap::Args;
 use client::{Client, Options};
-use cluster::{Cluster, Setup};
+use cluster::Cluster;
 use hdrhistogram::Histogram;
 use seal::Keys;
 use serde_json::{Value, json};
 
+use crate::failure::failed;
 use crate::load::{Load, Snapshot};
 use crate::numbers::{PERCENTILES, at_us, percentiles_json, round, table};
 use crate::stream::{self, Outcome, Plan};
-use crate::{ImagesArguments, failed, loopback, model};
+use crate::{loopback, model, node};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Durable writes of each baseline.
@@ -30,6 +32,53 @@ const HOPS: f64 = 7.0;
 const BAR_FACTOR: f64 = 2.0;
 /// Kernel ticks in a second.
 const TICKS: f64 = 100.0;
+
+/// `bench images`. Exit code 1 if an image was lost, changed, or came twice or out of order.
+#[derive(Args, Debug)]
+pub struct ImagesArguments {
+    /// Client addresses of a running cluster. Without it, three nodes are started on this machine.
+    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,...")]
+    nodes: Vec<String>,
+    /// Size of each image.
+    #[arg(long, default_value_t = 65_536, value_name = "BYTES")]
+    size: usize,
+    /// Send the photographs of this directory instead, in turn.
+    #[arg(long, value_name = "DIR")]
+    pictures: Option<PathBuf>,
+    /// Sessions that send at the same time.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    senders: usize,
+    /// Receivers; each image goes to one of them, in turn.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    receivers: usize,
+    /// Encrypt all connections of the started nodes, with the keys that `helio keys init --nodes 3 --dir DIR` made.
+    #[arg(long, value_name = "DIR", conflicts_with = "nodes")]
+    keys: Option<PathBuf>,
+    /// Encrypt each image for its receiver, who opens it.
+    #[arg(long)]
+    sealed: bool,
+    /// Images in flight of each sender; each number is measured by itself.
+    #[arg(long, value_delimiter = ',', default_value = "1,64", value_name = "N,...")]
+    in_flight: Vec<usize>,
+    /// Send this many images a second, however long they take. Latencies then count from the moment at which each was due.
+    #[arg(long, value_name = "N")]
+    rate: Option<f64>,
+    /// How long to measure each number, after a warm-up of a quarter of that time.
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS")]
+    seconds: f64,
+    /// Directory for the data of started nodes, and for measuring the speed of the disk.
+    #[arg(long, default_value = ".", value_name = "DIR")]
+    dir: PathBuf,
+    /// Cores of each started node.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    cores: u16,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    /// Also write a page with the latency curves.
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+}
 
 /// The physical costs of the same minute: p50 in microseconds.
 struct Costs {
@@ -147,9 +196,7 @@ pub fn start(dir: &Path, cores: u16) -> Result<Cluster, String> {
 }
 
 fn start_with(dir: &Path, cores: u16, keys: Option<PathBuf>) -> Result<Cluster, String> {
-    let mut setup = Setup::new(std::env::current_exe().map_err(failed("own executable"))?);
-    setup.settings = vec![format!("cores = {cores}")];
-    (setup.parent, setup.log) = (Some(dir.to_owned()), "warn".to_owned());
+    let mut setup = node::setup(dir, cores)?;
     setup.keys = keys.map(std::path::absolute).transpose().map_err(failed("--keys"))?;
     let mut cluster = Cluster::start(setup).map_err(|problem| problem.to_string())?;
     cluster.wait_ready(PATIENCE).map_err(|problem| problem.to_string())?;

@@ -8,19 +8,22 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use clap::Args;
 use client::{Client, Options, Routing, find_link};
-use cluster::{Cluster, Setup};
+use cluster::Cluster;
 use proto::links::LinkAction;
 use serde_json::json;
 
+use crate::failure::failed;
+use crate::node;
 use crate::numbers::table;
 use crate::stream::{self, Outcome, Plan, There};
-use crate::{LinksArguments, failed};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVERS: usize = 4;
@@ -31,6 +34,30 @@ const BARS: [f64; 2] = [0.45, 0.35];
 /// Pieces of a delayed connection that are on their way.
 const PIECES_MAX: usize = 1024;
 const PIECE_BYTES: usize = 256 << 10;
+
+/// `bench links`. Starts two clusters of three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of
+/// order.
+#[derive(Args, Debug)]
+pub struct LinksArguments {
+    /// Size of each image.
+    #[arg(long, default_value_t = 1 << 20, value_name = "BYTES")]
+    size: usize,
+    /// Sessions that send at the same time. One alone is measured, too.
+    #[arg(long, default_value_t = 32, value_name = "N")]
+    senders: usize,
+    /// Round trip between the clusters in the second measurement.
+    #[arg(long, default_value_t = 40, value_name = "MS")]
+    round_trip_ms: u64,
+    /// How long to send in each measurement.
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS")]
+    seconds: f64,
+    /// Directory for the nodes' data, which is removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR")]
+    dir: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
 
 /// One measurement.
 struct Step {
@@ -92,9 +119,7 @@ fn warm_up(options: &Options, plan: &Plan) -> Result<(), String> {
 }
 
 fn prepare(arguments: &LinksArguments) -> Result<Cluster, String> {
-    let mut setup = Setup::new(std::env::current_exe().map_err(failed("own executable"))?);
-    setup.settings = vec!["cores = 1".to_owned()];
-    (setup.parent, setup.log) = (Some(arguments.dir.clone()), "warn".to_owned());
+    let setup = node::setup(&arguments.dir, 1)?;
     Cluster::prepare(setup).map_err(|problem| problem.to_string())
 }
 

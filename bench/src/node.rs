@@ -1,12 +1,33 @@
 //! A node of the cluster under test. `bench` starts its own executable again for each.
 
 use std::io::Read;
+use std::path::{Path, PathBuf};
 use std::thread;
 
 use ::node::{NodeConfig, StopHandle};
+use clap::Args;
+use cluster::Setup;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
-use crate::{NodeArguments, failed};
+use crate::failure::failed;
+
+#[derive(Args, Debug)]
+pub struct NodeArguments {
+    #[arg(long)]
+    config: PathBuf,
+    #[arg(long)]
+    exit_with_parent: bool,
+    #[arg(long, default_value = "info")]
+    log: String,
+}
+
+/// Three such nodes, with their data below `dir`.
+pub fn setup(dir: &Path, cores: u16) -> Result<Setup, String> {
+    let mut setup = Setup::new(std::env::current_exe().map_err(failed("own executable"))?);
+    setup.settings = vec![format!("cores = {cores}")];
+    (setup.parent, setup.log) = (Some(dir.to_owned()), "warn".to_owned());
+    Ok(setup)
+}
 
 /// Runs until it is stopped. With `--exit-with-parent` it also ends when standard input closes.
 pub fn run(arguments: &NodeArguments) -> Result<(), String> {

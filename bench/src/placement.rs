@@ -4,6 +4,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use clap::Args;
 use hdrhistogram::Histogram;
 use logic::group::state::State;
 use logic::seam::io::{Caller, ConnId, CoreNote, Effect, Input, Now, Room, View};
@@ -17,12 +18,25 @@ use proto::record::{Record, RecordBody};
 use proto::ring::{Member, Ring};
 use proto::versions::Version;
 
-use crate::PlacementArguments;
 use crate::numbers::{at_us, histogram, record, round, table};
 
 /// Names whose look-up is measured, few enough to stay in the cache of the CPU.
 const SAMPLE: u64 = 4096;
 const LOST: NodeId = NodeId(7);
+
+/// `bench placement`. Computed, without a cluster.
+#[derive(Args, Debug)]
+pub struct PlacementArguments {
+    /// Nodes of the cluster.
+    #[arg(long, default_value_t = 1000, value_name = "N", value_parser = clap::value_parser!(u64).range(8..=3000))]
+    nodes: u64,
+    /// Clients to place.
+    #[arg(long, default_value_t = 10_000_000, value_name = "N")]
+    clients: u64,
+    /// Receivers connected to the core that is measured.
+    #[arg(long, default_value_t = 10_000, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=16_384))]
+    receivers: u64,
+}
 
 /// Places the clients on rings of equal and of different nodes, then measures changes.
 pub fn run(arguments: &PlacementArguments) -> Result<(), String> {

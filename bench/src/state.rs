@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Instant;
 
+use clap::Args;
 use logic::group::state::{Outcome, State};
 use proto::description::Description;
 use proto::ids::{
@@ -12,12 +13,22 @@ use proto::ids::{
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
 
+use crate::failure::failed;
 use crate::numbers::{round, table};
-use crate::{StateArguments, failed};
 
 const NODES: u64 = 3;
 const COPIES: u8 = 2;
 const SENDERS: u64 = 64;
+
+#[derive(Args, Debug)]
+pub struct StateArguments {
+    /// Undelivered images.
+    #[arg(long, default_value_t = 1_000_000, value_name = "N")]
+    images: u64,
+    /// Registered clients.
+    #[arg(long, default_value_t = 100_000, value_name = "N")]
+    clients: u64,
+}
 
 /// A state, and the index of the last record applied to it.
 struct Growing {
