@@ -254,38 +254,6 @@ pub enum ClientRequest {
     },
 }
 
-impl ClientRequest {
-    /// The number that comes back in the answer, if there is one.
-    pub fn request(&self) -> Option<RequestId> {
-        match self {
-            ClientRequest::Register { request, .. }
-            | ClientRequest::OpenSession { request, .. }
-            | ClientRequest::InboxEnd { request }
-            | ClientRequest::Probe { request, .. }
-            | ClientRequest::Status { request }
-            | ClientRequest::Inboxes { request, .. }
-            | ClientRequest::Drop { request, .. }
-            | ClientRequest::Received { request, .. }
-            | ClientRequest::ChangeLink { request, .. }
-            | ClientRequest::Links { request, .. }
-            | ClientRequest::ChangeCluster { request, .. }
-            | ClientRequest::Grants { request, .. }
-            | ClientRequest::Waiting { request, .. }
-            | ClientRequest::Peek { request, .. }
-            | ClientRequest::Seals { request, .. } => Some(*request),
-            ClientRequest::Hello { .. }
-            | ClientRequest::EndSession { .. }
-            | ClientRequest::Begin(_)
-            | ClientRequest::Chunk(_)
-            | ClientRequest::OpenInbox { .. }
-            | ClientRequest::InboxCredit { .. }
-            | ClientRequest::Ack { .. }
-            | ClientRequest::Ping
-            | ClientRequest::Find { .. } => None,
-        }
-    }
-}
-
 /// See `ClientRequest::Begin`.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = request::Begin)]

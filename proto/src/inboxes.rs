@@ -30,13 +30,39 @@ pub struct InboxStatus {
 pub struct InboxDrop {
     /// The receiver's name.
     pub name: String,
-    /// The inbox that the asker means: if the name has got a new one meanwhile, nothing is deleted. 0 only asks for its
-    /// status.
+    /// The inbox that the asker means: if the name has got a new one meanwhile, nothing is deleted. For 0, see
+    /// `InboxRequest`.
     pub inbox: InboxId,
     /// The last place to be deleted; 0 for none.
     pub upto: InboxSeq,
     /// Also removes the name and its inbox, if no image is left in it.
     pub unregister: bool,
+}
+
+/// The two requests that travel as an `InboxDrop`: protocol 7 has no other way to ask the leader about an inbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InboxRequest<'a> {
+    /// Asks for the status of this name's inbox, and changes nothing. It travels with inbox 0.
+    LookUp(&'a str),
+    /// Deletes images, or the inbox.
+    Drop(&'a InboxDrop),
+}
+
+impl<'a> From<&'a InboxDrop> for InboxRequest<'a> {
+    fn from(drop: &'a InboxDrop) -> Self {
+        if drop.inbox == InboxId(0) { InboxRequest::LookUp(&drop.name) } else { InboxRequest::Drop(drop) }
+    }
+}
+
+impl From<InboxRequest<'_>> for InboxDrop {
+    fn from(request: InboxRequest<'_>) -> Self {
+        match request {
+            InboxRequest::LookUp(name) => {
+                InboxDrop { name: name.to_owned(), inbox: InboxId(0), upto: InboxSeq(0), unregister: false }
+            }
+            InboxRequest::Drop(drop) => drop.clone(),
+        }
+    }
 }
 
 /// Answers `InboxDrop`.

@@ -6,6 +6,7 @@
 
 pub mod check;
 pub mod checksum;
+pub mod class;
 pub mod client;
 pub mod codec;
 pub mod counts;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use proto::class::RequestKind;
 use proto::client::{ClientReply, ClientRequest, CoreStatus};
 use proto::counts::Counts;
 use proto::error::Refusal;
@@ -326,7 +327,8 @@ impl Stages {
             }
             return;
         }
-        let fault = self.clients.fault(cx, conn, &message);
+        let class = message.class();
+        let (kind, fault) = (class.kind, self.clients.fault(cx, conn, class));
         let must_wait = fault.as_ref().is_some_and(|(refusal, _)| refusal.is_transient());
         match message {
             ClientRequest::Begin(begin) if !must_wait => {
@@ -376,14 +378,9 @@ impl Stages {
             ClientRequest::ChangeCluster { request, change } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::ChangeCluster(change));
             }
-            message @ (ClientRequest::Inboxes { .. }
-            | ClientRequest::Received { .. }
-            | ClientRequest::Waiting { .. }
-            | ClientRequest::Peek { .. }
-            | ClientRequest::Links { .. }
-            | ClientRequest::Seals { .. }
-            | ClientRequest::Grants { .. }) => {
-                cx.tell(CoreId(0), CoreNote::ClientAsk { conn, message, grant: self.clients.grant(conn) });
+            message => {
+                let RequestKind::Query(freshness) = kind else { unreachable!("no stage takes {message:?}") };
+                cx.tell(CoreId(0), CoreNote::ClientAsk { conn, message, freshness, grant: self.clients.grant(conn) });
             }
         }
     }

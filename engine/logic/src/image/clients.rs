@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use proto::class::Class;
 use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
 use proto::error::Refusal;
 use proto::grants::Grant;
@@ -136,9 +137,9 @@ impl Clients {
     }
 
     /// Why a client may not ask for that, or not now; `None` if it may.
-    pub fn fault(&mut self, cx: &Context<'_>, conn: ConnId, request: &ClientRequest) -> Option<(Refusal, String)> {
+    pub fn fault(&mut self, cx: &Context<'_>, conn: ConnId, class: Class<'_>) -> Option<(Refusal, String)> {
         let guest = self.conns.get(&conn)?;
-        if let Some(why) = guest.grant.as_deref().and_then(|grant| fault(grant, request)) {
+        if let Some(why) = guest.grant.as_deref().and_then(|grant| fault(grant, class.right)) {
             // The key may have got more rights since this node lost its leader.
             return Some(match cx.view.contact {
                 true => (Refusal::NotPermitted, why),
@@ -148,7 +149,7 @@ impl Clients {
             });
         }
         let payer = Payer::of(guest.caller, conn);
-        self.shares.take(payer, cx.now.mono_us, request).map(|why| (Refusal::Busy, why))
+        self.shares.take(payer, cx.now.mono_us, class.kind).map(|why| (Refusal::Busy, why))
     }
 
     /// What a client may do; everything if `None`.

@@ -1,10 +1,10 @@
-//! What the holder of a key may ask for. The table is `fault`; `shown_inbox` and `trim_status` trim answers. A connection without a grant may do everything.
+//! What the holder of a key may ask for. `fault` judges the right that a request needs; `shown_inbox` and `trim_status` trim answers. A connection without a grant may do everything.
 
 use std::sync::Arc;
 
-use proto::client::{Begin, ClientRequest, NodeStatus};
+use proto::class::Right;
+use proto::client::NodeStatus;
 use proto::grants::{Grant, KeyId, TEXT_OF_HIDDEN_TROUBLE, matches};
-use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
 use proto::links::is_link;
 
@@ -44,52 +44,27 @@ pub(crate) fn grant_of(grants: &Grants, caller: Caller, now: Now) -> Result<Opti
     }
 }
 
-/// Why a request is not allowed; `None` if it is.
-pub(crate) fn fault(grant: &Grant, request: &ClientRequest) -> Option<String> {
+/// Why a key lacks a right; `None` if it has it.
+pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
     let name = &grant.name;
     let may = |patterns: &[String], wanted: &str| patterns.iter().any(|pattern| matches(pattern, wanted));
-    let receives = |wanted: &str| (!grant.may_read(wanted)).then(|| text_of_unreadable(grant, wanted));
-    match request {
-        ClientRequest::Hello { .. }
-        | ClientRequest::Ping
-        | ClientRequest::Status { .. }
-        | ClientRequest::Find { .. }
-        // These belong to what was opened before: a session with its key, or an inbox.
-        | ClientRequest::EndSession { .. }
-        | ClientRequest::Chunk(_)
-        | ClientRequest::InboxCredit { .. }
-        | ClientRequest::Ack { .. }
-        | ClientRequest::InboxEnd { .. }
-        // Core 0 answers these with what the grant may see.
-        | ClientRequest::Inboxes { .. }
-        | ClientRequest::Received { .. } => None,
-        ClientRequest::OpenSession { sender, .. } => {
+    let may_not_send_to = |refused: &String| format!("the key {name:?} may not send to {refused:?}");
+    match right {
+        Right::Any => None,
+        Right::SendAs(sender) => {
             // Other clusters send under names that no pattern for clients means.
             let is_named = |pattern: &String| matches(pattern, sender) && is_link(pattern) == is_link(sender);
-            let fault = || format!("the key {name:?} may not send as {sender:?}");
-            (!grant.send_as.iter().any(is_named)).then(fault)
+            (!grant.send_as.iter().any(is_named)).then(|| format!("the key {name:?} may not send as {sender:?}"))
         }
-        ClientRequest::Seals { names, .. } => {
-            let refused = names.iter().find(|name| !may(&grant.send_to, name) && !may(&grant.receive, name))?;
-            Some(format!("the key {name:?} may not send to {refused:?}"))
+        Right::SendTo(names) => names.iter().find(|name| !may(&grant.send_to, name)).map(may_not_send_to),
+        Right::SendToOrReceive(names) => {
+            names.iter().find(|name| !may(&grant.send_to, name) && !may(&grant.receive, name)).map(may_not_send_to)
         }
-        ClientRequest::Begin(Begin { receivers, .. }) => {
-            let refused = receivers.iter().find(|receiver| !may(&grant.send_to, receiver))?;
-            Some(format!("the key {name:?} may not send to {refused:?}"))
+        Right::LookUp(wanted) if may(&grant.send_to, wanted) => None, // See `shown_inbox`.
+        Right::LookUp(wanted) | Right::Receive(wanted) => {
+            (!grant.may_read(wanted)).then(|| text_of_unreadable(grant, wanted))
         }
-        ClientRequest::Register { name: wanted, .. }
-        | ClientRequest::OpenInbox { name: wanted, .. }
-        | ClientRequest::Waiting { name: wanted, .. }
-        | ClientRequest::Peek { name: wanted, .. } => receives(wanted),
-        // A sender asks whether a name is registered. See `shown_inbox`.
-        ClientRequest::Drop { drop, .. } if drop.inbox == InboxId(0) && may(&grant.send_to, &drop.name) => None,
-        ClientRequest::Drop { drop, .. } => receives(&drop.name),
-        ClientRequest::Probe { payload, .. } if payload.is_empty() => None,
-        ClientRequest::Probe { .. }
-        | ClientRequest::Links { .. }
-        | ClientRequest::Grants { .. }
-        | ClientRequest::ChangeLink { .. }
-        | ClientRequest::ChangeCluster { .. } => Some(format!("only administrators may do that, and the key {name:?} is not theirs")),
+        Right::Administer => Some(format!("only administrators may do that, and the key {name:?} is not theirs")),
     }
 }
 

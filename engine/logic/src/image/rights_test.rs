@@ -24,7 +24,7 @@ fn check(request: &ClientRequest, expected: [bool; 3]) {
     let camera = grant(&["camera-*"], &["gallery", "*@east"], &[]);
     let gallery = grant(&[], &[], &["gallery"]);
     let link = grant(&["@*"], &["*"], &[]);
-    let found = [camera, gallery, link].map(|grant| fault(&grant, request).is_none());
+    let found = [camera, gallery, link].map(|grant| fault(&grant, request.class().right).is_none());
     assert_eq!(found, expected, "{request:?}");
 }
 
@@ -67,7 +67,7 @@ fn key_allows_what_its_grant_names() {
     check(&list(""), [true; 3]);
     check(&ClientRequest::Probe { request, payload: vec![] }, [true; 3]);
     // Nobody reads an outbox over a connection, whatever its key says.
-    assert!(fault(&grant(&["*"], &["*"], &["*"]), &open("@east/3")).is_some());
+    assert!(fault(&grant(&["*"], &["*"], &["*"]), open("@east/3").class().right).is_some());
 }
 
 /// Each kind of request is either harmless, or judged by name above, or only for administrators.
@@ -75,7 +75,7 @@ fn key_allows_what_its_grant_names() {
 fn changes_of_the_cluster_are_only_for_administrators() {
     let everything_else = grant(&["*"], &["*"], &["*"]);
     for request in samples::client_requests() {
-        let is_refused = fault(&everything_else, &request).is_some();
+        let is_refused = fault(&everything_else, request.class().right).is_some();
         let is_for_administrators = match &request {
             ClientRequest::Probe { payload, .. } => !payload.is_empty(),
             ClientRequest::ChangeCluster { .. }

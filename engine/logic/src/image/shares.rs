@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::client::ClientRequest;
+use proto::class::RequestKind;
 use proto::grants::KeyId;
 
 use crate::seam::io::{Caller, ConnId};
@@ -76,57 +76,17 @@ impl Allowance {
     }
 }
 
-/// What a request costs beside its own connection.
-enum Cost {
-    Nothing,
-    /// The time of core 0.
-    Question,
-    /// A record in every node's log, perhaps for ever.
-    Record,
-}
-
-fn cost_of(request: &ClientRequest) -> Cost {
-    match request {
-        ClientRequest::Status { .. }
-        | ClientRequest::Inboxes { .. }
-        | ClientRequest::Received { .. }
-        | ClientRequest::Links { .. }
-        | ClientRequest::Grants { .. }
-        | ClientRequest::Waiting { .. }
-        | ClientRequest::Peek { .. }
-        | ClientRequest::Seals { .. }
-        | ClientRequest::Find { .. }
-        | ClientRequest::InboxEnd { .. } => Cost::Question,
-        ClientRequest::Register { .. }
-        | ClientRequest::OpenSession { .. }
-        | ClientRequest::Probe { .. }
-        | ClientRequest::Drop { .. }
-        | ClientRequest::ChangeLink { .. }
-        | ClientRequest::ChangeCluster { .. } => Cost::Record,
-        // Bounded by credit, windows and the number of uploads.
-        ClientRequest::Hello { .. }
-        | ClientRequest::EndSession { .. }
-        | ClientRequest::Begin(_)
-        | ClientRequest::Chunk(_)
-        | ClientRequest::OpenInbox { .. }
-        | ClientRequest::InboxCredit { .. }
-        | ClientRequest::Ack { .. }
-        | ClientRequest::Ping => Cost::Nothing,
-    }
-}
-
 impl Shares {
     /// Why a request must wait; `None` if it need not. One that is allowed is counted.
-    pub fn take(&mut self, payer: Payer, now_us: u64, request: &ClientRequest) -> Option<String> {
+    pub fn take(&mut self, payer: Payer, now_us: u64, kind: RequestKind) -> Option<String> {
         let refused = |what: &str, count: u64| format!("more than {count} {what} a second from one client; try again");
-        let cost = cost_of(request);
-        match (cost, payer) {
-            (Cost::Nothing, _) | (Cost::Record, Payer::Conn(_)) => None,
-            (Cost::Question, _) => {
+        match (kind, payer) {
+            (RequestKind::Transfer, _) | (RequestKind::Leader, Payer::Conn(_)) => None,
+            (RequestKind::Question | RequestKind::Query(_), _) => {
                 let is_allowed = self.account(payer).questions.take(now_us, QUESTIONS_PER_SECOND);
                 (!is_allowed).then(|| refused("questions", QUESTIONS_PER_SECOND))
             }
-            (Cost::Record, Payer::Key(_)) => {
+            (RequestKind::Leader, Payer::Key(_)) => {
                 let is_allowed = self.account(payer).records.take(now_us, RECORDS_PER_SECOND);
                 (!is_allowed).then(|| refused("changes", RECORDS_PER_SECOND))
             }
@@ -197,6 +157,7 @@ impl Shares {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proto::client::ClientRequest;
     use proto::ids::RequestId;
 
     const STATUS: ClientRequest = ClientRequest::Status { request: RequestId(1) };
@@ -209,12 +170,12 @@ mod tests {
     fn one_client_cannot_ask_without_end_and_others_do_not_notice() {
         let (mut shares, busy, other) = (Shares::default(), Payer::Key(KeyId([1; 32])), Payer::Key(KeyId([2; 32])));
         let allowed = |shares: &mut Shares, payer, now_us, request: &ClientRequest| {
-            (0..100_000).filter(|_| shares.take(payer, now_us, request).is_none()).count() as u64
+            (0..100_000).filter(|_| shares.take(payer, now_us, request.class().kind).is_none()).count() as u64
         };
         assert_eq!(allowed(&mut shares, busy, 0, &STATUS), 2 * QUESTIONS_PER_SECOND);
         assert_eq!(allowed(&mut shares, busy, 1_000_000, &STATUS), QUESTIONS_PER_SECOND);
         assert_eq!(allowed(&mut shares, busy, 1_000_000, &register()), 2 * RECORDS_PER_SECOND);
-        assert_eq!(shares.take(other, 1_000_000, &STATUS), None);
+        assert_eq!(shares.take(other, 1_000_000, STATUS.class().kind), None);
         let keyless = Payer::Conn(ConnId(1));
         assert_eq!(allowed(&mut shares, keyless, 0, &register()), 100_000, "such nodes trust everybody");
         shares.on_tick(20_000_000, 50_000, &BTreeMap::new());

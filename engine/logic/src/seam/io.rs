@@ -19,6 +19,7 @@
 
 use std::sync::Arc;
 
+use proto::class::Freshness;
 use proto::client::{ClientReply, ClientRequest, CoreStatus, RelayStatus};
 use proto::counts::Counts;
 use proto::description::Description;
@@ -645,8 +646,10 @@ pub enum CoreNote {
     ClientAsk {
         /// Who asks.
         conn: ConnId,
-        /// See `Stages::on_client`.
+        /// A query.
         message: ClientRequest,
+        /// How new the state must be.
+        freshness: Freshness,
         /// What the client may see; everything if there is none.
         grant: Option<Arc<Grant>>,
     },

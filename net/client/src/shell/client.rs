@@ -6,7 +6,7 @@ use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
 use proto::error::Refusal;
 use proto::grants::Grant;
 use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex, RequestId};
-use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxStatus, WaitingPage};
+use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxRequest, InboxStatus, WaitingPage};
 use proto::members::ClusterChange;
 
 use crate::credentials::KeySource;
@@ -195,8 +195,7 @@ impl Client {
 
     /// The status of the inbox of `name`, from the leader.
     pub fn inbox(&mut self, name: &str) -> Result<InboxStatus, ClientError> {
-        let look = InboxDrop { name: name.to_owned(), inbox: InboxId(0), upto: InboxSeq(0), unregister: false };
-        Ok(self.drop_part(look)?.left)
+        Ok(self.ask_about_inbox(InboxRequest::LookUp(name))?.left)
     }
 
     /// Deletes the images that wait in an inbox up to and including `upto`, as if their receiver had acknowledged them.
@@ -250,7 +249,7 @@ impl Client {
         let mut all = InboxDropped { images: 0, bytes: 0, left: inbox.clone() };
         loop {
             let drop = InboxDrop { name: inbox.name.clone(), inbox: inbox.inbox, upto, unregister };
-            match self.drop_part(drop) {
+            match self.ask_about_inbox(InboxRequest::Drop(&drop)) {
                 Ok(part) => {
                     (all.images, all.bytes) = (all.images + part.images, all.bytes + part.bytes);
                     all.left = part.left;
@@ -268,8 +267,8 @@ impl Client {
         }
     }
 
-    fn drop_part(&mut self, drop: InboxDrop) -> Result<InboxDropped, ClientError> {
-        match self.ask("asking for the inbox", Question::Drop(drop))? {
+    fn ask_about_inbox(&mut self, request: InboxRequest<'_>) -> Result<InboxDropped, ClientError> {
+        match self.ask("asking for the inbox", Question::Drop(request.into()))? {
             Answer::Dropped(dropped) => Ok(dropped),
             other => unreachable!("the session matches answers to questions, not {other:?}"),
         }

@@ -7,10 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
-use proto::ids::{
-    Address, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, RequestId, SessionId, Term,
-};
-use proto::inboxes::{InboxDrop, InboxDropped};
+use proto::ids::{Address, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, SessionId, Term};
+use proto::inboxes::{InboxDrop, InboxDropped, InboxRequest};
 use proto::links::{self, LinkAction, LinkChange, OUTBOXES, link_of};
 use proto::members::ClusterChange;
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
@@ -44,7 +42,7 @@ pub(crate) struct Admission {
 #[derive(Debug)]
 struct Waiter {
     term: Term, // set when proposed
-    origin: Option<(Address, RequestId)>,
+    origin: Option<Asker>,
     revokes: Option<Box<KeyId>>, // the key that the record revokes or forgets
     change: Option<Change>,
 }
@@ -119,7 +117,7 @@ impl Desk for LeaderDesk<'_> {
             LeaderRequest::Intent(Intent { image, .. }) | LeaderRequest::Withdraw { image, .. }
                 if image.session.0 > self.state.applied().0 =>
             {
-                // Only a committed mark proves that there is no such session: this leader may be deposed.
+                // Only a read barrier proves that there is no such session: this leader may be deposed.
                 self.admission.propose(Some(asker), RecordBody::Probe { payload: Vec::new() });
             }
             LeaderRequest::Intent(intent) => self.want(asker, intent),
@@ -144,7 +142,7 @@ impl Desk for LeaderDesk<'_> {
                 }
             }
             LeaderRequest::Probe { payload } => self.admission.propose(Some(asker), RecordBody::Probe { payload }),
-            LeaderRequest::Drop(drop) => self.drop_images(asker, drop),
+            LeaderRequest::Drop(drop) => self.on_inbox_request(asker, &drop),
             LeaderRequest::ChangeLink(change) => self.change_link(asker, change),
             LeaderRequest::Return { node, incarnation, cores, client_address, peer_address, applied, heals } => {
                 answer(self.out, asker, LeaderAnswer::Noted);
@@ -308,32 +306,38 @@ impl LeaderDesk<'_> {
         self.admission.propose(Some(asker), RecordBody::ChangeLink(change));
     }
 
-    /// Proposes the drop if it would change anything. Otherwise the answer is the current state of the inbox.
-    fn drop_images(&mut self, asker: (Address, RequestId), drop: InboxDrop) {
-        let InboxDrop { name, inbox, upto, unregister } = drop;
-        let found = self.state.inbox_of(&name).and_then(|(found, _)| self.state.inbox_status(found));
-        let Some(left) = found.filter(|left| inbox == InboxId(0) || inbox == left.inbox) else {
-            let text = match inbox {
-                InboxId(0) => text_of_unknown(&name),
-                _ => format!("{name:?} does not have inbox {inbox} any more"),
-            };
-            return refuse(self.out, asker, Refusal::UnknownReceiver, &text);
+    /// Proposes a drop that would change anything. Otherwise the answer is the current state of the inbox.
+    fn on_inbox_request(&mut self, asker: Asker, sent: &InboxDrop) {
+        let &InboxDrop { ref name, inbox, upto, unregister } = sent;
+        let found = self.state.inbox_of(name).and_then(|(found, _)| self.state.inbox_status(found));
+        let (left, is_news) = match (InboxRequest::from(sent), found) {
+            (InboxRequest::LookUp(_), Some(left)) => (left, false),
+            (InboxRequest::LookUp(_), None) => {
+                return refuse(self.out, asker, Refusal::UnknownReceiver, &text_of_unknown(name));
+            }
+            (InboxRequest::Drop(_), Some(left)) if left.inbox == inbox => {
+                let is_news = if left.images == 0 { unregister } else { upto > left.acked };
+                (left, is_news)
+            }
+            (InboxRequest::Drop(_), _) => {
+                let text = format!("{name:?} does not have inbox {inbox} any more");
+                return refuse(self.out, asker, Refusal::UnknownReceiver, &text);
+            }
         };
         if unregister && name.contains('@') {
             let text = "clients of other clusters and outboxes stay registered: their places must never be used again";
-            return refuse(self.out, asker, Refusal::BadRequest, text);
+            refuse(self.out, asker, Refusal::BadRequest, text);
+        } else if is_news {
+            self.admission.propose(Some(asker), RecordBody::Dropped { inbox, upto, unregister });
+        } else {
+            answer(self.out, asker, LeaderAnswer::Dropped(InboxDropped { images: 0, bytes: 0, left }));
         }
-        let is_news = left.images > 0 && upto > left.acked || left.images == 0 && unregister;
-        if inbox == InboxId(0) || !is_news {
-            return answer(self.out, asker, LeaderAnswer::Dropped(InboxDropped { images: 0, bytes: 0, left }));
-        }
-        self.admission.propose(Some(asker), RecordBody::Dropped { inbox, upto, unregister });
     }
 }
 
 impl Admission {
     /// Adds a record to the batch of this turn.
-    pub fn propose(&mut self, asker: Option<(Address, RequestId)>, body: RecordBody) {
+    pub fn propose(&mut self, asker: Option<Asker>, body: RecordBody) {
         let revokes = revoked_by(&body).map(Box::new);
         let change = match body {
             RecordBody::RingChange { rejoin: Some(_), .. } => Some(Change::Life),
@@ -590,11 +594,11 @@ fn may_use_reserve(body: &RecordBody) -> bool {
     }
 }
 
-fn answer(out: &mut Vec<Effect>, (to, request): (Address, RequestId), body: LeaderAnswer) {
+fn answer(out: &mut Vec<Effect>, (to, request): Asker, body: LeaderAnswer) {
     out.push(Effect::Send { to, lane: Lane::Control, message: PeerMessage::Answer { request, body }, body: None });
 }
 
-fn refuse(out: &mut Vec<Effect>, asker: (Address, RequestId), refusal: Refusal, text: &str) {
+fn refuse(out: &mut Vec<Effect>, asker: Asker, refusal: Refusal, text: &str) {
     answer(out, asker, LeaderAnswer::Refused { refusal, text: text.to_owned() });
 }
 

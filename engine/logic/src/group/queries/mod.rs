@@ -8,6 +8,7 @@ mod subscriptions;
 
 use std::sync::Arc;
 
+use proto::class::Freshness;
 use proto::client::{ClientReply, ClientRequest};
 use proto::error::Refusal;
 use proto::ids::{CoreId, Holder, InboxSeq, LogIndex};
@@ -54,8 +55,8 @@ impl Queries {
                 self.barrier.forget(conn);
                 self.subscriptions.on_unsubscribe(conn);
             }
-            CoreNote::ClientAsk { conn, message, grant } => {
-                self.on_query(cx, state, Asker { core, conn, grant }, message, false);
+            CoreNote::ClientAsk { conn, message, freshness, grant } => {
+                self.on_query(cx, state, Asker { core, conn, grant }, message, freshness);
             }
             CoreNote::GrantsAsk { round } => drop(self.barrier.next.cores.insert(core, round)),
             other => unreachable!("{other:?} is no query"),
@@ -111,7 +112,7 @@ impl Queries {
         }
         for (conn, Waiter { asker, opens, end, queries }) in conns {
             for query in queries {
-                self.on_query(cx, state, asker.clone(), query, true);
+                self.on_query(cx, state, asker.clone(), query, Freshness::Applied);
             }
             if let Some(name) = opens {
                 self.subscriptions.on_subscribe(state, asker.core, &name, conn, cx.out);
@@ -128,18 +129,20 @@ impl Queries {
         }
     }
 
-    /// A client asks. `is_fresh` tells that the state has everything that was committed when it did.
-    fn on_query(&mut self, cx: &mut Context<'_>, state: &State, asker: Asker, query: ClientRequest, is_fresh: bool) {
+    /// A client asks.
+    fn on_query(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &State,
+        asker: Asker,
+        query: ClientRequest,
+        freshness: Freshness,
+    ) {
+        if freshness == Freshness::Committed || freshness == Freshness::CommittedIfLed && cx.view.contact {
+            return self.defer(cx, asker, query);
+        }
+        let is_absence_unsure = freshness == Freshness::CommittedIfAbsent;
         match query {
-            ClientRequest::Waiting { is_fresh: true, .. }
-            | ClientRequest::Links { is_fresh: true, .. }
-            | ClientRequest::Seals { .. }
-                if !is_fresh =>
-            {
-                self.defer(cx, asker, query);
-            }
-            // Whoever revokes the keys of a name must find all of them.
-            ClientRequest::Grants { after: None, .. } if !is_fresh && cx.view.contact => self.defer(cx, asker, query),
             ClientRequest::Inboxes { request, prefix, after } => {
                 let found = match &asker.grant {
                     Some(grant) => state.readable_after(grant, &prefix, &after),
@@ -158,14 +161,14 @@ impl Queries {
             }
             ClientRequest::Waiting { request, ref name, after, .. } => match state.waiting_after(name, after) {
                 Some(page) => asker.tell(cx, ClientReply::Waiting { request, page }),
-                None if !is_fresh => self.defer(cx, asker, query),
+                None if is_absence_unsure => self.defer(cx, asker, query),
                 None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(name)),
             },
             ClientRequest::Peek { request, ref name, seq, offset } => match state.waiting_at(name, seq) {
                 Ok(entry) => {
                     cx.tell(asker.core, CoreNote::Peek { conn: asker.conn, request, offset, entry: Box::new(entry) })
                 }
-                Err(_) if !is_fresh => self.defer(cx, asker, query),
+                Err(_) if is_absence_unsure => self.defer(cx, asker, query),
                 Err(refusal @ Refusal::UnknownReceiver) => {
                     asker.refuse(cx, request, refusal, &text_of_unregistered(name))
                 }

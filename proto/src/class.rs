@@ -1,0 +1,110 @@
+//! What a client's request is: its kind, the right that it needs, and how fresh its answer must be.
+
+use crate::client::{Begin, ClientRequest};
+use crate::ids::RequestId;
+use crate::inboxes::InboxRequest;
+
+/// All that a node must know of a request to admit it, count it and route it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Class<'a> {
+    /// The number that comes back in the answer, if there is one.
+    pub request: Option<RequestId>,
+    /// Who answers, and so what it costs.
+    pub kind: RequestKind,
+    /// What the client's key must allow.
+    pub right: Right<'a>,
+}
+
+/// Who answers a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestKind {
+    /// The connection's own core. It is bounded by credit, windows and the number of uploads.
+    Transfer,
+    /// The node, about itself, the ring, or the open inbox.
+    Question,
+    /// Core 0, from the replicated state.
+    Query(Freshness),
+    /// The leader. It may cost a record in every node's log, perhaps for ever.
+    Leader,
+}
+
+/// How new the state must be that answers a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// What the node has applied is enough.
+    Applied,
+    /// It has everything that was committed before the query. That needs a leader.
+    Committed,
+    /// As `Committed` if the node has a leader, else as `Applied`.
+    CommittedIfLed,
+    /// As `Applied`, but only a committed state may say that something does not exist.
+    CommittedIfAbsent,
+}
+
+/// What a key must allow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Right<'a> {
+    /// Every key may ask.
+    Any,
+    /// To send under this name.
+    SendAs(&'a str),
+    /// To send to all of these.
+    SendTo(&'a [String]),
+    /// To send to each of these, or to receive for it.
+    SendToOrReceive(&'a [String]),
+    /// To receive for this name.
+    Receive(&'a str),
+    /// To read this name's inbox, or to send to it: a sender may learn whether the name is registered.
+    LookUp(&'a str),
+    /// To administer the cluster.
+    Administer,
+}
+
+impl ClientRequest {
+    /// Classifies this request.
+    pub fn class(&self) -> Class<'_> {
+        use Freshness::{Applied, Committed, CommittedIfAbsent, CommittedIfLed};
+        use RequestKind::{Leader, Query, Question, Transfer};
+        let query = |is_fresh, otherwise| Query(if is_fresh { Committed } else { otherwise });
+        let (request, kind, right) = match self {
+            Self::Hello { .. } | Self::Ping => (None, Transfer, Right::Any),
+            // These belong to what was opened before: a session with its key, or an inbox.
+            Self::EndSession { .. } | Self::Chunk(_) | Self::InboxCredit { .. } | Self::Ack { .. } => {
+                (None, Transfer, Right::Any)
+            }
+            Self::Begin(Begin { receivers, .. }) => (None, Transfer, Right::SendTo(receivers)),
+            Self::OpenInbox { name, .. } => (None, Transfer, Right::Receive(name)),
+            Self::Find { .. } => (None, Question, Right::Any),
+            Self::Status { request } | Self::InboxEnd { request } => (Some(request), Question, Right::Any),
+            // Core 0 answers these with what the key may see.
+            Self::Inboxes { request, .. } | Self::Received { request, .. } => {
+                (Some(request), Query(Applied), Right::Any)
+            }
+            Self::Waiting { request, name, is_fresh, .. } => {
+                (Some(request), query(*is_fresh, CommittedIfAbsent), Right::Receive(name))
+            }
+            Self::Peek { request, name, .. } => (Some(request), Query(CommittedIfAbsent), Right::Receive(name)),
+            Self::Seals { request, names } => (Some(request), Query(Committed), Right::SendToOrReceive(names)),
+            Self::Links { request, is_fresh } => (Some(request), query(*is_fresh, Applied), Right::Administer),
+            // Whoever revokes the keys of a name must find all of them.
+            Self::Grants { request, after: None } => (Some(request), Query(CommittedIfLed), Right::Administer),
+            Self::Grants { request, .. } => (Some(request), Query(Applied), Right::Administer),
+            Self::Register { request, name, .. } => (Some(request), Leader, Right::Receive(name)),
+            Self::OpenSession { request, sender, .. } => (Some(request), Leader, Right::SendAs(sender)),
+            Self::Drop { request, drop } => match drop.into() {
+                InboxRequest::LookUp(name) => (Some(request), Leader, Right::LookUp(name)),
+                InboxRequest::Drop(drop) => (Some(request), Leader, Right::Receive(&drop.name)),
+            },
+            Self::Probe { request, payload } if payload.is_empty() => (Some(request), Leader, Right::Any),
+            Self::Probe { request, .. } | Self::ChangeLink { request, .. } | Self::ChangeCluster { request, .. } => {
+                (Some(request), Leader, Right::Administer)
+            }
+        };
+        Class { request: request.copied(), kind, right }
+    }
+
+    /// The number that comes back in the answer, if there is one.
+    pub fn request(&self) -> Option<RequestId> {
+        self.class().request
+    }
+}
