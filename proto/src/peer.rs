@@ -92,7 +92,7 @@ pub enum PeerWelcome {
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(frames = peer)]
 pub enum PeerMessage {
-    /// Forms a cluster, or readmits a member (`logic::group::membership::bootstrap`, `logic::group::rejoin`).
+    /// Forms a cluster, or readmits a member (`logic::group::membership::bootstrap`, `logic::group::membership::rejoin`).
     #[wire(nested)]
     Bootstrap(Bootstrap),
     /// The consensus group, core 0 to core 0.
@@ -528,8 +528,9 @@ pub enum LeaderAnswer {
         /// As asked, but not past the last image of the inbox.
         upto: Vec<(InboxId, InboxSeq)>,
     },
-    /// To `Probe`: committed and applied.
-    Probed {
+    /// The record that the request caused is committed and applied, and has no result of its own.
+    #[wire(table = Probed)]
+    Applied {
         /// The index of the record.
         index: LogIndex,
     },

@@ -661,7 +661,7 @@ pub fn leader_answers() -> Vec<LeaderAnswer> {
         LeaderAnswer::SessionOpened { session: LogIndex(4711), next: Sequence(2) },
         LeaderAnswer::Ready { index: LogIndex(1234), holders: holders(), full: vec!["gallery".to_owned()] },
         LeaderAnswer::Acked { upto: vec![(INBOX, InboxSeq(15))] },
-        LeaderAnswer::Probed { index: LogIndex(1236) },
+        LeaderAnswer::Applied { index: LogIndex(1236) },
         LeaderAnswer::Noted,
         LeaderAnswer::Refused { refusal: Refusal::OutOfWindow, text: "1024 above".to_owned() },
         LeaderAnswer::Dropped(inbox_dropped()),

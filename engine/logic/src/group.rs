@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use proto::client::NodeStatus;
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId};
+use proto::ids::{Address, CoreId, Incarnation, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::{self, LeaderAnswer, PeerMessage};
 use proto::ring::Member;
@@ -46,6 +46,7 @@ use crate::seam::io::{CoreNote, Effect, Input, Now, Ticket};
 use crate::seam::limits::{EXPIRY_US, FAREWELL_US, GREETING_US};
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
+use crate::seam::requests::Answer;
 use crate::seam::start::{Beginning, GroupStart, ShardConfig, StartError};
 use crate::seam::view::View;
 
@@ -284,9 +285,9 @@ impl Group {
     }
 
     /// See `Queries::on_barrier`.
-    pub fn on_barrier(&mut self, cx: &mut Context<'_>, index: Option<LogIndex>) {
+    pub fn on_barrier(&mut self, cx: &mut Context<'_>, answer: &Answer) {
         if let Phase::Running(running) = &mut self.phase {
-            running.queries.on_barrier(cx, index);
+            running.queries.on_barrier(cx, answer);
         }
     }
 

@@ -29,7 +29,7 @@ use crate::seam::io::{Body, ConnId, CoreNote, DiskError, Effect, Input, Now, Roo
 use crate::seam::limits::REPORT_US;
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
-use crate::seam::requests::{Purpose, Requests};
+use crate::seam::requests::{Answer, Purpose, Requests};
 use crate::seam::start::{ChunkFileStart, GroupStart, ShardConfig, ShardStart, StartError};
 
 /// One core's logic.
@@ -424,22 +424,16 @@ impl Stages {
             PeerMessage::Answer { request, body } => {
                 let Some((purpose, asked, asked_us)) = cx.requests.take(request) else { return };
                 count(cx.counts, (&asked, &body), cx.now.mono_us - asked_us);
-                match purpose {
-                    Purpose::Client { conn, request } => clients.on_answer(cx, conn, request, body),
-                    Purpose::Image(object) => ingest.on_decided(cx, object, body, &mut clients.shares),
-                    Purpose::Abandoned => holder.on_abandoned(cx, &asked, &body),
-                    Purpose::Ack => delivery.on_ack_answer(cx, holder, asked, body),
-                    Purpose::Barrier => {
-                        if let Some(group) = group {
-                            group.on_barrier(
-                                cx,
-                                if let LeaderAnswer::Probed { index } = body { Some(index) } else { None },
-                            );
-                        }
-                    }
-                    Purpose::Return | Purpose::EndSession => {}
-                    Purpose::Lost => holder.on_lost_answer(),
-                    Purpose::Copied => holder.on_copied_answer(&asked, &body),
+                match (purpose, Answer::of(purpose, &asked, body)) {
+                    (Purpose::Client { conn, request }, answer) => clients.on_answer(cx, conn, request, answer),
+                    (Purpose::Image(object), answer) => ingest.on_decided(cx, object, answer, &mut clients.shares),
+                    (Purpose::Abandoned(object), Answer::SessionUnknown) => holder.on_session_unknown(cx, object),
+                    (Purpose::Ack, answer) => delivery.on_ack_answer(cx, holder, asked, answer),
+                    (Purpose::Barrier, answer) => group.iter_mut().for_each(|group| group.on_barrier(cx, &answer)),
+                    (Purpose::Lost, _) => holder.on_lost_answer(),
+                    (Purpose::Copied, answer) => holder.on_copied_answer(&asked, &answer),
+                    // Their records tell the result.
+                    (Purpose::Abandoned(_) | Purpose::Return | Purpose::EndSession, _) => {}
                 }
             }
             PeerMessage::Store { image, fingerprint, offset, leaves, .. } => {

@@ -198,7 +198,7 @@ impl LeaderAnswer {
             }
             LeaderAnswer::Acked { upto } => acknowledgements(upto, 0),
             LeaderAnswer::Dropped(dropped) => dropped.left.check(),
-            LeaderAnswer::Probed { .. } | LeaderAnswer::Noted | LeaderAnswer::Refused { .. } => Ok(()),
+            LeaderAnswer::Applied { .. } | LeaderAnswer::Noted | LeaderAnswer::Refused { .. } => Ok(()),
         }
     }
 }

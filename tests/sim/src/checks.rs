@@ -82,13 +82,13 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         LeaderRequest::OpenSession { .. } => |answer| matches!(answer, LeaderAnswer::SessionOpened { .. }),
         // A mark if the leader does not know the image's session.
         LeaderRequest::Intent(_) | LeaderRequest::Withdraw { .. } => {
-            |answer| matches!(answer, LeaderAnswer::Ready { .. } | LeaderAnswer::Noted | LeaderAnswer::Probed { .. })
+            |answer| matches!(answer, LeaderAnswer::Ready { .. } | LeaderAnswer::Noted | LeaderAnswer::Applied { .. })
         }
         LeaderRequest::Ack { .. } => |answer| matches!(answer, LeaderAnswer::Acked { .. }),
         LeaderRequest::Probe { .. }
         | LeaderRequest::EndSession { .. }
         | LeaderRequest::ChangeLink(_)
-        | LeaderRequest::ChangeCluster(_) => |answer| matches!(answer, LeaderAnswer::Probed { .. }),
+        | LeaderRequest::ChangeCluster(_) => |answer| matches!(answer, LeaderAnswer::Applied { .. }),
         LeaderRequest::Return { .. } | LeaderRequest::Lost(_) | LeaderRequest::Copied(_) => {
             |answer| matches!(answer, LeaderAnswer::Noted)
         }

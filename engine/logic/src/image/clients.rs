@@ -18,7 +18,7 @@ use crate::image::strangers::Strangers;
 use crate::seam::context::Context;
 use crate::seam::io::{Caller, ConnId, CoreNote};
 use crate::seam::limits::CONNECTIONS_MAX;
-use crate::seam::requests::Purpose;
+use crate::seam::requests::{Answer, Purpose};
 use crate::seam::view::Grants;
 
 const TEXT_OF_UNSURE: &str =
@@ -252,17 +252,19 @@ impl Clients {
     }
 
     /// The leader's answer.
-    pub fn on_answer(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId, answer: LeaderAnswer) {
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId, answer: Answer) {
         if !self.knows(conn) {
             return;
         }
         match answer {
-            LeaderAnswer::Registered { inbox } => cx.reply(conn, ClientReply::Registered { request, inbox }),
-            LeaderAnswer::SessionOpened { session, next } => {
+            Answer::Other(LeaderAnswer::Registered { inbox }) => {
+                cx.reply(conn, ClientReply::Registered { request, inbox })
+            }
+            Answer::Other(LeaderAnswer::SessionOpened { session, next }) => {
                 cx.reply(conn, ClientReply::SessionOpened { request, session: SessionId(session.0), next });
             }
-            LeaderAnswer::Probed { index } => cx.reply(conn, ClientReply::ProbeDone { request, index }),
-            LeaderAnswer::Dropped(mut dropped) => {
+            Answer::Committed(index) => cx.reply(conn, ClientReply::ProbeDone { request, index }),
+            Answer::Other(LeaderAnswer::Dropped(mut dropped)) => {
                 if let Some(grant) = self.grant(conn) {
                     dropped.left = match shown_inbox(&grant, dropped.left) {
                         Ok(shown) => shown,
@@ -271,7 +273,7 @@ impl Clients {
                 }
                 cx.reply(conn, ClientReply::Dropped { request, dropped });
             }
-            LeaderAnswer::Refused { refusal, text } => fail(cx, conn, request, refusal, &text),
+            Answer::Other(LeaderAnswer::Refused { refusal, text }) => fail(cx, conn, request, refusal, &text),
             other => tracing::warn!(?other, "the leader answered a client's request with something else"),
         }
     }

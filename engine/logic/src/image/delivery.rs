@@ -31,7 +31,7 @@ use crate::seam::limits::{
     FETCHES_MAX, NOTICE_RETRY_US, PEEKS_MAX, READ_AHEAD_CHUNKS, RELAY_WINDOW, SESSIONS_LOOKED_AT,
 };
 use crate::seam::mutant::Mutant;
-use crate::seam::requests::Purpose;
+use crate::seam::requests::{Answer, Purpose};
 
 /// The receivers connected to this core.
 #[derive(Debug, Default)]
@@ -200,15 +200,9 @@ impl Delivery {
     }
 
     /// The leader committed acknowledgements, or not.
-    pub fn on_ack_answer(
-        &mut self,
-        cx: &mut Context<'_>,
-        holder: &mut Holder,
-        asked: LeaderRequest,
-        answer: LeaderAnswer,
-    ) {
+    pub fn on_ack_answer(&mut self, cx: &mut Context<'_>, holder: &mut Holder, asked: LeaderRequest, answer: Answer) {
         self.ack_asked = false;
-        let LeaderAnswer::Acked { upto } = answer else {
+        let Answer::Other(LeaderAnswer::Acked { upto }) = answer else {
             // Refused for now: asked again with the next ones, after a while.
             self.ack_again_us = cx.now.mono_us + NOTICE_RETRY_US;
             if let LeaderRequest::Ack { upto } = asked {

@@ -21,7 +21,7 @@ use proto::checksum::{CRC64_EMPTY, crc64_combine};
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Fingerprint, ImageId, LogIndex, NodeId, ObjectId, Sequence};
 use proto::limits::CHUNK_BYTES_MAX;
-use proto::peer::{LeaderAnswer, LeaderRequest, PeerMessage};
+use proto::peer::{LeaderRequest, PeerMessage};
 
 use self::repair::Repairs;
 pub(crate) use self::repair::is_of_repair;
@@ -426,21 +426,15 @@ impl Holder {
                     text: "the sender did not continue the image".to_owned(),
                     key: None,
                 };
-                cx.requests.ask(cx.me, cx.now, Purpose::Abandoned, withdraw, cx.out);
+                cx.requests.ask(cx.me, cx.now, Purpose::Abandoned(object), withdraw, cx.out);
             }
         }
     }
 
-    /// The leader answers for an image that nobody continued. A record about it follows, unless its session never was: a session has
-    /// the index of the record that opened it, and the answer is a committed mark before that.
-    pub fn on_abandoned(&mut self, cx: &mut Context<'_>, asked: &LeaderRequest, answer: &LeaderAnswer) {
-        let (LeaderRequest::Withdraw { image, fingerprint, .. }, LeaderAnswer::Probed { index }) = (asked, answer)
-        else {
-            return;
-        };
-        let object = ObjectId { image: *image, fingerprint: *fingerprint };
-        if image.session.0 > index.0 && self.undecided.contains(&object) {
-            tracing::warn!(%image, "dropped an image of a session that no sender was ever given");
+    /// Nobody continued an image, and its session never existed. So no record about it will follow.
+    pub fn on_session_unknown(&mut self, cx: &mut Context<'_>, object: ObjectId) {
+        if self.undecided.contains(&object) {
+            tracing::warn!(image = %object.image, "dropped an image of a session that no sender was ever given");
             self.drop_object(cx, object);
         }
     }

@@ -24,7 +24,7 @@ use crate::image::store::layout::chunk_length;
 use crate::seam::context::Context;
 use crate::seam::io::{Body, BodyRef, ConnId, Effect, Now};
 use crate::seam::limits::{CROWDED_IDLE_US, INGEST_UPLOADS_MAX, RESEND_US, STALL_US, UPLOADS_A_CLIENT};
-use crate::seam::requests::Purpose;
+use crate::seam::requests::{Answer, Purpose};
 
 /// The images that pass through this core.
 #[derive(Debug, Default)]
@@ -222,27 +222,24 @@ impl Ingest {
     }
 
     /// The leader decided, or cannot now.
-    pub fn on_decided(&mut self, cx: &mut Context<'_>, object: ObjectId, answer: LeaderAnswer, shares: &mut Shares) {
+    pub fn on_decided(&mut self, cx: &mut Context<'_>, object: ObjectId, answer: Answer, shares: &mut Shares) {
         if self.passing(object).is_none() {
             return;
         }
         let image = object.image;
         match answer {
-            // A committed mark: a session has the index of the record that opened it.
-            LeaderAnswer::Probed { index } if image.session.0 <= index.0 => {
-                self.end(cx, image, Refusal::Busy, "the leader changed; try again".to_owned());
-            }
-            LeaderAnswer::Probed { .. } => {
+            Answer::LeaderLagged => self.end(cx, image, Refusal::Busy, "the leader changed; try again".to_owned()),
+            Answer::SessionUnknown => {
                 let text = format!("the cluster does not know the session of image {image}; open a new one");
                 self.end(cx, image, Refusal::SessionUnknown, text);
             }
-            LeaderAnswer::Ready { index, holders, full } => {
+            Answer::Other(LeaderAnswer::Ready { index, holders, full }) => {
                 let passing = self.uploads.remove(&image).expect("looked at above");
                 shares.on_good(passing.payer);
                 shares.on_accepted(passing.payer, passing.begin.fingerprint.length);
                 cx.reply(passing.conn, ClientReply::Accepted { image, records: vec![index], holders, full });
             }
-            LeaderAnswer::Refused { refusal, text } => {
+            Answer::Other(LeaderAnswer::Refused { refusal, text }) => {
                 let payer = self.uploads[&image].payer;
                 if refusal.is_transient() {
                     shares.on_good(payer);

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use proto::ids::{Address, CoreId, ObjectId, RequestId};
-use proto::peer::{Lane, LeaderRequest, PeerMessage};
+use proto::ids::{Address, CoreId, LogIndex, ObjectId, RequestId};
+use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 
 use crate::seam::io::{ConnId, Effect, Now};
 use crate::seam::limits::{REQUEST_DEADLINE_US, REQUEST_HOPS, REQUEST_RETRY_US, REQUESTS_MAX};
@@ -20,7 +20,7 @@ pub(crate) enum Purpose {
     /// An image is to be accepted, or refused for good (stage ingest).
     Image(ObjectId),
     /// Nobody continues an image (stage holder).
-    Abandoned,
+    Abandoned(ObjectId),
     /// A session is over. Nobody waits for that.
     EndSession,
     /// Receivers acknowledged images (stage delivery).
@@ -33,6 +33,36 @@ pub(crate) enum Purpose {
     Lost,
     /// This core got bytes of images (stage holder).
     Copied,
+}
+
+/// An answer of the leader, as its asker must understand it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Answer {
+    /// A client's probe or change is committed at this index.
+    Committed(LogIndex),
+    /// Whoever has applied this index has everything that was committed before the request.
+    Barrier(LogIndex),
+    /// The image's session was never opened.
+    SessionUnknown,
+    /// The image's session was opened, but the leader did not know that yet when it was asked.
+    LeaderLagged,
+    /// An answer that means the same to every asker.
+    Other(LeaderAnswer),
+}
+
+impl Answer {
+    /// Translates what the leader said. It has one word for every record without a result.
+    pub fn of(purpose: Purpose, asked: &LeaderRequest, told: LeaderAnswer) -> Answer {
+        let LeaderAnswer::Applied { index } = told else { return Answer::Other(told) };
+        match asked {
+            // The leader did not know the session, and set a barrier. A session has the index of the record that opened it.
+            LeaderRequest::Intent(Intent { image, .. }) | LeaderRequest::Withdraw { image, .. } => {
+                if image.session.0 > index.0 { Answer::SessionUnknown } else { Answer::LeaderLagged }
+            }
+            _ if purpose == Purpose::Barrier => Answer::Barrier(index),
+            _ => Answer::Committed(index),
+        }
+    }
 }
 
 #[derive(Debug)]

@@ -249,7 +249,7 @@ impl LeaderDesk<'_> {
         if let ClusterChange::Leave(node, _) = change
             && self.state.is_removed(node)
         {
-            return answer(self.out, asker, LeaderAnswer::Probed { index: self.state.applied() }); // The command is repeated.
+            return answer(self.out, asker, LeaderAnswer::Applied { index: self.state.applied() }); // The command is repeated.
         }
         if let Some(text) = self.state.fault_of_change(&change) {
             return refuse(self.out, asker, Refusal::BadRequest, &text);
@@ -463,7 +463,7 @@ impl Admission {
                 LeaderAnswer::SessionOpened { session: LogIndex(session.0), next: *next }
             }
             Outcome::Acked(upto, _) => LeaderAnswer::Acked { upto: upto.clone() },
-            Outcome::Nothing | Outcome::Changed => LeaderAnswer::Probed { index },
+            Outcome::Nothing | Outcome::Changed => LeaderAnswer::Applied { index },
             Outcome::Ignored => LeaderAnswer::Refused {
                 refusal: Refusal::Busy,
                 text: "the cluster changed meanwhile; try again".to_owned(),

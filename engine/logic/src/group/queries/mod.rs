@@ -11,7 +11,7 @@ use std::sync::Arc;
 use proto::class::Freshness;
 use proto::client::{ClientReply, ClientRequest};
 use proto::error::Refusal;
-use proto::ids::{CoreId, Holder, InboxSeq, LogIndex};
+use proto::ids::{CoreId, Holder, InboxSeq};
 use proto::inboxes::InboxPage;
 use proto::limits::RECEIVED_WAIT_MS_MAX;
 use proto::peer::LeaderRequest;
@@ -24,7 +24,7 @@ use crate::group::state::{Outcome, State};
 use crate::seam::context::Context;
 use crate::seam::io::CoreNote;
 use crate::seam::limits::QUESTIONS_MAX;
-use crate::seam::requests::Purpose;
+use crate::seam::requests::{Answer, Purpose};
 
 /// The queries that wait: for a read barrier, for an image to be received, or for new images.
 #[derive(Debug, Default)]
@@ -85,9 +85,9 @@ impl Queries {
         self.receipts.on_tick(cx, state);
     }
 
-    /// The read barrier is committed at this index; `None` if the leader refused it.
-    pub fn on_barrier(&mut self, cx: &mut Context<'_>, index: Option<LogIndex>) {
-        if let Some(index) = index {
+    /// The read barrier is committed, or the leader refused it.
+    pub fn on_barrier(&mut self, cx: &mut Context<'_>, answer: &Answer) {
+        if let Answer::Barrier(index) = *answer {
             self.barrier.progress = Progress::At(index);
             return;
         }

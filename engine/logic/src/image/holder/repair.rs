@@ -24,7 +24,7 @@ use crate::seam::context::Context;
 use crate::seam::io::{Body, CoreNote};
 use crate::seam::limits::{FETCH_AGAIN_US, FETCH_TIMEOUT_US, REPAIR_LOOKS_MAX, REPAIRS_MAX};
 use crate::seam::mutant::Mutant;
-use crate::seam::requests::Purpose;
+use crate::seam::requests::{Answer, Purpose};
 
 /// Requests of repairs have this bit, those of deliveries never.
 const REPAIR_BIT: u64 = 1 << 63;
@@ -282,9 +282,9 @@ impl Holder {
     }
 
     /// The leader noted what is whole, or could not.
-    pub fn on_copied_answer(&mut self, asked: &LeaderRequest, answer: &LeaderAnswer) {
+    pub fn on_copied_answer(&mut self, asked: &LeaderRequest, answer: &Answer) {
         self.repairs.is_copied_told = false;
-        if let (LeaderRequest::Copied(Copies { records, .. }), LeaderAnswer::Noted) = (asked, answer) {
+        if let (LeaderRequest::Copied(Copies { records, .. }), Answer::Other(LeaderAnswer::Noted)) = (asked, answer) {
             let objects = &mut self.objects;
             self.repairs.copied.retain(|object| {
                 let known = objects.get_mut(object).expect("it leaves both at once");
