@@ -96,7 +96,7 @@ fn find_repairs(dir: &DataDirView) -> Result<(Option<SegmentId>, Vec<Repair>), L
             repairs.push(Repair::RoundsLength { path, found: metadata.len() });
         }
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(&path, "find its length")(error)),
-        _ => {}
+        Ok(_) | Err(_) => {}
     }
     Ok((removed, repairs))
 }

@@ -37,6 +37,7 @@ use crate::limits::{
     REQUEST_AGAIN_US, UNKNOWN_RECEIVER_GRACE_US,
 };
 use crate::line::{Line, LineEvent};
+use crate::replies::replies_of;
 use crate::session::{Action, BodyFacts, SessionFailure, SessionOptions};
 use crate::troubles::Troubles;
 
@@ -162,12 +163,11 @@ impl InboxSession {
         if matches!(self.phase, Phase::Idle | Phase::Failed) {
             return;
         }
-        match self.phase {
-            Phase::Asked { at } if now_us >= self.line.due_at(at, REQUEST_AGAIN_US) => {
-                self.line.note_refusal(Refusal::NotReady, "the node does not open the inbox");
-                self.leave(now_us, actions);
-            }
-            _ => {}
+        if let Phase::Asked { at } = self.phase
+            && now_us >= self.line.due_at(at, REQUEST_AGAIN_US)
+        {
+            self.line.note_refusal(Refusal::NotReady, "the node does not open the inbox");
+            self.leave(now_us, actions);
         }
         self.acknowledge(now_us, actions);
         self.end.on_done(self.told_upto.max(self.acked_upto));
@@ -298,8 +298,9 @@ impl InboxSession {
                 Ok(())
             }
             ClientReply::Head(_) | ClientReply::Chunk { .. } => Err("a delivery before the inbox was opened"),
-            // A reply to something that this session never asks is a node's mistake, and harmless.
-            _ => Ok(()),
+            // Nothing waits for them in this phase, or they are of another inbox.
+            ClientReply::InboxOpened { .. } | ClientReply::Acked { .. } => Ok(()),
+            replies_of!(line, sender, questions) => Ok(()),
         };
         if let Err(text) = verdict {
             self.line.note_refusal(Refusal::BadRequest, text);

@@ -49,6 +49,7 @@ pub mod relay;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod relay_test;
+mod replies;
 pub mod request;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -256,13 +256,13 @@ impl Line {
             }
             LinkInput::Reply { link, reply, body } => match &mut self.state {
                 State::Up(up) if up.link == link => {
-                    match (&reply, up.asked_at) {
-                        (ClientReply::Pong, Some(asked_at)) => self.pace.on_pong(now_us.saturating_sub(asked_at)),
-                        (&ClientReply::Credit { credit }, _) if credit > up.credit => up.credit = credit,
-                        (ClientReply::Credit { .. }, _) => {
+                    if let (ClientReply::Pong, Some(asked_at)) = (&reply, up.asked_at) {
+                        self.pace.on_pong(now_us.saturating_sub(asked_at));
+                    } else if let ClientReply::Credit { credit } = reply {
+                        if credit <= up.credit {
                             (up.pulse_at, self.moved_at, self.was_slow) = (Some(now_us), now_us, true);
                         }
-                        _ => {}
+                        up.credit = up.credit.max(credit);
                     }
                     up.heard_at = now_us;
                     up.asked_at = None;
@@ -377,7 +377,7 @@ impl Line {
         match &mut self.state {
             State::Dialing { link, until, .. } if *link == on => *until = self.pace.on_step(now_us, local_us),
             State::Up(up) if up.link == on => (up.heard_at, up.asked_at, self.moved_at) = (now_us, None, now_us),
-            _ => {}
+            State::Down { .. } | State::Dialing { .. } | State::Up(_) => {} // Of an older link.
         }
     }
 

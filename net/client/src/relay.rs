@@ -28,6 +28,7 @@ use proto::links::{Relay, session_sender};
 
 use crate::limits::{RELAY_STUCK_US, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WAIT_US_MAX, REQUEST_AGAIN_US};
 use crate::line::{Line, LineEvent};
+use crate::replies::replies_of;
 use crate::session::{Action, LinkId, LinkInput, Routing, SessionOptions};
 
 /// What a relay is told.
@@ -237,7 +238,12 @@ impl RelaySession {
                     self.start_over(now_us, "", actions);
                 }
             }
-            _ => {}
+            // A head comes again after the skip. A failure closes the connection, and that is an input of its own.
+            ClientReply::Head(_) | ClientReply::Failure { .. } => {}
+            ClientReply::Guide(_)
+            | ClientReply::Pong
+            | ClientReply::InboxEnd { .. }
+            | replies_of!(sender, questions) => {}
         }
     }
 
@@ -257,11 +263,12 @@ impl RelaySession {
         self.incoming = (!head.is_damaged).then_some(Incoming { seq, length, end: 0, from: 0 });
         self.skips = head.is_damaged.then_some(seq);
         self.images.push_back(Passing { is_done: head.is_damaged, head: Box::new(head), sent: 0 });
-        match self.phase {
-            _ if self.skips.is_some() => self.acknowledge(actions),
-            Phase::Open(session) if self.is_streaming => self.begin(session, false, actions),
-            Phase::Open(session) if self.images.len() == 1 => self.begin(session, true, actions),
-            _ => {}
+        if self.skips.is_some() {
+            self.acknowledge(actions);
+        } else if let Phase::Open(session) = self.phase
+            && (self.is_streaming || self.images.len() == 1)
+        {
+            self.begin(session, !self.is_streaming, actions);
         }
     }
 
@@ -362,7 +369,8 @@ impl RelaySession {
                 self.line.note_refusal(refusal, &text);
                 self.start_over(now_us, &text, actions);
             }
-            _ => {}
+            ClientReply::SessionOpened { .. } => {} // Of an earlier request.
+            replies_of!(line, receiver, questions) => {}
         }
     }
 

@@ -21,6 +21,7 @@ use proto::name::{check_inner_name, check_prefix, check_receiver};
 
 use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, REQUESTS_MAX};
 use crate::line::{Line, LineEvent};
+use crate::replies::replies_of;
 use crate::session::{Action, Key, LinkId, LinkInput, SessionFailure, SessionOptions, Trouble};
 use crate::troubles::Troubles;
 
@@ -290,8 +291,7 @@ impl RequestSession {
                     Some(request) => self.on_failure(now_us, request, trouble, actions),
                 }
             }
-            // A reply to something that this session never asks is a node's mistake, and harmless.
-            _ => {}
+            replies_of!(line, sender, receiver) => {}
         }
     }
 

@@ -155,6 +155,19 @@ fn nothing_is_left_for_later_without_a_condition() {
     complain(findings);
 }
 
+/// A new kind of message must not compile until everybody who gets it has decided what to do with it.
+#[test]
+fn no_wildcard_swallows_a_message() {
+    let mut findings = Vec::new();
+    for file in ["engine", "net/client", "net/link"].into_iter().flat_map(sources) {
+        let lines = file.code_without_tests().lines().enumerate();
+        for (at, _) in lines.filter(|(_, line)| ["_ => {}", "_ => (),"].contains(&line.trim())) {
+            findings.push(format!("{}:{}: name the variants that are ignored", file.path, at + 1));
+        }
+    }
+    complain(findings);
+}
+
 #[test]
 fn every_file_says_what_it_is_for() {
     let mut findings = Vec::new();

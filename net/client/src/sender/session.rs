@@ -25,6 +25,7 @@ use proto::name::{NameError, check_file_name, check_name, check_receiver};
 
 use crate::limits::{ASK_AFTER_US, IMAGES_SUBMITTED_MAX, REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, SENDER_TICK_US};
 use crate::line::{Line, LineEvent};
+use crate::replies::replies_of;
 use crate::sender::flight::{Flight, Moved, Stage, low_water};
 use crate::sender::{ImageJob, SenderEvent, SenderInput};
 use crate::session::{Action, Key, LinkId, Routing, SessionFailure, SessionOptions, Welcome};
@@ -301,8 +302,7 @@ impl SenderSession {
                 self.line.note_refusal(refusal, &text);
                 self.on_failure(now_us, request, refusal, text, actions);
             }
-            // A reply to something that this session never asks is a node's mistake, and harmless.
-            _ => {}
+            replies_of!(line, receiver, questions) => {}
         }
     }
 

@@ -1,0 +1,24 @@
+//! Patterns for the replies that a session never asks for. Such a reply is a node's mistake, and harmless.
+//!
+//! Sessions name them instead of `_`, so a new reply does not compile until somebody takes it.
+
+/// The replies that belong to `line`, to a `sender`, to a `receiver`, or to `questions`.
+macro_rules! replies_of {
+    (line) => {
+        ClientReply::Welcome { .. } | ClientReply::Guide(_) | ClientReply::Pong
+    };
+    (sender) => {
+        ClientReply::SessionOpened { .. } | ClientReply::BeginAnswer { .. } | ClientReply::Progress { .. } | ClientReply::Accepted { .. } | ClientReply::Refused { .. } | ClientReply::Credit { .. }
+    };
+    (receiver) => {
+        ClientReply::InboxOpened { .. } | ClientReply::Head(_) | ClientReply::Chunk { .. } | ClientReply::Acked { .. } | ClientReply::InboxEnd { .. }
+    };
+    (questions) => {
+        ClientReply::Registered { .. } | ClientReply::Status { .. } | ClientReply::ProbeDone { .. } | ClientReply::Inboxes { .. } | ClientReply::Waiting { .. } | ClientReply::Peeked { .. } | ClientReply::Dropped { .. } | ClientReply::Grants { .. } | ClientReply::Seals { .. } | ClientReply::Links { .. } | ClientReply::Received { .. }
+    };
+    ($($group:ident),+) => {
+        $(replies_of!($group))|+
+    };
+}
+
+pub(crate) use replies_of;
