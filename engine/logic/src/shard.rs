@@ -557,7 +557,7 @@ impl Stages {
         }
         match purpose {
             ReadPurpose::Scrub { cost } => {
-                self.holder.on_scrub_read(cost);
+                self.holder.scrub.on_read(cost);
                 read.into_iter().for_each(|body| cx.release(body.buf));
             }
             ReadPurpose::Verify { slot } => {

@@ -1,4 +1,7 @@
 //! Which modules of a crate name each other, read from its sources.
+//!
+//! `mod x;` and `pub use` only say where things are, and are no arrows. Who names an item that another module exports again
+//! names the module that defines it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,16 +34,38 @@ impl Modules {
             of_tests.iter().any(|test| path.starts_with(test)) || path.iter().any(|name| name.ends_with("_test"))
         };
         files.retain(|(path, _)| !is_of_tests(path));
-        let known: BTreeSet<Path> = files.iter().map(|(path, _)| path.clone()).collect();
-        let names = files.iter().map(|(path, file)| {
-            let named = named_paths(path, file.code_without_tests());
-            let modules = named.into_iter().filter_map(|mut named| {
-                while !known.contains(&named) {
-                    named.pop()?;
+        Modules::of(&files.iter().map(|(path, file)| (path.clone(), file.code_without_tests())).collect())
+    }
+
+    /// From the code of each module.
+    fn of(files: &BTreeMap<Path, &str>) -> Modules {
+        let mut exported: BTreeMap<Path, Path> = BTreeMap::new();
+        let mut used: BTreeMap<&Path, Vec<Path>> = BTreeMap::new();
+        for (path, code) in files {
+            let children =
+                files.keys().filter_map(|other| Some(other.split_last().filter(|(_, parent)| parent == path)?.0));
+            let children: Vec<&str> = children.map(String::as_str).collect();
+            for statement in code.split_inclusive(';') {
+                let named = named_paths(path, &children, statement);
+                if is_export(statement) {
+                    exported.extend(named.into_iter().map(|named| ([path, &named[named.len() - 1..]].concat(), named)));
+                } else {
+                    used.entry(path).or_default().extend(named);
                 }
-                (!named.is_empty() && named != *path).then_some(named)
-            });
-            (path.clone(), modules.collect())
+            }
+        }
+        let module_of = |mut named: Path| {
+            while !files.contains_key(&named) {
+                named = match exported.get(&named) {
+                    Some(source) => source.clone(),
+                    None => named.split_last()?.1.to_vec(),
+                };
+            }
+            Some(named)
+        };
+        let names = files.keys().map(|path| {
+            let named = used.remove(path).unwrap_or_default().into_iter().filter_map(module_of);
+            (path.clone(), named.filter(|named| named != path).collect())
         });
         Modules { names: names.collect() }
     }
@@ -102,11 +127,18 @@ fn path_of(file: &str) -> Path {
     path
 }
 
-/// Every path that begins with `crate`, `self` or `super`, from the crate's root; groups in braces are expanded.
-fn named_paths(here: &Path, code: &str) -> Vec<Path> {
+/// Whether the code up to a `;` ends with a `use` that others can see.
+fn is_export(statement: &str) -> bool {
+    let starts = ["pub use ", "pub(crate) use ", "pub(super) use "];
+    statement.lines().any(|line| starts.iter().any(|start| line.starts_with(start)))
+}
+
+/// Every path that begins with `crate`, `self`, `super` or one of `children`, from the crate's root; groups in braces are
+/// expanded.
+fn named_paths(here: &Path, children: &[&str], code: &str) -> Vec<Path> {
     let mut found = Vec::new();
-    for root in ["crate::", "self::", "super::"] {
-        for (at, _) in code.match_indices(root) {
+    for root in ["crate", "self", "super"].iter().chain(children).map(|root| format!("{root}::")) {
+        for (at, _) in code.match_indices(&root) {
             let before = code[..at].chars().next_back();
             if before.is_some_and(|c| c.is_alphanumeric() || c == '_' || c == ':') {
                 continue;
@@ -132,6 +164,7 @@ fn take_tree<'a>(code: &'a str, mut path: Path, found: &mut Vec<Path>) -> &'a st
         }
         let end = rest.find(|c: char| !(c.is_alphanumeric() || c == '_')).unwrap_or(rest.len());
         match &rest[..end] {
+            "" if rest.starts_with('}') => return rest, // After the last comma of a group.
             "" | "crate" | "self" => {}
             "super" => drop(path.pop()),
             name => path.push(name.to_owned()),
@@ -151,15 +184,29 @@ fn take_tree<'a>(code: &'a str, mut path: Path, found: &mut Vec<Path>) -> &'a st
 
 #[cfg(test)]
 mod tests {
-    use super::{circle, named_paths};
+    use super::{Modules, circle, named_paths, path_of};
 
     #[test]
     fn paths_are_found_in_groups_and_in_code() {
         let here = vec!["a".to_owned(), "b".to_owned()];
         let code = "use crate::x::{self, y::{Z, W as V}, Q};\nfn f() -> super::c::D { self::e::g(othercrate::n) }";
-        let mut found: Vec<String> = named_paths(&here, code).iter().map(|path| path.join(".")).collect();
+        let mut found: Vec<String> = named_paths(&here, &[], code).iter().map(|path| path.join(".")).collect();
         found.sort();
         assert_eq!(found, ["a.b.e.g", "a.c.D", "x", "x.Q", "x.y.W", "x.y.Z"]);
+    }
+
+    fn has_circle(files: &[(&str, &str)]) -> bool {
+        let files = files.iter().map(|&(file, code)| (path_of(file), code)).collect();
+        circle(&Modules::of(&files).between_files()).is_some()
+    }
+
+    #[test]
+    fn circles_with_a_child_the_root_or_through_an_export_are_found() {
+        assert!(has_circle(&[("a.rs", "mod b;\nuse b::B;"), ("a/b.rs", "use super::A;")]));
+        assert!(has_circle(&[("lib.rs", "mod a;\nfn f() { a::g() }"), ("a.rs", "use crate::f;")]));
+        let exports = ("lib.rs", "pub use a::A;\npub use b::{\nB,\n};");
+        assert!(has_circle(&[exports, ("a.rs", "use crate::B;"), ("b.rs", "use crate::A;")]));
+        assert!(!has_circle(&[exports, ("a.rs", "use crate::B;"), ("b.rs", "")]));
     }
 
     #[test]

@@ -1,7 +1,9 @@
 //! The arrows between the folders and files of a crate.
 
+use std::collections::BTreeSet;
+
 use tidy::modules::{Modules, Path, circle};
-use tidy::source::sources;
+use tidy::source::{Source, sources};
 
 fn text_of(way: &[Path]) -> String {
     way.iter().map(|path| path.join("::")).collect::<Vec<_>>().join(" -> ")
@@ -26,20 +28,16 @@ fn way_of_an_image_and_consensus_group_never_name_each_other() {
 }
 
 #[test]
-fn files_of_log_and_of_consensus_name_each_other_in_one_direction() {
-    for folder in ["log", "consensus"] {
-        let mut arrows = Modules::read("engine/logic/src").between_files();
-        arrows.retain(|path, _| path.starts_with(&["group".to_owned(), folder.to_owned()]));
-        assert!(arrows.len() > 10, "only {} files were found in {folder}", arrows.len());
-        assert_eq!(circle(&arrows).map(|way| text_of(&way)), None);
-    }
-}
-
-#[test]
-fn files_of_node_name_each_other_in_one_direction() {
-    let arrows = Modules::read("engine/node/src").between_files();
-    assert!(arrows.len() > 15, "only {} files were found", arrows.len());
-    assert_eq!(circle(&arrows).map(|way| text_of(&way)), None);
+fn files_of_each_crate_name_each_other_in_one_direction() {
+    // In the code that a macro writes, `crate` is the crate that uses it.
+    let is_checked = |file: &Source| !file.code_without_tests().is_empty() && !file.path.starts_with("proto/derive/");
+    let files = sources("").into_iter().filter(is_checked);
+    let folders: BTreeSet<String> =
+        files.filter_map(|file| Some(format!("{}/src", file.path.split_once("/src/")?.0))).collect();
+    assert!(folders.len() > 10, "only {folders:?} were found");
+    let circle_in = |folder| Some(format!("{folder}: {}", text_of(&circle(&Modules::read(folder).between_files())?)));
+    let circles: Vec<String> = folders.iter().map(String::as_str).filter_map(circle_in).collect();
+    assert!(circles.is_empty(), "\n{}", circles.join("\n"));
 }
 
 #[test]

@@ -12,10 +12,13 @@ mod changes;
 mod copies;
 mod frozen;
 mod grants;
+mod holders;
 mod inboxes;
+mod items;
 mod links;
 mod lives;
 mod memory;
+mod pieces;
 mod rebuild;
 mod sessions;
 mod versions;
@@ -23,77 +26,29 @@ mod versions;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use proto::description::Description;
 use proto::ids::{
-    ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RingEpoch,
-    Sequence, SessionId,
+    ClusterId, CoreId, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RingEpoch, Sequence,
+    SessionId,
 };
 use proto::inboxes::InboxDropped;
-use proto::links::{Link, OUTBOXES, is_remote, link_of};
+use proto::links::{Link, OUTBOXES, link_of};
 use proto::record::{Copies, Record, RecordBody};
 use proto::ring::{Member, Ring};
 use proto::snapshot::{Down, Reported};
 use proto::versions::Version;
 
 pub use self::copies::Wanting;
-use self::copies::{HolderSets, Holders};
 use self::frozen::Frozen;
+use self::holders::{HolderSets, Holders};
+use self::items::{Inbox, ReadyState, Receivers, Session};
 pub use self::links::text_of_unknown;
 pub use self::memory::{Remembered, Waiting};
 pub use self::rebuild::{BadSnapshot, Rebuild};
-use self::sessions::Session;
 pub use self::sessions::{Standing, content_of};
 use crate::seam::io::{Claim, InboxEntry};
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 use crate::seam::mutant::Mutant;
 use crate::seam::view::Grants;
-
-/// A receiver's inbox.
-#[derive(Clone, Debug)]
-pub struct Inbox {
-    name: Arc<str>,
-    acked: InboxSeq,             // everything up to here is acknowledged
-    acked_record: LogIndex,      // the `Ready` record of the last acknowledged image; 0 if none
-    waiting: VecDeque<LogIndex>, // the `Ready` records of acked + 1, acked + 2, ...
-    bytes: u64,                  // of the images that wait
-    seal: Option<Box<str>>,      // the public key for which its images are sealed
-}
-
-/// A `Ready` record with receivers that have not acknowledged.
-#[derive(Clone, Debug)]
-struct ReadyState {
-    image: ImageId,
-    fingerprint: Fingerprint,
-    sender: Arc<str>,
-    description: Description,
-    holders: Arc<Holders>,
-    receivers: Receivers, // those that the record names
-    left: u32,            // of them, those that have not acknowledged; at least 1
-    accepted_s: u32,      // by the leader's wall clock
-}
-
-/// A single receiver needs no allocation.
-#[derive(Clone, Debug)]
-enum Receivers {
-    One(InboxId),
-    Many(Box<[InboxId]>),
-}
-
-impl Receivers {
-    fn new(inboxes: &[InboxId]) -> Receivers {
-        match inboxes {
-            &[inbox] => Receivers::One(inbox),
-            inboxes => Receivers::Many(inboxes.into()),
-        }
-    }
-
-    fn as_slice(&self) -> &[InboxId] {
-        match self {
-            Receivers::One(inbox) => std::slice::from_ref(inbox),
-            Receivers::Many(inboxes) => inboxes,
-        }
-    }
-}
 
 /// What applying a record did.
 #[derive(Debug, PartialEq)]
@@ -492,18 +447,6 @@ impl State {
     /// Whether this core has the bytes of this record, or is getting them.
     pub fn is_holder(&self, index: LogIndex, holder: &Holder) -> bool {
         self.readies.get(&index).is_some_and(|ready| ready.holders.all().any(|other| other == *holder))
-    }
-}
-
-impl Inbox {
-    /// Whether images wait in it. Those for a client of another cluster wait in an outbox.
-    fn is_queue(&self) -> bool {
-        !is_remote(&self.name)
-    }
-
-    /// The last place that was given to an image.
-    fn last(&self) -> InboxSeq {
-        InboxSeq(self.acked.0 + self.waiting.len() as u64)
     }
 }
 

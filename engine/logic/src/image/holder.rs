@@ -10,21 +10,23 @@
 //! names this core (`Claim`), that the image was decided otherwise (`Finished`), or that nobody needs it any more (`Free`).
 //! Only what is not whole is dropped when nobody continues it.
 
+mod object;
 mod repair;
+mod repair_queue;
 mod scrub;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use proto::checksum::{CRC64_EMPTY, crc64_combine};
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Fingerprint, ImageId, LogIndex, NodeId, ObjectId, Sequence};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::peer::{LeaderRequest, PeerMessage};
 
-use self::repair::Repairs;
+use self::object::{Chunk, Object};
 pub(crate) use self::repair::is_of_repair;
+use self::repair_queue::Repairs;
 use self::scrub::Scrub;
 use crate::image::store::chunks::{ChunkId, Chunks, ReadPurpose, Unread};
 use crate::image::store::layout::chunk_length;
@@ -48,75 +50,7 @@ pub(crate) struct Holder {
     look_us: u64,         // when undecided objects are looked through next
     asked_upto: ObjectId, // the last one of `undecided` that core 0 was asked about in this round
     repairs: Repairs,
-    scrub: Scrub,
-}
-
-/// See the top of this file.
-#[derive(Debug)]
-struct Object {
-    chunks: Vec<Chunk>, // by number, all of them
-    claim: LogIndex,    // the record that names this core as holder; 0 while the image is undecided
-    is_whole: bool,     // undecided, and the leader was told
-    is_coming: bool,    // claimed, and the leader does not know yet that it is whole
-    touched_us: u64,
-    ingest: Option<Address>, // who sent the last chunk, or asked last
-    promised_blocks: u64,    // set aside for missing chunks
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Chunk {
-    Missing,
-    /// Being written.
-    InFlight,
-    /// Found at start. Whether its bytes reached the disk only reading tells.
-    Found(Slot),
-    /// Being read, to see whether it is right.
-    Doubted(Slot),
-    Durable(Slot),
-}
-
-impl Chunk {
-    fn slot(&self) -> Option<Slot> {
-        match self {
-            Chunk::Missing | Chunk::InFlight => None,
-            Chunk::Found(slot) | Chunk::Doubted(slot) | Chunk::Durable(slot) => Some(*slot),
-        }
-    }
-}
-
-impl Object {
-    fn new(object: ObjectId, now_us: u64) -> Object {
-        let count = object.fingerprint.length.div_ceil(CHUNK_BYTES_MAX as u64) as usize;
-        let chunks = vec![Chunk::Missing; count];
-        Object {
-            chunks,
-            claim: LogIndex(0),
-            is_whole: false,
-            is_coming: false,
-            touched_us: now_us,
-            ingest: None,
-            promised_blocks: 0,
-        }
-    }
-
-    /// Exclusive end of the prefix of `length` bytes that need not be sent again, unless this process ends.
-    fn stored_end(&self, length: u64) -> u64 {
-        let is_here = |chunk: &&Chunk| matches!(chunk, Chunk::Durable(_) | Chunk::InFlight);
-        let count = self.chunks.iter().take_while(is_here).count();
-        length.min(count as u64 * CHUNK_BYTES_MAX as u64)
-    }
-
-    /// Length and checksum of all chunks, if they are durable.
-    fn sum(&self) -> Option<Fingerprint> {
-        self.chunks.iter().try_fold(Fingerprint { length: 0, checksum: CRC64_EMPTY }, |sum, chunk| match chunk {
-            Chunk::Durable(slot) => {
-                let length = u64::from(slot.length);
-                let checksum = crc64_combine(sum.checksum, slot.crc64, length);
-                Some(Fingerprint { length: sum.length + length, checksum })
-            }
-            _ => None,
-        })
-    }
+    pub scrub: Scrub,
 }
 
 /// Only what is undecided: the rest is many.
@@ -397,7 +331,7 @@ impl Holder {
     /// Time passes: repairs, reads again, drops what nobody continues.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.repair(cx);
-        self.go_on_scrubbing(cx);
+        self.scrub.on_tick(cx, &self.objects, &mut self.chunks);
         self.chunks.expire_cached(cx);
         let hopeless = self.chunks.take_hopeless(cx);
         self.refuse_for_space(cx, hopeless);

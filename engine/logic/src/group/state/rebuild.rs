@@ -9,7 +9,7 @@ use proto::ids::{LogIndex, SessionId};
 use proto::limits::SESSION_WINDOW;
 use proto::snapshot::{Down, Head, ImageItem, InboxItem, Piece, SessionItem, UndeliveredItem};
 
-use super::sessions::{Decided, Session};
+use super::items::{Decided, Session};
 use super::{Holders, Inbox, ReadyState, Receivers, State};
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 

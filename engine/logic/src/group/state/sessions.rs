@@ -12,32 +12,13 @@ use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, InboxId, LogIndex, Sequence, SessionId};
 use proto::limits::SESSION_WINDOW;
-use proto::links::{Origin, is_link, is_outbox};
+use proto::links::{Origin, is_outbox};
 use proto::record::Ready;
 
+use super::items::{Decided, Session};
 use super::links::sender_of;
 use super::{Holders, Inbox, Outcome, ReadyState, Receivers, State};
 use crate::seam::mutant::Mutant;
-
-/// A sender's session.
-#[derive(Clone, Debug)]
-pub(super) struct Session {
-    pub sender: Arc<str>,
-    pub key: u128,
-    pub low_water: Sequence,                 // everything below is finished for the sender
-    pub next: Sequence,                      // the first image that is not decided; >= low_water
-    pub used_ms: u64,                        // log time of the last record
-    pub images: BTreeMap<Sequence, Decided>, // those >= low_water, fewer than SESSION_WINDOW
-}
-
-/// What is remembered of an image.
-#[derive(Clone, Debug)]
-pub(super) struct Decided {
-    pub fingerprint: Fingerprint,
-    pub content: u64,             // see `content_of`
-    pub index: LogIndex,          // the record that decided it
-    pub refusal: Option<Refusal>, // none if it was accepted
-}
 
 /// How an image stands.
 #[derive(Debug, PartialEq, Eq)]
@@ -74,20 +55,6 @@ pub fn content_of<'a>(
         ended.push(0);
     }
     crc64(&ended)
-}
-
-impl Session {
-    /// That of a link does not: the other cluster may be away for long, and must find out what was accepted.
-    fn expires(&self) -> bool {
-        !is_link(&self.sender) || Mutant::LinkSessionExpires.is_planted()
-    }
-
-    fn advance(&mut self) {
-        self.next = self.next.max(self.low_water);
-        while self.images.contains_key(&self.next) {
-            self.next.0 += 1;
-        }
-    }
 }
 
 impl State {

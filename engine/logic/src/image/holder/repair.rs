@@ -7,112 +7,26 @@
 //! ```
 //! The record is what makes an image damaged when the last holder is gone; nothing here decides that.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Unbounded};
-
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Holder as Named, ImageId, LogIndex, ObjectId, RequestId};
 use proto::limits::{CHUNK_BYTES_MAX, LOST_MAX};
 use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::record::Copies;
 
-use super::{Chunk, Holder};
+use super::Holder;
+use super::object::Chunk;
+use super::repair_queue::Repair;
 use crate::image::store::chunks::ChunkId;
 use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::blocks_for;
 use crate::seam::context::Context;
 use crate::seam::io::{Body, CoreNote};
-use crate::seam::limits::{FETCH_AGAIN_US, FETCH_TIMEOUT_US, REPAIR_LOOKS_MAX, REPAIRS_MAX};
+use crate::seam::limits::{FETCH_TIMEOUT_US, REPAIRS_MAX};
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
 
 /// Requests of repairs have this bit, those of deliveries never.
 const REPAIR_BIT: u64 = 1 << 63;
-
-/// See the top of this file.
-#[derive(Debug)]
-pub(super) struct Repairs {
-    lacking: BTreeMap<ObjectId, u64>, // claimed objects with missing chunks, and when to try next
-    hopeless: BTreeSet<ObjectId>,     // no other holder has the chunks of these
-    busy: BTreeMap<ObjectId, Repair>, // at most `REPAIRS_MAX`
-    at: ObjectId,                     // where the search for the next one continues
-    by_request: BTreeMap<RequestId, ObjectId>,
-    last_request: u64,
-    is_told: bool,              // the leader was told of lost copies, and has not answered
-    copied: BTreeSet<ObjectId>, // whole since the leader was told last
-    is_copied_told: bool,       // the leader was told of new copies, and has not answered
-}
-
-/// A repair under way.
-#[derive(Debug)]
-struct Repair {
-    holders: Option<Vec<Address>>, // the other ones, once core 0 has answered
-    tried: usize,                  // of `holders`, for this chunk
-    refused: usize,                // of these, how many do not have it
-    since_us: u64,                 // of the question, request or write that is under way
-}
-
-impl Repairs {
-    /// Requests are numbered from a random start, so that an answer to a former life of this process is ignored.
-    pub fn new(entropy: u64) -> Repairs {
-        Repairs {
-            lacking: BTreeMap::new(),
-            hopeless: BTreeSet::new(),
-            busy: BTreeMap::new(),
-            at: ObjectId::default(),
-            by_request: BTreeMap::new(),
-            last_request: entropy >> 1,
-            is_told: false,
-            copied: BTreeSet::new(),
-            is_copied_told: false,
-        }
-    }
-
-    /// A claimed object lacks a chunk, which is fetched from then on.
-    pub fn lack(&mut self, object: ObjectId, from_us: u64) {
-        self.lacking.entry(object).or_insert(from_us);
-        self.copied.remove(&object);
-    }
-
-    /// A new copy is whole. The leader hears it.
-    pub fn note_copied(&mut self, object: ObjectId) {
-        self.copied.insert(object);
-    }
-
-    /// The object is whole, or gone.
-    pub fn end(&mut self, object: ObjectId) {
-        self.lacking.remove(&object);
-        self.hopeless.remove(&object);
-        self.copied.remove(&object);
-        if self.busy.remove(&object).is_some() {
-            self.by_request.retain(|_, other| *other != object);
-        }
-    }
-
-    /// Tries all holders again after a while.
-    fn pause(&mut self, object: ObjectId, now_us: u64) {
-        if self.busy.remove(&object).is_some() {
-            self.by_request.retain(|_, other| *other != object);
-            self.lacking.insert(object, now_us + FETCH_AGAIN_US);
-        }
-    }
-
-    /// The next object whose time has come. Looks at a bounded number.
-    fn take_due(&mut self, now_us: u64) -> Option<ObjectId> {
-        for _ in 0..REPAIR_LOOKS_MAX {
-            let next = self.lacking.range((Excluded(self.at), Unbounded)).next();
-            let Some((&object, &again_us)) = next else {
-                self.at = ObjectId::default();
-                return None;
-            };
-            self.at = object;
-            if now_us >= again_us && !self.busy.contains_key(&object) && !self.hopeless.contains(&object) {
-                return Some(object);
-            }
-        }
-        None
-    }
-}
 
 /// Whether a `Fetched` or `FetchFailed` is for a repair.
 pub(crate) fn is_of_repair(request: RequestId) -> bool {

@@ -1,0 +1,105 @@
+//! The items of which the state has many: inboxes, undelivered images, and sessions.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use proto::description::Description;
+use proto::error::Refusal;
+use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence};
+use proto::links::{is_link, is_remote};
+
+use super::holders::Holders;
+use crate::seam::mutant::Mutant;
+
+/// A receiver's inbox.
+#[derive(Clone, Debug)]
+pub(super) struct Inbox {
+    pub name: Arc<str>,
+    pub acked: InboxSeq,             // everything up to here is acknowledged
+    pub acked_record: LogIndex,      // the `Ready` record of the last acknowledged image; 0 if none
+    pub waiting: VecDeque<LogIndex>, // the `Ready` records of acked + 1, acked + 2, ...
+    pub bytes: u64,                  // of the images that wait
+    pub seal: Option<Box<str>>,      // the public key for which its images are sealed
+}
+
+impl Inbox {
+    /// Whether images wait in it. Those for a client of another cluster wait in an outbox.
+    pub fn is_queue(&self) -> bool {
+        !is_remote(&self.name)
+    }
+
+    /// The last place that was given to an image.
+    pub fn last(&self) -> InboxSeq {
+        InboxSeq(self.acked.0 + self.waiting.len() as u64)
+    }
+}
+
+/// A `Ready` record with receivers that have not acknowledged.
+#[derive(Clone, Debug)]
+pub(super) struct ReadyState {
+    pub image: ImageId,
+    pub fingerprint: Fingerprint,
+    pub sender: Arc<str>,
+    pub description: Description,
+    pub holders: Arc<Holders>,
+    pub receivers: Receivers, // those that the record names
+    pub left: u32,            // of them, those that have not acknowledged; at least 1
+    pub accepted_s: u32,      // by the leader's wall clock
+}
+
+/// A single receiver needs no allocation.
+#[derive(Clone, Debug)]
+pub(super) enum Receivers {
+    One(InboxId),
+    Many(Box<[InboxId]>),
+}
+
+impl Receivers {
+    pub fn new(inboxes: &[InboxId]) -> Receivers {
+        match inboxes {
+            &[inbox] => Receivers::One(inbox),
+            inboxes => Receivers::Many(inboxes.into()),
+        }
+    }
+
+    pub fn as_slice(&self) -> &[InboxId] {
+        match self {
+            Receivers::One(inbox) => std::slice::from_ref(inbox),
+            Receivers::Many(inboxes) => inboxes,
+        }
+    }
+}
+
+/// A sender's session.
+#[derive(Clone, Debug)]
+pub(super) struct Session {
+    pub sender: Arc<str>,
+    pub key: u128,
+    pub low_water: Sequence,                 // everything below is finished for the sender
+    pub next: Sequence,                      // the first image that is not decided; >= low_water
+    pub used_ms: u64,                        // log time of the last record
+    pub images: BTreeMap<Sequence, Decided>, // those >= low_water, fewer than SESSION_WINDOW
+}
+
+impl Session {
+    /// That of a link does not: the other cluster may be away for long, and must find out what was accepted.
+    pub fn expires(&self) -> bool {
+        !is_link(&self.sender) || Mutant::LinkSessionExpires.is_planted()
+    }
+
+    pub fn advance(&mut self) {
+        self.next = self.next.max(self.low_water);
+        while self.images.contains_key(&self.next) {
+            self.next.0 += 1;
+        }
+    }
+}
+
+/// What is remembered of an image.
+#[derive(Clone, Debug)]
+pub(super) struct Decided {
+    pub fingerprint: Fingerprint,
+    pub content: u64,             // see `content_of`
+    pub index: LogIndex,          // the record that decided it
+    pub refusal: Option<Refusal>, // none if it was accepted
+}

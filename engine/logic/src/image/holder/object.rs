@@ -1,0 +1,75 @@
+//! An object: the bytes of one image on this core's disk, chunk by chunk.
+
+use proto::checksum::{CRC64_EMPTY, crc64_combine};
+use proto::ids::{Address, Fingerprint, LogIndex, ObjectId};
+use proto::limits::CHUNK_BYTES_MAX;
+
+use crate::image::store::slot::Slot;
+
+/// See the top of this file.
+#[derive(Debug)]
+pub(super) struct Object {
+    pub chunks: Vec<Chunk>, // by number, all of them
+    pub claim: LogIndex,    // the record that names this core as holder; 0 while the image is undecided
+    pub is_whole: bool,     // undecided, and the leader was told
+    pub is_coming: bool,    // claimed, and the leader does not know yet that it is whole
+    pub touched_us: u64,
+    pub ingest: Option<Address>, // who sent the last chunk, or asked last
+    pub promised_blocks: u64,    // set aside for missing chunks
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Chunk {
+    Missing,
+    /// Being written.
+    InFlight,
+    /// Found at start. Whether its bytes reached the disk only reading tells.
+    Found(Slot),
+    /// Being read, to see whether it is right.
+    Doubted(Slot),
+    Durable(Slot),
+}
+
+impl Chunk {
+    pub fn slot(&self) -> Option<Slot> {
+        match self {
+            Chunk::Missing | Chunk::InFlight => None,
+            Chunk::Found(slot) | Chunk::Doubted(slot) | Chunk::Durable(slot) => Some(*slot),
+        }
+    }
+}
+
+impl Object {
+    pub fn new(object: ObjectId, now_us: u64) -> Object {
+        let count = object.fingerprint.length.div_ceil(CHUNK_BYTES_MAX as u64) as usize;
+        let chunks = vec![Chunk::Missing; count];
+        Object {
+            chunks,
+            claim: LogIndex(0),
+            is_whole: false,
+            is_coming: false,
+            touched_us: now_us,
+            ingest: None,
+            promised_blocks: 0,
+        }
+    }
+
+    /// Exclusive end of the prefix of `length` bytes that need not be sent again, unless this process ends.
+    pub fn stored_end(&self, length: u64) -> u64 {
+        let is_here = |chunk: &&Chunk| matches!(chunk, Chunk::Durable(_) | Chunk::InFlight);
+        let count = self.chunks.iter().take_while(is_here).count();
+        length.min(count as u64 * CHUNK_BYTES_MAX as u64)
+    }
+
+    /// Length and checksum of all chunks, if they are durable.
+    pub fn sum(&self) -> Option<Fingerprint> {
+        self.chunks.iter().try_fold(Fingerprint { length: 0, checksum: CRC64_EMPTY }, |sum, chunk| match chunk {
+            Chunk::Durable(slot) => {
+                let length = u64::from(slot.length);
+                let checksum = crc64_combine(sum.checksum, slot.crc64, length);
+                Some(Fingerprint { length: sum.length + length, checksum })
+            }
+            _ => None,
+        })
+    }
+}

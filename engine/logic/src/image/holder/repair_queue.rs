@@ -1,0 +1,93 @@
+//! The objects that lack chunks, the repairs under way, and what the leader still has to hear of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+
+use proto::ids::{Address, ObjectId, RequestId};
+
+use crate::seam::limits::{FETCH_AGAIN_US, REPAIR_LOOKS_MAX};
+
+/// See the top of this file.
+#[derive(Debug)]
+pub(super) struct Repairs {
+    pub lacking: BTreeMap<ObjectId, u64>, // claimed objects with missing chunks, and when to try next
+    pub hopeless: BTreeSet<ObjectId>,     // no other holder has the chunks of these
+    pub busy: BTreeMap<ObjectId, Repair>, // at most `REPAIRS_MAX`
+    pub at: ObjectId,                     // where the search for the next one continues
+    pub by_request: BTreeMap<RequestId, ObjectId>,
+    pub last_request: u64,
+    pub is_told: bool,              // the leader was told of lost copies, and has not answered
+    pub copied: BTreeSet<ObjectId>, // whole since the leader was told last
+    pub is_copied_told: bool,       // the leader was told of new copies, and has not answered
+}
+
+/// A repair under way.
+#[derive(Debug)]
+pub(super) struct Repair {
+    pub holders: Option<Vec<Address>>, // the other ones, once core 0 has answered
+    pub tried: usize,                  // of `holders`, for this chunk
+    pub refused: usize,                // of these, how many do not have it
+    pub since_us: u64,                 // of the question, request or write that is under way
+}
+
+impl Repairs {
+    /// Requests are numbered from a random start, so that an answer to a former life of this process is ignored.
+    pub fn new(entropy: u64) -> Repairs {
+        Repairs {
+            lacking: BTreeMap::new(),
+            hopeless: BTreeSet::new(),
+            busy: BTreeMap::new(),
+            at: ObjectId::default(),
+            by_request: BTreeMap::new(),
+            last_request: entropy >> 1,
+            is_told: false,
+            copied: BTreeSet::new(),
+            is_copied_told: false,
+        }
+    }
+
+    /// A claimed object lacks a chunk, which is fetched from then on.
+    pub fn lack(&mut self, object: ObjectId, from_us: u64) {
+        self.lacking.entry(object).or_insert(from_us);
+        self.copied.remove(&object);
+    }
+
+    /// A new copy is whole. The leader hears it.
+    pub fn note_copied(&mut self, object: ObjectId) {
+        self.copied.insert(object);
+    }
+
+    /// The object is whole, or gone.
+    pub fn end(&mut self, object: ObjectId) {
+        self.lacking.remove(&object);
+        self.hopeless.remove(&object);
+        self.copied.remove(&object);
+        if self.busy.remove(&object).is_some() {
+            self.by_request.retain(|_, other| *other != object);
+        }
+    }
+
+    /// Tries all holders again after a while.
+    pub fn pause(&mut self, object: ObjectId, now_us: u64) {
+        if self.busy.remove(&object).is_some() {
+            self.by_request.retain(|_, other| *other != object);
+            self.lacking.insert(object, now_us + FETCH_AGAIN_US);
+        }
+    }
+
+    /// The next object whose time has come. Looks at a bounded number.
+    pub fn take_due(&mut self, now_us: u64) -> Option<ObjectId> {
+        for _ in 0..REPAIR_LOOKS_MAX {
+            let next = self.lacking.range((Excluded(self.at), Unbounded)).next();
+            let Some((&object, &again_us)) = next else {
+                self.at = ObjectId::default();
+                return None;
+            };
+            self.at = object;
+            if now_us >= again_us && !self.busy.contains_key(&object) && !self.hopeless.contains(&object) {
+                return Some(object);
+            }
+        }
+        None
+    }
+}
