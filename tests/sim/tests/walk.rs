@@ -1,7 +1,7 @@
 //! The walk of images through whole worlds.
 
 use sim::faults::{Fault, Mask};
-use sim::scenario::{Limits, Run, plan, run};
+use sim::scenario::{Done, Limits, Run, plan, run};
 use sim::world::Plan;
 
 fn healthy(seed: u64, nodes: u64) -> Run {
@@ -71,44 +71,44 @@ fn a_member_without_its_log_refuses_to_start() {
     assert!(run.world.refusal_of(node).is_some_and(|text| text.contains("nothing in log")));
 }
 
-/// Runs a seed with these faults only.
-fn with(seed: u64, faults: &[Fault], phases: u64) {
-    run(seed, Limits { mask: Mask::of(faults), phases, ..Limits::FULL });
+/// Runs seeds with these faults in every phase, and no others, until three runs have had them all and `is_reached` says
+/// that they reached the case. No seed is pinned, since any change of the simulator gives each seed another run.
+fn reach(faults: &[Fault], is_reached: fn(&Done) -> bool) {
+    let limits = Limits { mask: Mask::of(faults), focus: Mask::of(faults), phases: 5, ..Limits::FULL };
+    let has_all = |done: &Done| faults.iter().all(|&fault| done.faults.of(fault) > 0);
+    let reached = (1..=100).map(|seed| run(seed, limits)).filter(|done| has_all(done) && is_reached(done));
+    assert_eq!(reached.take(3).count(), 3, "too few runs with {faults:?} reach their case");
 }
 
-/// A home told the ingest that an image was ready, and the message was lost. The home began the image again, and the sender
-/// waited forever.
 #[test]
-fn lost_news_of_a_ready_image_is_asked_for() {
-    for seed in [5, 7, 12, 13, 19, 29] {
-        with(seed, &[Fault::Loss], 12);
-    }
+fn images_are_accepted_although_messages_are_lost_repeated_and_reordered() {
+    reach(&[Fault::Loss, Fault::Duplicate, Fault::Reorder, Fault::LinkBreak], |done| done.deliveries > 0);
 }
 
-/// Two nodes that took turns as home asked each other for bytes that neither had, which kept the upload alive forever.
 #[test]
-fn homes_do_not_keep_each_others_empty_uploads_alive() {
-    with(36, &[Fault::Kill], 3);
-    with(25, &[Fault::Kill, Fault::IndexRot], 9);
+fn corrupt_bytes_are_never_delivered() {
+    reach(&[Fault::ChunkRot, Fault::SlowDisk, Fault::Stop], |done| done.deliveries > 0);
+    reach(&[Fault::IndexRot, Fault::Kill], |done| done.deliveries > 0);
 }
 
-/// A home read a rotten chunk for a further holder again and again, and the image was never accepted.
 #[test]
-fn a_rotten_chunk_of_an_upload_is_sent_again() {
-    with(70, &[Fault::ChunkRot, Fault::OneWay, Fault::Isolate, Fault::Stop, Fault::SlowDisk, Fault::LinkBreak], 5);
-    for seed in 1..20 {
-        with(seed, &[Fault::ChunkRot, Fault::SlowDisk, Fault::Stop], 6);
-    }
+fn other_bytes_under_the_same_id_are_never_delivered_and_refuse_nothing() {
+    reach(&[Fault::OtherBytes, Fault::Twins, Fault::Loss, Fault::Kill], |done| done.deliveries > 0);
 }
 
-/// A holder of other bytes under the same id counted as a holder of the image, and its bytes were delivered.
 #[test]
-fn other_bytes_under_the_same_id_are_never_delivered() {
-    let faults = [Fault::OtherBytes, Fault::Loss, Fault::Kill, Fault::FullDisk, Fault::ClientBreak, Fault::LinkBreak];
-    for seed in [23, 31, 30, 41, 159] {
-        with(seed, &faults, 4);
-        with(seed, &faults[..3], 4);
-    }
+fn every_holder_that_a_record_names_has_the_bytes_although_disks_are_full() {
+    reach(&[Fault::FullDisk, Fault::Clog, Fault::Kill, Fault::ClientBreak], |done| done.deliveries > 0);
+}
+
+#[test]
+fn images_find_room_while_a_node_is_full_and_another_rejoins() {
+    reach(&[Fault::FullDisk, Fault::Emptied, Fault::Stop], |done| done.rejoined > 0);
+}
+
+#[test]
+fn uploads_end_at_a_node_that_gets_its_claims_with_a_snapshot() {
+    reach(&[Fault::Kill, Fault::Isolate, Fault::Overload], |done| done.caught_up > 0);
 }
 
 #[test]
@@ -141,178 +141,6 @@ fn a_node_that_lost_everything_is_passed_over() {
         run.submit(10);
         run.settle();
     }
-}
-
-/// While every node of the ring was down, an ingest had no home for the receivers. It took this for all being ready and
-/// told the sender that its image was accepted.
-#[test]
-fn an_image_without_any_home_is_not_accepted() {
-    run(257, Limits::FULL);
-}
-
-/// Refusals and cancels named no checksum: a refusal of other bytes under the same id reached the sender of an image that
-/// was then delivered.
-#[test]
-fn a_refusal_of_other_bytes_does_not_reach_the_sender_of_the_image() {
-    run(1239, Limits::FULL);
-    for seed in 1..=12 {
-        with(seed, &[Fault::OtherBytes, Fault::Twins, Fault::Loss, Fault::Isolate, Fault::Kill], 5);
-    }
-}
-
-/// Records named holders that had dropped the bytes. A holder for two homes kept them for the receivers of one only: it had
-/// restarted and not heard from the other again, or that home had taken over more receivers without telling it.
-#[test]
-fn every_holder_that_a_record_names_has_the_bytes() {
-    with(
-        39,
-        &[Fault::Loss, Fault::Duplicate, Fault::Reorder, Fault::Clog, Fault::Isolate, Fault::Kill, Fault::FullDisk],
-        3,
-    );
-    with(171, &[Fault::Loss, Fault::Reorder, Fault::Clog, Fault::Stop, Fault::Overload], 2);
-    with(67, &[Fault::Loss, Fault::Reorder, Fault::Power, Fault::Stop, Fault::ClientBreak, Fault::ClientGone], 2);
-    for seed in [26, 99, 109, 111, 134] {
-        run(seed, Limits::FULL);
-    }
-}
-
-/// Bytes rotted and were forgotten after the leader had been told of them; the record that named them came later.
-#[test]
-fn rotten_bytes_stay_once_the_leader_was_told_of_them() {
-    run(511, Limits::FULL);
-}
-
-/// A home found no room for a further copy and dropped its bytes, although another home counted on it as a holder.
-#[test]
-fn bytes_that_others_count_on_stay_when_there_is_no_room_for_a_further_copy() {
-    use Fault::{
-        ChunkRot, ClientBreak, ClockSkew, FullDisk, Kill, LinkBreak, Loss, OtherBytes, Overload, PowerAll, Stop,
-    };
-    let faults =
-        [Loss, LinkBreak, Kill, PowerAll, Stop, FullDisk, ChunkRot, ClockSkew, OtherBytes, Overload, ClientBreak];
-    with(1166, &faults, 6);
-    run(1166, Limits::FULL);
-}
-
-/// The news that an image was delivered got lost. Much later its sender was told that its bytes were not those of the image.
-#[test]
-fn bytes_given_up_for_others_are_not_refused_for_good() {
-    use Fault::{ClockJump, Clog, Duplicate, LinkBreak, OneWay, OtherBytes, SlowDisk};
-    with(381, &[Duplicate, Clog, LinkBreak, OneWay, SlowDisk, ClockJump, OtherBytes], 2);
-    run(381, Limits::FULL);
-}
-
-/// A home asked for an image that its receiver had acknowledged on an older connection, was told so, and never asked again.
-#[test]
-fn an_inbox_goes_on_after_acknowledgements_of_an_older_connection() {
-    use Fault::{ClockSkew, Clog, Duplicate, Kill, LinkBreak, LogRot, Loss, OtherBytes, Overload, Reorder};
-    with(1864, &[Loss, Duplicate, Reorder, Clog, LinkBreak, Kill, LogRot, ClockSkew, OtherBytes, Overload], 3);
-    run(1864, Limits::FULL);
-}
-
-/// The leader refused acknowledgements for lack of room in its log; its own core repeated them at once, forever.
-#[test]
-fn acknowledgements_wait_while_the_log_has_no_room() {
-    run(1969, Limits::FULL);
-}
-
-/// A leader read entries for a follower from a part of the log that was still being written.
-#[test]
-fn entries_are_read_only_as_far_as_they_are_written() {
-    use Fault::{ClientGone, Duplicate, Kill, LinkBreak, Reorder, SlowDisk};
-    with(296, &[Duplicate, Reorder, LinkBreak, Kill, SlowDisk, ClientGone], 2);
-    run(1142, Limits::FULL);
-}
-
-/// A restarted holder of an image accepted other bytes under its id, and would have had only those after the next start.
-#[test]
-fn a_start_that_finds_two_versions_of_an_image_keeps_both_until_a_record_names_one() {
-    use Fault::{Power, PowerAll, SnapshotRot, Twins, VoteRot};
-    let faults = Fault::ALL.into_iter().filter(|fault| ![Power, PowerAll, SnapshotRot, VoteRot, Twins].contains(fault));
-    with(60_420_067, &faults.collect::<Vec<_>>(), 11);
-}
-
-/// Another home counted on a copy here, but the leader's log had no room for the image; the copy was dropped after one idle
-/// second.
-#[test]
-fn a_copy_that_another_home_counts_stays_when_its_own_home_gives_up() {
-    use Fault::{
-        ClientBreak, ClientGone, ClockSkew, Clog, Duplicate, FullDisk, Isolate, Kill, LinkBreak, Loss, Overload,
-        Reorder, SlowDisk, Stop,
-    };
-    let faults = [
-        Loss,
-        Duplicate,
-        Reorder,
-        Clog,
-        LinkBreak,
-        Isolate,
-        Kill,
-        Stop,
-        SlowDisk,
-        FullDisk,
-        ClockSkew,
-        Overload,
-        ClientBreak,
-        ClientGone,
-    ];
-    with(9697, &faults, 8);
-}
-
-/// A claim that comes with a snapshot does not name the receivers. A home that already had the leader's answer asks again,
-/// instead of holding the upload forever.
-#[test]
-fn a_claim_that_comes_with_a_snapshot_after_the_answer_ends_the_upload() {
-    use sim::faults::Fault::{
-        AckAhead, ChangedFile, ChunkRot, ClientBreak, ClientGone, ClockJump, ClockSkew, Clog, Duplicate, FullDisk,
-        Kill, LinkBreak, Loss, OneWay, Overload, SlowDisk, SnapshotRot, Stop,
-    };
-    let faults = [
-        Loss,
-        Duplicate,
-        Clog,
-        LinkBreak,
-        OneWay,
-        Kill,
-        Stop,
-        SlowDisk,
-        FullDisk,
-        SnapshotRot,
-        ChunkRot,
-        ClockJump,
-        ClockSkew,
-        ChangedFile,
-        AckAhead,
-        Overload,
-        ClientBreak,
-        ClientGone,
-    ];
-    with(501_026, &faults, 8);
-}
-
-/// A holder had no room, and its replacement lost its directory. Nobody asked the first one again, which had room by then.
-#[test]
-fn a_node_without_room_is_asked_again_when_no_other_is_left() {
-    use Fault::{
-        ChangedFile, ClientBreak, ClockSkew, Clog, Emptied, FullDisk, Isolate, LinkBreak, Loss, Overload, Power,
-        SlowDisk, Stop,
-    };
-    let faults = [
-        Loss,
-        Clog,
-        LinkBreak,
-        Isolate,
-        Power,
-        Stop,
-        SlowDisk,
-        FullDisk,
-        ClockSkew,
-        Emptied,
-        ChangedFile,
-        Overload,
-        ClientBreak,
-    ];
-    with(900_452, &faults, 4);
 }
 
 /// An impostor that begins the next image of a sender with other bytes, and then stops, does not keep the sender waiting.
