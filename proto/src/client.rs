@@ -614,6 +614,12 @@ pub enum RoleKind {
     Leader,
 }
 
+impl std::fmt::Display for RoleKind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(["follower", "candidate", "leader"][*self as usize])
+    }
+}
+
 impl RoleKind {
     /// All, in the order of their number on the wire.
     pub const ALL: [RoleKind; 3] = [RoleKind::Follower, RoleKind::Candidate, RoleKind::Leader];

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use client::{Client, ClientError, Look, Options, Routing};
 use node::keys::valid_until_ms;
-use proto::client::{NodeStatus, RelayStatus, RoleKind};
+use proto::client::{NodeStatus, RelayStatus};
 use proto::error::Refusal;
 use proto::ids::{ClusterId, NodeId};
 use proto::links::link_of;
@@ -134,14 +134,6 @@ fn silent(address: &str, error: &ClientError) -> Silent {
         _ => Failure { cause, text },
     };
     Silent { address: address.to_owned(), failure, is_forming }
-}
-
-pub fn role(role: RoleKind) -> &'static str {
-    match role {
-        RoleKind::Follower => "follower",
-        RoleKind::Candidate => "candidate",
-        RoleKind::Leader => "leader",
-    }
 }
 
 pub fn sum(status: &NodeStatus, of: impl Fn(&proto::client::CoreStatus) -> u64) -> u64 {
@@ -316,7 +308,7 @@ impl Survey {
             "address": address,
             "key_expires_ms": self.keys.get(&node),
             "incarnation": status.incarnation.0,
-            "role": role(status.role),
+            "role": status.role.to_string(),
             "healing": status.healing,
             "log_rotten": status.log_rotten,
             "term": status.term.0,

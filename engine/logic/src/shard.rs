@@ -1,6 +1,5 @@
 //! The whole logic of one core: routes each input to the part that it concerns, and returns effects.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -8,12 +7,12 @@ use proto::class::RequestKind;
 use proto::client::{ClientReply, ClientRequest, CoreStatus};
 use proto::counts::Counts;
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId, ObjectId, Term};
+use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId, ObjectId};
 use proto::peer::{LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::ring::Member;
 
 use crate::group::Group;
-use crate::group::consensus::{Dropped, Standing};
+use crate::group::consensus::{RaftManager, Standing};
 use crate::group::forecast::Forecast;
 use crate::group::snapshot::Preloaded;
 use crate::image::clients::Clients;
@@ -138,13 +137,6 @@ impl Shard {
         self.view.leader
     }
 
-    /// Work in progress: uploads passed on, uploads stored, requests to the leader, image bytes in the store. For the
-    /// simulator, which checks that nothing is held for ever.
-    pub fn under_way(&self) -> [u64; 4] {
-        let (uploads, _, image_bytes) = self.stages.holder.counts();
-        [self.stages.ingest.count(), uploads, self.requests.count(), image_bytes]
-    }
-
     /// What this core holds. For the simulator, which checks every bound.
     pub fn load(&self) -> Load {
         let (receiving, _, image_bytes) = self.stages.holder.counts();
@@ -166,9 +158,14 @@ impl Shard {
         }
     }
 
-    /// The state of consensus, on core 0 of a member. For the simulator, which checks the rules of Raft.
+    /// Election and replication, on core 0 of a member. For the simulator, which checks the rules of Raft.
+    pub fn consensus(&self) -> Option<&RaftManager> {
+        self.stages.group.as_ref()?.consensus()
+    }
+
+    /// The state of `consensus`.
     pub fn standing(&self) -> Option<Standing> {
-        Some(self.stages.group.as_ref()?.consensus()?.state())
+        self.consensus().map(RaftManager::state)
     }
 
     /// Why this node refuses clients for good, on core 0: it is no member any more. For the simulator.
@@ -181,26 +178,9 @@ impl Shard {
         self.stages.group.as_ref()?.state().map(|state| (state.applied(), state.digest()))
     }
 
-    /// Who votes, by the log of this node. For the simulator.
-    pub fn voters(&self) -> Option<&BTreeSet<NodeId>> {
-        Some(self.stages.group.as_ref()?.consensus()?.voters())
-    }
-
     /// What was found at start, and what the node will do about it. Only on core 0, before the first step.
     pub fn forecast(&self) -> Option<Forecast> {
         self.stages.group.as_ref().map(Forecast::of)
-    }
-
-    /// Term and payload of the log entry at `index`, on core 0 of a member, if it is still in memory. For the
-    /// simulator, which checks that all nodes commit the same entries, and the right ones.
-    pub fn entry(&self, index: LogIndex) -> Option<(Term, &[u8])> {
-        self.stages.group.as_ref()?.consensus()?.entry(index)
-    }
-
-    /// Messages of peers that were not given to raft, on core 0 of a member. For the simulator: a correct peer sends
-    /// none that is invalid.
-    pub fn dropped(&self) -> Option<Dropped> {
-        Some(self.stages.group.as_ref()?.consensus()?.dropped())
     }
 
     /// Takes one input. Never waits, never fails; appends to `effects`.
@@ -517,22 +497,16 @@ impl Stages {
                 self.delivery.on_holders(cx, &mut self.holder, index, holders.as_deref());
             }
             CoreNote::InboxSubscribed { conn, result } => self.delivery.on_subscribed(cx, conn, result),
-            CoreNote::InboxEntries { conn, entries, .. } => {
-                self.delivery.on_entries(cx, &mut self.holder, conn, entries);
-            }
-            CoreNote::InboxEndTold { conn, request, result } => self.clients.on_inbox_end(cx, conn, request, result),
+            CoreNote::InboxEntries { conn, entries } => self.delivery.on_entries(cx, &mut self.holder, conn, entries),
             CoreNote::StatusTold { conn, request, status } => self.clients.on_status(cx, conn, request, status),
             CoreNote::GrantsTold { round, grants } => self.clients.on_grants(cx, round, &grants),
             CoreNote::InboxDropped { conn, upto } => self.delivery.on_dropped(cx, conn, upto),
-            CoreNote::ClientTold { conn, message } => {
-                if self.clients.knows(conn) {
-                    cx.reply(conn, message);
-                }
+            // The client is gone.
+            CoreNote::ClientTold { conn, .. } | CoreNote::Peek { conn, .. } if !self.clients.knows(conn) => {}
+            CoreNote::ClientTold { conn, message } => cx.reply(conn, message),
+            CoreNote::Peek { conn, request, offset, entry } => {
+                self.delivery.on_peek(cx, &mut self.holder, (conn, request), &entry, offset)
             }
-            CoreNote::Peek { conn, request, offset, entry } if self.clients.knows(conn) => {
-                self.delivery.on_peek(cx, &mut self.holder, (conn, request), &entry, offset);
-            }
-            CoreNote::Peek { .. } => {}
             CoreNote::LookOn => self.delivery.look(cx),
             CoreNote::ReportAsk => self.report(cx),
             CoreNote::Unclaimed { .. }
@@ -578,7 +552,7 @@ impl Stages {
             self.clients.on_late(cx, conn, request);
         }
         self.clients.on_tick(cx);
-        self.ingest.on_tick(cx, self.holder.upload_idle_us());
+        self.ingest.on_tick(cx, self.holder.upload_idle_us);
         self.holder.on_tick(cx);
         self.delivery.on_tick(cx, &mut self.holder);
         if let Some(group) = &mut self.group {

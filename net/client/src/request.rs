@@ -17,7 +17,7 @@ use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, WaitingPage};
 use proto::limits::{PROBE_BYTES_MAX, RECEIVERS_MAX};
 use proto::links::{Link, LinkChange};
 use proto::members::ClusterChange;
-use proto::name::{check_inner_name, check_prefix, check_receiver};
+use proto::name::{NameError, check_inner_name, check_prefix, check_receiver};
 
 use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, REQUESTS_MAX};
 use crate::line::{Line, LineEvent};
@@ -220,21 +220,14 @@ impl RequestSession {
     }
 
     fn on_ask(&mut self, now_us: u64, key: Key, question: Question, actions: &mut Actions) {
+        let invalid = |error: NameError| (Refusal::NameInvalid, error.to_string());
         let refusal = match (&question, self.phase) {
             (_, Phase::Failed) => Some((Refusal::NotReady, "the session has ended".to_owned())),
-            (Question::Register(name, _), _) => {
-                check_receiver(name).err().map(|error| (Refusal::NameInvalid, error.to_string()))
+            (Question::Register(name, _), _) => check_receiver(name).err().map(invalid),
+            (Question::Drop(InboxDrop { name, .. }) | Question::Waiting(name, ..) | Question::Peek(name, ..), _) => {
+                check_inner_name(name).err().map(invalid)
             }
-            (Question::Drop(drop), _) => {
-                check_inner_name(&drop.name).err().map(|error| (Refusal::NameInvalid, error.to_string()))
-            }
-            (Question::Waiting(name, ..) | Question::Peek(name, ..), _) => {
-                check_inner_name(name).err().map(|error| (Refusal::NameInvalid, error.to_string()))
-            }
-            (Question::Inboxes(prefix, after), _) => {
-                let error = [prefix, after].into_iter().find_map(|name| check_prefix(name).err());
-                error.map(|error| (Refusal::NameInvalid, error.to_string()))
-            }
+            (Question::Inboxes(prefix, after), _) => check_prefix(prefix).and(check_prefix(after)).err().map(invalid),
             (Question::Received(records, _), _) if records.is_empty() || records.len() > RECEIVERS_MAX => {
                 Some((Refusal::BadRequest, format!("an image has 1 to {RECEIVERS_MAX} records")))
             }

@@ -184,9 +184,10 @@ impl Checks {
 
     /// Checks core 0 of a node.
     pub(crate) fn after_step(&mut self, node: NodeId, process: u64, shard: &Shard, disks: &Disks<'_>) {
-        let Some(standing) = shard.standing() else { return };
+        let Some(consensus) = shard.consensus() else { return };
+        let standing = consensus.state();
         self.made += 2;
-        let dropped = shard.dropped().unwrap_or_default();
+        let dropped = consensus.dropped();
         assert!(dropped.invalid == 0, "{node} got a message that a correct peer would not send");
         if standing.role == RoleKind::Leader {
             let leader = *self.leaders.entry(standing.term.0).or_insert(node);
@@ -202,7 +203,7 @@ impl Checks {
         seen.1 = seen.1.max(upto);
         for index in from..=upto {
             // An entry that is no longer in memory was checked before.
-            let Some((term, payload)) = shard.entry(LogIndex(index)) else { continue };
+            let Some((term, payload)) = consensus.entry(LogIndex(index)) else { continue };
             self.made += 1;
             self.check_entry(node, index, (term.0, payload), disks);
         }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::seam::io::{BodyRef, Caller, ConnId, Input};
+use logic::seam::io::{Body, Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{Address, CoreId, NodeId};
 use proto::limits::UPLOAD_CREDIT_BYTES;
@@ -132,7 +132,7 @@ impl World {
     }
 
     /// `Effect::Send` to another core.
-    pub(crate) fn send(&mut self, from: Address, to: Address, lane: Lane, message: PeerMessage, body: Option<BodyRef>) {
+    pub(crate) fn send(&mut self, from: Address, to: Address, lane: Lane, message: PeerMessage, body: Option<Body>) {
         let facts = body.map(|body| self.facts(from, body.buf));
         let dues = body.filter(|_| lane == Lane::Store).and_then(|body| self.buffer(from, body.buf).dues.clone());
         let incarnation = self.nodes[&from.node].lives.incarnation;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use logic::group::consensus::Dropped;
+use logic::group::consensus::{Dropped, RaftManager};
 use logic::group::membership::identity::Identity;
 use logic::image::store::slot::Slot;
-use logic::seam::io::{Body, BodyRef, BufId, ConnId, Effect, Input, Room};
+use logic::seam::io::{Body, BufId, ConnId, Effect, Input, Room};
 use logic::seam::limits::TICK_US;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{Address, CoreId, Fingerprint, Holder, ImageId, Incarnation, NodeId, ObjectId};
@@ -133,7 +133,7 @@ impl Disks<'_> {
             node.is_some_and(|node| [&node.durable, &node.owed].iter().any(|log| log.get(&index) == Some(&term)))
         };
         let processes = self.nodes.values().filter_map(|node| node.process.as_ref());
-        let mut all = processes.filter_map(|cores| cores[0].shard.voters()).chain([voters]);
+        let mut all = processes.filter_map(|cores| Some(cores[0].shard.consensus()?.voters())).chain([voters]);
         all.any(|voters| voters.iter().filter(has).count() * 2 > voters.len())
     }
 
@@ -381,7 +381,7 @@ impl World {
 
     /// Messages that a core did not give to raft, if it takes part and runs.
     fn dropped(&self, at: Address) -> Option<Dropped> {
-        self.nodes[&at.node].process.as_ref()?[usize::from(at.core.0)].shard.dropped()
+        self.nodes[&at.node].process.as_ref()?[usize::from(at.core.0)].shard.consensus().map(RaftManager::dropped)
     }
 
     /// Nodes with all of an image's bytes on disk.
@@ -421,7 +421,9 @@ impl World {
 
     /// Cores on which something is under way: uploads passed on, uploads stored, requests, image bytes stored.
     pub fn under_way(&self) -> Vec<[u64; 4]> {
-        self.up_cores().map(|core| core.shard.under_way()).filter(|counts| counts.iter().any(|&n| n > 0)).collect()
+        let loads = self.up_cores().map(|core| core.shard.load());
+        let counts = loads.map(|load| [load.ingest_uploads, load.receiving, load.requests, load.image_bytes]);
+        counts.filter(|counts| counts.iter().any(|&n| n > 0)).collect()
     }
 
     pub(crate) fn is_running(&self, node: NodeId, start: u64) -> bool {
@@ -619,7 +621,7 @@ impl World {
         Body { buf, length: facts.length, crc32: facts.crc32, crc64: facts.crc64 }
     }
 
-    fn hold(&mut self, at: Address, body: BodyRef) -> Body {
+    fn hold(&mut self, at: Address, body: Body) -> Body {
         let Buffer { facts, holds, .. } = self.buffer(at, body.buf);
         *holds += 1;
         Body { buf: body.buf, length: facts.length, crc32: facts.crc32, crc64: facts.crc64 }

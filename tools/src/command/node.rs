@@ -140,7 +140,7 @@ mod tests {
 
     /// Every key of the configuration file with its default.
     fn keys() -> BTreeMap<String, Value> {
-        let config = serde_json::to_value(node::NodeConfig::new(1, "/srv/heliograph")).unwrap();
+        let config = serde_json::to_value(NodeConfig::new(1, "/srv/heliograph")).unwrap();
         config.as_object().unwrap().clone().into_iter().collect()
     }
 

@@ -9,7 +9,7 @@ use proto::versions::Version;
 use crate::connect::{self, Nodes};
 use crate::exit::Failure;
 use crate::moment::now_ms;
-use crate::survey::{PATIENCE_MAX, Survey, look, role, room_bytes, sum};
+use crate::survey::{PATIENCE_MAX, Survey, look, room_bytes, sum};
 use crate::table::{Table, counted, grouped};
 
 #[derive(Args, Debug)]
@@ -157,8 +157,8 @@ fn row(survey: &Survey, node: NodeId) -> Vec<String> {
         Some((_, status)) => cells.extend([
             match (status.healing, status.log_rotten) {
                 (true, _) => "heals".to_owned(),
-                (false, true) => format!("{}, rot", role(status.role)),
-                (false, false) => role(status.role).to_owned(),
+                (false, true) => format!("{}, rot", status.role),
+                (false, false) => status.role.to_string(),
             },
             status.term.0.to_string(),
             status.applied.to_string(),

@@ -16,12 +16,9 @@ use proto::record::RecordBody;
 use proto::versions::{Span, Version};
 
 use crate::group::claims::Claims;
-use crate::group::consensus::{
-    self, Audience, Committed, HealAnswer, ManagerConfig, RaftManager, Request, group_address,
-};
+use crate::group::consensus::{Audience, Committed, HealAnswer, ManagerConfig, RaftManager, Request, group_address};
 use crate::group::leader::Duties;
 use crate::group::leader::admission::LeaderDesk;
-use crate::group::log::SnapshotMark;
 use crate::group::membership::gate::{Gate, text_of_outdated};
 use crate::group::membership::heard::Heard;
 use crate::group::membership::identity::{Identity, Membership};
@@ -128,23 +125,12 @@ impl Running {
                 self.on_request(cx, Request { origin, request, hops, body })
             }
             // The next leader is told again.
-            PeerMessage::Stored { .. } | PeerMessage::FullThere { .. }
-                if manager.state().role != consensus::RoleKind::Leader => {}
+            PeerMessage::Stored { .. } | PeerMessage::FullThere { .. } if manager.state().role != RoleKind::Leader => {}
             PeerMessage::Stored { image, fingerprint, incarnation } => {
                 duties.admission.on_stored(state, image, fingerprint, Holder { address: from, incarnation }, cx.now);
             }
             PeerMessage::FullThere { receivers } => duties.admission.on_full_there(receivers, cx.now),
-            PeerMessage::SnapshotOffer { index, term } => {
-                snapshots.on_offer(cx, state, manager, from, SnapshotMark { index, term })
-            }
-            PeerMessage::SnapshotAsk { index, term, offset } => {
-                snapshots.on_ask(cx, from, SnapshotMark { index, term }, offset)
-            }
-            PeerMessage::SnapshotPart { index, term, offset, data } => {
-                snapshots.on_part(cx, from, (SnapshotMark { index, term }, offset), data)
-            }
-            PeerMessage::SnapshotGone { index, term } => snapshots.on_gone(cx, from, SnapshotMark { index, term }),
-            other => unreachable!("{other:?} is not for a member's group"),
+            other => snapshots.on_peer(cx, state, manager, from, other),
         }
     }
 
@@ -416,7 +402,7 @@ impl Running {
         let leader = standing.leader.unwrap_or_default();
         let until_us = heard.last_us(leader) + DOWN_US + self.manager.slack_us(leader);
         let is_heard = standing.leader.is_some() && cx.now.mono_us < until_us;
-        let contact = standing.role == consensus::RoleKind::Leader || is_heard;
+        let contact = standing.role == RoleKind::Leader || is_heard;
         let log_growth_bytes = self.snapshots.growth_bytes(self.manager.log(), config);
         let is_known = known.ring.epoch() == self.state.ring().epoch()
             && (known.leader, known.contact, known.log_growth_bytes) == (leader, contact, log_growth_bytes)
@@ -449,11 +435,7 @@ impl Running {
         NodeStatus {
             incarnation: self.membership.incarnation,
             cluster: self.membership.cluster,
-            role: match standing.role {
-                consensus::RoleKind::Follower => RoleKind::Follower,
-                consensus::RoleKind::Candidate => RoleKind::Candidate,
-                consensus::RoleKind::Leader => RoleKind::Leader,
-            },
+            role: standing.role,
             term: standing.term,
             leader: standing.leader.unwrap_or_default(),
             last: standing.last,

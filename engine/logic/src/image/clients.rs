@@ -7,7 +7,7 @@ use proto::class::Class;
 use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
 use proto::error::Refusal;
 use proto::grants::Grant;
-use proto::ids::{ClusterId, CoreId, InboxSeq, RequestId, RingEpoch, SessionId};
+use proto::ids::{ClusterId, CoreId, RequestId, RingEpoch, SessionId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
 use proto::peer::{LeaderAnswer, LeaderRequest};
 use proto::versions::Report;
@@ -174,7 +174,7 @@ impl Clients {
             (ClientRequest::Begin(begin), _) => {
                 cx.reply(conn, ClientReply::Refused { image: begin.image, refusal, text: why.to_owned() });
             }
-            (_, Some(request)) => fail(cx, conn, request, refusal, why),
+            (_, Some(request)) => cx.fail(conn, request, refusal, why),
             (_, None) => cx.dismiss(conn, refusal, why),
         }
     }
@@ -219,27 +219,12 @@ impl Clients {
     pub fn ask(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId, body: LeaderRequest) {
         if matches!(&body, LeaderRequest::Probe { payload } if Report::decode(payload).is_some()) {
             let text = "only nodes may commit this payload, which reports a version; probe with other bytes";
-            return fail(cx, conn, request, Refusal::BadRequest, text);
+            return cx.fail(conn, request, Refusal::BadRequest, text);
         }
         if !cx.requests.has_room() {
-            return fail(cx, conn, request, Refusal::Busy, "too many requests wait for the leader; try again");
+            return cx.fail(conn, request, Refusal::Busy, "too many requests wait for the leader; try again");
         }
         cx.requests.ask(cx.me, cx.now, Purpose::Client { conn, request }, body, cx.out);
-    }
-
-    /// How far the inbox of that connection goes, or why it cannot be told now.
-    pub fn on_inbox_end(
-        &mut self,
-        cx: &mut Context<'_>,
-        conn: ConnId,
-        request: RequestId,
-        result: Result<InboxSeq, Refusal>,
-    ) {
-        match result {
-            _ if !self.knows(conn) => {}
-            Ok(last) => cx.reply(conn, ClientReply::InboxEnd { request, last }),
-            Err(refusal) => fail(cx, conn, request, refusal, "this node hears no leader; try again"),
-        }
     }
 
     /// The status that a client asked for.
@@ -268,12 +253,12 @@ impl Clients {
                 if let Some(grant) = self.grant(conn) {
                     dropped.left = match shown_inbox(&grant, dropped.left) {
                         Ok(shown) => shown,
-                        Err(text) => return fail(cx, conn, request, Refusal::NotPermitted, &text),
+                        Err(text) => return cx.fail(conn, request, Refusal::NotPermitted, &text),
                     };
                 }
                 cx.reply(conn, ClientReply::Dropped { request, dropped });
             }
-            Answer::Other(LeaderAnswer::Refused { refusal, text }) => fail(cx, conn, request, refusal, &text),
+            Answer::Other(LeaderAnswer::Refused { refusal, text }) => cx.fail(conn, request, refusal, &text),
             other => tracing::warn!(?other, "the leader answered a client's request with something else"),
         }
     }
@@ -281,7 +266,7 @@ impl Clients {
     /// The leader did not answer in time.
     pub fn on_late(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId) {
         let text = "no answer of a leader: fewer than a majority of the voters can be reached";
-        fail(cx, conn, request, Refusal::NoLeader, text);
+        cx.fail(conn, request, Refusal::NoLeader, text);
     }
 
     /// The connection is gone.
@@ -289,9 +274,4 @@ impl Clients {
         self.conns.remove(&conn);
         self.strangers.remove(conn);
     }
-}
-
-fn fail(cx: &mut Context<'_>, conn: ConnId, request: RequestId, refusal: Refusal, text: &str) {
-    let message = ClientReply::Failure { request: Some(request), refusal, text: text.to_owned() };
-    cx.reply(conn, message);
 }

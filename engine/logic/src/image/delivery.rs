@@ -25,7 +25,7 @@ use crate::image::holder::Holder;
 use crate::image::store::chunks::{ReadPurpose, Unread};
 use crate::image::store::layout::chunk_length;
 use crate::seam::context::Context;
-use crate::seam::io::{Body, BodyRef, ConnId, CoreNote, Effect, InboxEntry};
+use crate::seam::io::{Body, ConnId, CoreNote, Effect, InboxEntry};
 use crate::seam::limits::{
     ACK_PACE_US, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW, FETCH_AGAIN_US, FETCH_TIMEOUT_US,
     FETCHES_MAX, NOTICE_RETRY_US, PEEKS_MAX, READ_AHEAD_CHUNKS, RELAY_WINDOW, SESSIONS_LOOKED_AT,
@@ -47,7 +47,7 @@ pub(crate) struct Delivery {
 }
 
 /// One receiver.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Session {
     name: String,
     inbox: Option<InboxId>,        // once core 0 answered
@@ -104,22 +104,7 @@ impl Delivery {
             cx.dismiss(older, Refusal::Superseded, "a newer session of this inbox took over");
         }
         cx.tell(CoreId(0), CoreNote::InboxSubscribe { name: name.clone(), conn });
-        let session = Session {
-            name,
-            inbox: None,
-            entries: VecDeque::new(),
-            pulled: InboxSeq(0),
-            pulling: false,
-            acked: InboxSeq(0),
-            credit,
-            first_credit: credit,
-            resume,
-            sent_bytes: 0,
-            head_sent: false,
-            sent_end: 0,
-            pause_until_us: 0,
-        };
-        self.sessions.insert(conn, session);
+        self.sessions.insert(conn, Session { name, credit, first_credit: credit, resume, ..Session::default() });
     }
 
     /// Core 0 knows the inbox or not.
@@ -271,22 +256,22 @@ impl Delivery {
         &mut self,
         cx: &mut Context<'_>,
         holder: &mut Holder,
-        peek: (ConnId, RequestId),
+        peek @ (conn, request): (ConnId, RequestId),
         entry: &InboxEntry,
         offset: u64,
     ) {
         let object = ObjectId { image: entry.image, fingerprint: entry.fingerprint };
         if chunk_length(entry.fingerprint.length, offset) == 0 {
-            return fail_peek(cx, peek, Refusal::BadRequest, "the image has fewer bytes");
+            return cx.fail(conn, request, Refusal::BadRequest, "the image has fewer bytes");
         }
         if entry.holders.is_empty() {
-            return fail_peek(cx, peek, Refusal::Damaged, "no server has the bytes of this image any more");
+            return cx.fail(conn, request, Refusal::Damaged, "no server has the bytes of this image any more");
         }
-        if let Some(body) = holder.cached(object, offset) {
+        if let Some(body) = holder.chunks.cached(object, offset) {
             return show(cx, peek, body);
         }
         if self.wanted.peeks() >= PEEKS_MAX {
-            return fail_peek(cx, peek, Refusal::Busy, "too many images are being looked at; try again");
+            return cx.fail(conn, request, Refusal::Busy, "too many images are being looked at; try again");
         }
         self.wanted.want(cx, holder, entry, offset).peeks.push(peek);
         self.give_up_hopeless(cx);
@@ -330,10 +315,9 @@ impl Delivery {
     ) {
         let image = object.image;
         match holder.slot(object, offset) {
-            Some(_) if let Some(body) = holder.cached(object, offset) => {
-                let bytes = BodyRef { buf: body.buf, length: body.length, crc32: body.crc32 };
+            Some(_) if let Some(body) = holder.chunks.cached(object, offset) => {
                 let message = PeerMessage::Fetched { request, image, offset, crc32: body.crc32 };
-                cx.send_body(Lane::Fetch, to, message, bytes);
+                cx.send_body(Lane::Fetch, to, message, body);
             }
             Some(slot) if holder.chunks.fetches() < FETCHES_MAX => {
                 holder.chunks.read(cx, slot, ReadPurpose::Fetch { to, request, object, offset });
@@ -360,8 +344,7 @@ impl Delivery {
                 return cx.send(to, PeerMessage::FetchFailed { request, image, refusal: unread.refusal() });
             }
         };
-        let bytes = BodyRef { buf: body.buf, length: body.length, crc32: body.crc32 };
-        cx.send_body(Lane::Fetch, to, PeerMessage::Fetched { request, image, offset, crc32: body.crc32 }, bytes);
+        cx.send_body(Lane::Fetch, to, PeerMessage::Fetched { request, image, offset, crc32: body.crc32 }, body);
         cx.release(body.buf);
     }
 
@@ -414,10 +397,7 @@ impl Delivery {
     /// Asks the leader to commit what was acknowledged meanwhile. A single acknowledgement does not wait; those of a stream share
     /// a record.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
-        if cx.now.mono_us < self.ack_again_us {
-            return;
-        }
-        if self.ack_asked || self.acks.is_empty() || !cx.requests.has_room() {
+        if cx.now.mono_us < self.ack_again_us || self.ack_asked || self.acks.is_empty() || !cx.requests.has_room() {
             return;
         }
         (self.ack_asked, self.ack_again_us) = (true, cx.now.mono_us + ACK_PACE_US);
@@ -475,16 +455,12 @@ impl Delivery {
             while session.sent_end < length {
                 let offset = session.sent_end;
                 let expected = chunk_length(length, offset);
-                let Some(body) = holder.cached(object, offset) else { break };
+                let Some(body) = holder.chunks.cached(object, offset) else { break };
                 if session.sent_bytes + expected > session.permitted(share) {
                     return;
                 }
-                let bytes = BodyRef { buf: body.buf, length: body.length, crc32: body.crc32 };
-                cx.out.push(Effect::ClientSend {
-                    conn,
-                    message: ClientReply::Chunk { inbox, seq, offset, crc32: body.crc32 },
-                    body: Some(bytes),
-                });
+                let message = ClientReply::Chunk { inbox, seq, offset, crc32: body.crc32 };
+                cx.out.push(Effect::ClientSend { conn, message, body: Some(body) });
                 session.sent_bytes += expected;
                 session.sent_end += expected;
             }
@@ -513,7 +489,7 @@ impl Delivery {
             if part == 0 || session.sent_bytes + (offset - session.sent_end) + part > session.permitted(share) {
                 break;
             }
-            if holder.cached(object, offset).is_some() {
+            if holder.chunks.cached(object, offset).is_some() {
                 continue;
             }
             let conns = &mut self.wanted.want(cx, holder, entry, offset).conns;
@@ -542,8 +518,13 @@ impl Delivery {
     fn give_up_hopeless(&mut self, cx: &mut Context<'_>) {
         let is_hopeless = |_: &(ObjectId, u64), wanted: &mut Wanted| wanted.tried > wanted.holders.len();
         for ((object, _), wanted) in self.wanted.chunks.extract_if(.., is_hopeless).collect::<Vec<_>>() {
-            for peek in wanted.peeks {
-                fail_peek(cx, peek, Refusal::NotHeld, "no server that stores this image can be reached now; try again");
+            for (conn, request) in wanted.peeks {
+                cx.fail(
+                    conn,
+                    request,
+                    Refusal::NotHeld,
+                    "no server that stores this image can be reached now; try again",
+                );
             }
             cx.tell(CoreId(0), CoreNote::HoldersAsk { image: object.image, index: wanted.index });
             for conn in wanted.conns {
@@ -604,12 +585,7 @@ fn other_holders(cx: &Context<'_>, holders: &[Holds]) -> Vec<Address> {
 /// Sends the piece that a client wants to see.
 fn show(cx: &mut Context<'_>, (conn, request): (ConnId, RequestId), body: Body) {
     let message = ClientReply::Peeked { request, crc32: body.crc32 };
-    let body = Some(BodyRef { buf: body.buf, length: body.length, crc32: body.crc32 });
-    cx.out.push(Effect::ClientSend { conn, message, body });
-}
-
-fn fail_peek(cx: &mut Context<'_>, (conn, request): (ConnId, RequestId), refusal: Refusal, text: &str) {
-    cx.reply(conn, ClientReply::Failure { request: Some(request), refusal, text: text.to_owned() });
+    cx.out.push(Effect::ClientSend { conn, message, body: Some(body) });
 }
 
 impl WantedChunks {
@@ -678,12 +654,9 @@ impl Session {
 
     /// Asks core 0 for what comes next, when little is left.
     fn pull(&mut self, cx: &mut Context<'_>, conn: ConnId) {
-        if let Some(inbox) = self.inbox
-            && !self.pulling
-            && !self.only_claims()
-        {
+        if self.inbox.is_some() && !self.pulling && !self.only_claims() {
             self.pulling = true;
-            cx.tell(CoreId(0), CoreNote::InboxPull { inbox, conn, after: self.pulled });
+            cx.tell(CoreId(0), CoreNote::InboxPull { conn, after: self.pulled });
         }
     }
 

@@ -115,7 +115,7 @@ fn how_far_an_inbox_goes_core_0_says() {
     let (mut home, request) = (home(), RequestId(1));
     home.client(ClientRequest::InboxEnd { request });
     assert!(home.asks_core_0(|note| matches!(note, CoreNote::InboxEndAsk { request: RequestId(1), .. })));
-    home.note(CoreNote::InboxEndTold { conn: CONN, request, result: Ok(InboxSeq(7)) });
+    home.note(CoreNote::ClientTold { conn: CONN, message: ClientReply::InboxEnd { request, last: InboxSeq(7) } });
     assert!(home.says(|reply| matches!(reply, ClientReply::InboxEnd { last: InboxSeq(7), .. })));
 }
 
@@ -131,7 +131,7 @@ fn connection_that_opens_two_inboxes_at_once_ends_alone() {
     assert!(home.asks_core_0(|note| matches!(note, CoreNote::InboxUnsubscribe { conn: CONN })));
     for _ in 0..2 {
         home.subscribed();
-        home.note(CoreNote::InboxEntries { inbox: InboxId(1), conn: CONN, entries: vec![entry(1)] });
+        home.note(CoreNote::InboxEntries { conn: CONN, entries: vec![entry(1)] });
     }
     home.opens();
     assert!(home.effects.is_empty(), "what it says after its end means nothing: {:?}", home.effects);
@@ -167,7 +167,7 @@ fn entry(seq: u64) -> InboxEntry {
 #[test]
 fn image_that_was_acknowledged_and_freed_before_its_bytes_were_sent_does_not_hold_up_the_next() {
     let mut home = home();
-    home.note(CoreNote::InboxEntries { inbox: InboxId(1), conn: CONN, entries: vec![entry(1), entry(2)] });
+    home.note(CoreNote::InboxEntries { conn: CONN, entries: vec![entry(1), entry(2)] });
     let fetch = home.effects.iter().find_map(|effect| match effect {
         Effect::Send { to: OTHER, message: PeerMessage::Fetch { request, .. }, .. } => Some(*request),
         _ => None,
@@ -189,12 +189,12 @@ fn images_that_were_acknowledged_on_another_connection_are_not_waited_for() {
             && home.effects.iter().any(|effect| matches!(effect, Effect::ClientClose { conn: CONN }))
     };
     let mut waiting = home();
-    waiting.note(CoreNote::InboxEntries { inbox: InboxId(1), conn: CONN, entries: vec![entry(1)] });
+    waiting.note(CoreNote::InboxEntries { conn: CONN, entries: vec![entry(1)] });
     assert!(!is_sent_back(&waiting));
     waiting.note(CoreNote::Holders { image: entry(1).image, index: entry(1).index, holders: None });
     assert!(is_sent_back(&waiting), "{:?}", waiting.effects);
     let mut idle = home();
-    idle.note(CoreNote::InboxEntries { inbox: InboxId(1), conn: CONN, entries: vec![entry(2)] });
+    idle.note(CoreNote::InboxEntries { conn: CONN, entries: vec![entry(2)] });
     assert!(is_sent_back(&idle), "{:?}", idle.effects);
 }
 
@@ -206,7 +206,7 @@ fn receiver_of_a_deleted_image_opens_its_inbox_again() {
     let mut home = home();
     home.note(CoreNote::InboxDropped { conn: CONN, upto: InboxSeq(0) });
     assert!(!is_sent_back(&home), "nothing was to come");
-    home.note(CoreNote::InboxEntries { inbox: InboxId(1), conn: CONN, entries: vec![entry(1), entry(2)] });
+    home.note(CoreNote::InboxEntries { conn: CONN, entries: vec![entry(1), entry(2)] });
     home.note(CoreNote::InboxDropped { conn: CONN, upto: InboxSeq(1) });
     assert!(is_sent_back(&home), "{:?}", home.effects);
 }

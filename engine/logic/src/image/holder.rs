@@ -45,7 +45,7 @@ pub(crate) struct Holder {
     undecided: BTreeSet<ObjectId>, // the objects without a claim
     receiving: usize,              // objects that set space aside
     image_bytes: u64,              // payload of all chunks
-    upload_idle_us: u64,
+    pub upload_idle_us: u64,
     claims_complete: bool,
     look_us: u64,         // when undecided objects are looked through next
     asked_upto: ObjectId, // the last one of `undecided` that core 0 was asked about in this round
@@ -101,11 +101,6 @@ impl Holder {
         holder
     }
 
-    /// After how long an upload ends that nobody continues.
-    pub fn upload_idle_us(&self) -> u64 {
-        self.upload_idle_us
-    }
-
     /// An ingest sends a chunk.
     ///
     /// `leaves` tells whether the image is also for another cluster.
@@ -146,11 +141,7 @@ impl Holder {
         if let Some(known) = self.objects.get_mut(&object) {
             (known.touched_us, known.ingest) = (cx.now.mono_us, Some(from));
             self.verify(cx, object);
-            if self
-                .objects
-                .get(&object)
-                .is_some_and(|known| known.chunks.iter().any(|c| matches!(c, Chunk::Doubted(_))))
-            {
+            if self.objects.get(&object).is_some_and(Object::is_doubted) {
                 return; // Answered when that is known.
             }
             return self.tell(cx, object);
@@ -302,11 +293,6 @@ impl Holder {
         }
     }
 
-    /// The chunk of a claimed object as it lies in memory.
-    pub fn cached(&self, object: ObjectId, offset: u64) -> Option<Body> {
-        self.chunks.cached(object, offset)
-    }
-
     /// The chunk of a claimed object as it lies on disk.
     pub fn slot(&self, object: ObjectId, offset: u64) -> Option<Slot> {
         let known = self.objects.get(&object).filter(|known| known.claim != LogIndex(0))?;
@@ -403,8 +389,7 @@ impl Holder {
             _ => return,
         }
         self.verify(cx, slot.object);
-        let known = &self.objects[&slot.object];
-        if !known.chunks.iter().any(|chunk| matches!(chunk, Chunk::Doubted(_))) {
+        if !self.objects[&slot.object].is_doubted() {
             self.on_durable(cx, slot.object);
             if self.objects.contains_key(&slot.object) {
                 self.tell(cx, slot.object);
@@ -415,7 +400,7 @@ impl Holder {
     /// Reads the next chunk that was found at start, one at a time.
     fn verify(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         let known = self.objects.get_mut(&object).expect("the caller found it");
-        if known.chunks.iter().any(|chunk| matches!(chunk, Chunk::Doubted(_))) {
+        if known.is_doubted() {
             return;
         }
         let found = known.chunks.iter_mut().find(|chunk| matches!(chunk, Chunk::Found(_)));

@@ -22,7 +22,7 @@ use proto::ring::Member;
 use crate::image::shares::{Payer, Shares};
 use crate::image::store::layout::chunk_length;
 use crate::seam::context::Context;
-use crate::seam::io::{Body, BodyRef, ConnId, Effect, Now};
+use crate::seam::io::{Body, ConnId, Effect, Now};
 use crate::seam::limits::{CROWDED_IDLE_US, INGEST_UPLOADS_MAX, RESEND_US, STALL_US, UPLOADS_A_CLIENT};
 use crate::seam::requests::{Answer, Purpose};
 
@@ -131,12 +131,11 @@ impl Ingest {
         if let Some((refusal, text)) = fault {
             // Later images of its session wait until that is decided.
             passing.withdraw(cx, refusal, text);
-            self.uploads.insert(image, passing);
-            return;
-        }
-        passing.recruit(cx);
-        if resumes {
-            passing.resume(cx);
+        } else {
+            passing.recruit(cx);
+            if resumes {
+                passing.resume(cx);
+            }
         }
         self.uploads.insert(image, passing);
     }
@@ -152,18 +151,13 @@ impl Ingest {
             passing.turn_us = cx.now.mono_us;
             let (fingerprint, crc32) = (passing.begin.fingerprint, body.crc32);
             let leaves = passing.begin.receivers.iter().any(|name| links::is_remote(name));
-            let bytes = BodyRef { buf: body.buf, length: body.length, crc32 };
             for target in &mut passing.targets {
                 target.news_us = cx.now.mono_us;
                 if target.stored_end >= offset {
                     target.owes_us = cx.now.mono_us;
                 }
-                cx.send_body(
-                    Lane::Store,
-                    target.address,
-                    PeerMessage::Store { image, fingerprint, offset, crc32, leaves },
-                    bytes,
-                );
+                let message = PeerMessage::Store { image, fingerprint, offset, crc32, leaves };
+                cx.send_body(Lane::Store, target.address, message, body);
             }
         }
         cx.release(body.buf);

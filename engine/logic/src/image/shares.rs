@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use proto::class::RequestKind;
 use proto::grants::KeyId;
 
+use crate::image::rights::key_of;
 use crate::seam::io::{Caller, ConnId};
 use crate::seam::limits::{
     ABANDONED_LEAK_US, QUESTIONS_PER_SECOND, RECORDS_PER_SECOND, REFUSALS_PER_SECOND, UNACCEPTED_BYTES_MAX,
@@ -27,10 +28,7 @@ pub(crate) enum Payer {
 
 impl Payer {
     pub fn of(caller: Caller, conn: ConnId) -> Payer {
-        match caller {
-            Caller::Anyone => Payer::Conn(conn),
-            Caller::Administrator(key) | Caller::Node(key) | Caller::Client(key) => Payer::Key(key),
-        }
+        key_of(caller).map_or(Payer::Conn(conn), Payer::Key)
     }
 }
 

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use proto::client::ClientReply;
 use proto::counts::Counts;
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, NodeId};
+use proto::ids::{Address, CoreId, NodeId, RequestId};
 use proto::peer::{Lane, PeerMessage};
 use proto::ring::Member;
 
 use crate::seam::backlogs::Backlogs;
-use crate::seam::io::{BodyRef, BufId, ConnId, CoreNote, Effect, Now, Ticket, View};
+use crate::seam::io::{Body, BufId, ConnId, CoreNote, Effect, Now, Ticket, View};
 use crate::seam::limits::SUSPECT_US;
 use crate::seam::requests::Requests;
 
@@ -38,6 +38,11 @@ impl Context<'_> {
         self.out.push(Effect::ClientSend { conn, message, body: None });
     }
 
+    /// Refuses a client's request. The connection stays.
+    pub fn fail(&mut self, conn: ConnId, request: RequestId, refusal: Refusal, text: &str) {
+        self.reply(conn, ClientReply::Failure { request: Some(request), refusal, text: text.to_owned() });
+    }
+
     pub fn send(&mut self, to: Address, message: PeerMessage) {
         self.send_on(Lane::Control, to, message);
     }
@@ -47,7 +52,7 @@ impl Context<'_> {
         self.out.push(Effect::Send { to, lane, message, body: None });
     }
 
-    pub fn send_body(&mut self, lane: Lane, to: Address, message: PeerMessage, body: BodyRef) {
+    pub fn send_body(&mut self, lane: Lane, to: Address, message: PeerMessage, body: Body) {
         self.out.push(Effect::Send { to, lane, message, body: Some(body) });
     }
 

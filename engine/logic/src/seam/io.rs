@@ -82,17 +82,6 @@ pub struct Body {
     pub crc64: u64,
 }
 
-/// Image bytes to send: the payload of a chunk buffer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BodyRef {
-    /// Where the bytes are.
-    pub buf: BufId,
-    /// Payload bytes.
-    pub length: u32,
-    /// CRC-32 of the payload.
-    pub crc32: u32,
-}
-
 /// Where a chunk lies in a core's store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Extent {
@@ -315,7 +304,7 @@ pub enum Effect {
         /// What to say.
         message: ClientReply,
         /// Bytes of `ClientReply::Chunk`.
-        body: Option<BodyRef>,
+        body: Option<Body>,
     },
     /// Closes a connection after everything that was sent to it.
     ClientClose {
@@ -332,7 +321,7 @@ pub enum Effect {
         /// What to say.
         message: PeerMessage,
         /// Bytes, for the messages that have them.
-        body: Option<BodyRef>,
+        body: Option<Body>,
     },
     /// Tells another core of this node; never lost, in order.
     Tell {
@@ -594,26 +583,15 @@ pub enum CoreNote {
         /// The inbox and the last place that the receiver acknowledged, or the refusal.
         result: Result<(InboxId, InboxSeq), Refusal>,
     },
-    /// To core 0: what is the last place in the inbox of this connection?
+    /// To core 0: what is the last place in the inbox of this connection, by everything that is committed now?
     InboxEndAsk {
         /// Who asks.
         conn: ConnId,
         /// Its request. A newer one replaces it.
         request: proto::ids::RequestId,
     },
-    /// From core 0: the answer, from a state with everything that was committed before the question.
-    InboxEndTold {
-        /// Who asked.
-        conn: ConnId,
-        /// Its request.
-        request: proto::ids::RequestId,
-        /// The last place that was given to an image, or the refusal.
-        result: Result<InboxSeq, Refusal>,
-    },
     /// To core 0: send me the entries after this one as they come.
     InboxPull {
-        /// The inbox.
-        inbox: InboxId,
         /// Who asks.
         conn: ConnId,
         /// The last entry that it has.
@@ -623,8 +601,6 @@ pub enum CoreNote {
     /// than the pull asked, the entries between were acknowledged on another connection. Never empty: core 0 answers
     /// once there are entries.
     InboxEntries {
-        /// The inbox.
-        inbox: InboxId,
         /// Who asked.
         conn: ConnId,
         /// What is next.
@@ -665,7 +641,7 @@ pub enum CoreNote {
         /// What keys allow.
         grants: Arc<Grants>,
     },
-    /// From core 0: the answer to `ClientAsk`.
+    /// From core 0: the answer to `ClientAsk` or `InboxEndAsk`.
     ClientTold {
         /// Who asked.
         conn: ConnId,

@@ -16,7 +16,7 @@ use std::rc::Rc;
 use disk::{ChunkBuffer, Permit};
 use link::CreditGuard;
 
-use logic::seam::io::{Body, BodyRef, BufId};
+use logic::seam::io::{Body, BufId};
 
 /// The buffers of one core. Clones share the table.
 #[derive(Clone, Default)]
@@ -109,7 +109,7 @@ impl Buffers {
     }
 
     /// Adds a hold of logic, for a body that logic sends to its own core.
-    pub(crate) fn again(&self, body: BodyRef) -> Body {
+    pub(crate) fn again(&self, body: Body) -> Body {
         let (length, crc64) = self.table.with(body.buf, |entry| {
             entry.holds += 1;
             (entry.length, entry.crc64)
@@ -225,7 +225,7 @@ mod tests {
     use disk::BufferPool;
     use link::CreditMeter;
 
-    use logic::seam::io::BodyRef;
+    use logic::seam::io::Body;
 
     use super::{BufferCounts, Buffers, Filled, Use};
 
@@ -245,7 +245,7 @@ mod tests {
         on_executor(|pool, meter, buffers| {
             let body = buffers.add(filled(&pool, 1000), Some(meter.on_body(1000).unwrap()));
             let sending = buffers.use_for(body.buf, Use::Forward);
-            let again = buffers.again(BodyRef { buf: body.buf, length: 1000, crc32: 7 });
+            let again = buffers.again(Body { buf: body.buf, length: 1000, crc32: 7, crc64: 0 });
             assert_eq!(again, body, "sending to the own core keeps buffer and checksums");
             buffers.release(body.buf);
             buffers.release(body.buf);

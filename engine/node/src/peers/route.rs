@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use link::{OutBody, SendError};
 
-use logic::seam::io::{BodyRef, CoreNote, Input};
+use logic::seam::io::{Body, CoreNote, Input};
 use proto::ids::{Address, CoreId};
 use proto::peer::{Lane, PeerMessage};
 
@@ -40,7 +40,7 @@ fn way(me: Address, to: Address, lane: Lane, has_body: bool) -> Way {
 }
 
 /// `Effect::Send`.
-pub(crate) fn send(core: &Core, to: Address, lane: Lane, message: PeerMessage, body: Option<BodyRef>) {
+pub(crate) fn send(core: &Core, to: Address, lane: Lane, message: PeerMessage, body: Option<Body>) {
     match way(core.me, to, lane, body.is_some()) {
         Way::Input => {
             let body = body.map(|body| core.buffers.again(body));
@@ -98,18 +98,13 @@ pub(crate) fn tell(core: &Core, to: CoreId, note: CoreNote) {
 }
 
 /// Turns a message from a shard of this node into an input for this one.
-pub(crate) fn from_own_node(
-    core: &Core,
-    from: CoreId,
-    message: PeerMessage,
-    body: Option<logic::seam::io::Body>,
-) -> Input {
+pub(crate) fn from_own_node(core: &Core, from: CoreId, message: PeerMessage, body: Option<Body>) -> Input {
     let from = Address { node: core.me.node, core: from };
     Input::Peer { from, incarnation: core.belonging.get().incarnation, link: 0, message, body }
 }
 
 /// The payload of a chunk buffer, for sending. The buffer lives until the last byte was written to the socket.
-pub(crate) fn out_body(core: &Core, body: BodyRef, purpose: Use) -> OutBody {
+pub(crate) fn out_body(core: &Core, body: Body, purpose: Use) -> OutBody {
     let used = core.buffers.use_for(body.buf, purpose);
     assert_eq!(used.length(), body.length, "a body is sent whole");
     OutBody::new(Rc::new(used), body.length)

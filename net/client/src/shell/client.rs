@@ -109,34 +109,32 @@ impl Client {
 
     /// Registers a name, and the public key for which images are sealed from then on (`seal::Keys::public`).
     pub fn register_sealed(&mut self, name: &str, public: &str) -> Result<InboxId, ClientError> {
-        match self.ask("registering", Question::Register(name.to_owned(), public.to_owned()))? {
-            Answer::Registered(inbox) => Ok(inbox),
-            other => unreachable!("the session matches answers to questions, not {other:?}"),
-        }
+        let Answer::Registered(inbox) =
+            self.ask("registering", Question::Register(name.to_owned(), public.to_owned()))?
+        else {
+            unmatched()
+        };
+        Ok(inbox)
     }
 
     /// The public keys of these receivers, in their order; empty for those that want images as they are.
     pub fn seals(&mut self, names: &[String]) -> Result<Vec<String>, ClientError> {
-        match self.ask("asking for the receivers' keys", Question::Seals(names.to_vec()))? {
-            Answer::Seals(seals) => Ok(seals),
-            other => unreachable!("the session matches answers to questions, not {other:?}"),
-        }
+        let Answer::Seals(seals) = self.ask("asking for the receivers' keys", Question::Seals(names.to_vec()))? else {
+            unmatched()
+        };
+        Ok(seals)
     }
 
     /// The state of one of the nodes.
     pub fn status(&mut self) -> Result<NodeStatus, ClientError> {
-        match self.ask("asking for the status", Question::Status)? {
-            Answer::Status(status) => Ok(*status),
-            other => unreachable!("the session matches answers to questions, not {other:?}"),
-        }
+        let Answer::Status(status) = self.ask("asking for the status", Question::Status)? else { unmatched() };
+        Ok(*status)
     }
 
     /// Changes the cluster's settings, or gives up a node that is down.
     pub fn change_cluster(&mut self, change: ClusterChange) -> Result<(), ClientError> {
-        match self.ask("changing the cluster", Question::ChangeCluster(change))? {
-            Answer::Probed(_) => Ok(()),
-            other => unreachable!("the session matches answers to questions, not {other:?}"),
-        }
+        let Answer::Probed(_) = self.ask("changing the cluster", Question::ChangeCluster(change))? else { unmatched() };
+        Ok(())
     }
 
     /// What each key allows, in the order of their ids.
@@ -151,26 +149,28 @@ impl Client {
                         return Ok(all);
                     }
                 }
-                other => unreachable!("the session matches answers to questions, not {other:?}"),
+                _ => unmatched(),
             }
         }
     }
 
     /// Commits a record that does nothing.
     pub fn probe(&mut self, payload: &[u8]) -> Result<LogIndex, ClientError> {
-        match self.ask("committing a probe", Question::Probe(payload.to_vec()))? {
-            Answer::Probed(index) => Ok(index),
-            other => unreachable!("the session matches answers to questions, not {other:?}"),
-        }
+        let Answer::Probed(index) = self.ask("committing a probe", Question::Probe(payload.to_vec()))? else {
+            unmatched()
+        };
+        Ok(index)
     }
 
     /// Inboxes whose names begin with `prefix` and come after `after`, sorted by name, as one of the nodes knows them.
     /// The answer may lag; see `InboxPage`.
     pub fn inboxes(&mut self, prefix: &str, after: &str) -> Result<InboxPage, ClientError> {
-        match self.ask("listing inboxes", Question::Inboxes(prefix.to_owned(), after.to_owned()))? {
-            Answer::Inboxes(page) => Ok(page),
-            other => unreachable!("the session matches answers to questions, not {other:?}"),
-        }
+        let Answer::Inboxes(page) =
+            self.ask("listing inboxes", Question::Inboxes(prefix.to_owned(), after.to_owned()))?
+        else {
+            unmatched()
+        };
+        Ok(page)
     }
 
     /// The images that wait for `name` after the place `after`. They stay there, and the receiver does not notice.
@@ -178,19 +178,20 @@ impl Client {
     /// If `is_fresh`, images that were accepted before the call are in the list. Otherwise it is as one of the nodes knows it, which costs
     /// less.
     pub fn waiting(&mut self, name: &str, after: InboxSeq, is_fresh: bool) -> Result<WaitingPage, ClientError> {
-        match self.ask("listing images", Question::Waiting(name.to_owned(), after, is_fresh))? {
-            Answer::Waiting(page) => Ok(page),
-            other => unreachable!("the session matches answers to questions, not {other:?}"),
-        }
+        let Answer::Waiting(page) = self.ask("listing images", Question::Waiting(name.to_owned(), after, is_fresh))?
+        else {
+            unmatched()
+        };
+        Ok(page)
     }
 
     /// Reads a piece of an image that waits for `name`: from `offset`, a multiple of `CHUNK_BYTES_MAX`, to the next one or the
     /// image's end. The image stays there.
     pub fn peek(&mut self, name: &str, seq: InboxSeq, offset: u64) -> Result<Vec<u8>, ClientError> {
-        match self.ask("reading an image", Question::Peek(name.to_owned(), seq, offset))? {
-            Answer::Peeked => Ok(std::mem::take(&mut self.body)),
-            other => unreachable!("the session matches answers to questions, not {other:?}"),
-        }
+        let Answer::Peeked = self.ask("reading an image", Question::Peek(name.to_owned(), seq, offset))? else {
+            unmatched()
+        };
+        Ok(std::mem::take(&mut self.body))
     }
 
     /// The status of the inbox of `name`, from the leader.
@@ -234,7 +235,7 @@ impl Client {
             match self.ask("waiting for the receivers", Question::Received(records.to_vec(), wait_ms))? {
                 Answer::Received(missing) if missing == 0 || left.is_zero() => return Ok(missing),
                 Answer::Received(_) => {}
-                other => unreachable!("the session matches answers to questions, not {other:?}"),
+                _ => unmatched(),
             }
         }
     }
@@ -268,10 +269,10 @@ impl Client {
     }
 
     fn ask_about_inbox(&mut self, request: InboxRequest<'_>) -> Result<InboxDropped, ClientError> {
-        match self.ask("asking for the inbox", Question::Drop(request.into()))? {
-            Answer::Dropped(dropped) => Ok(dropped),
-            other => unreachable!("the session matches answers to questions, not {other:?}"),
-        }
+        let Answer::Dropped(dropped) = self.ask("asking for the inbox", Question::Drop(request.into()))? else {
+            unmatched()
+        };
+        Ok(dropped)
     }
 
     pub(crate) fn ask(&mut self, what: &'static str, question: Question) -> Result<Answer, ClientError> {
@@ -345,4 +346,9 @@ impl Client {
         self.wire.flush();
         failure.or(outcome)
     }
+}
+
+/// For an answer of another kind than its question.
+pub(super) fn unmatched() -> ! {
+    unreachable!("the session matches answers to questions")
 }

@@ -14,7 +14,7 @@ use crate::credentials::KeySource;
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
 use crate::session::ConnectFailure;
-use crate::shell::client::Client;
+use crate::shell::client::{Client, unmatched};
 use crate::shell::connection::Connection;
 use crate::shell::options::Options;
 
@@ -73,18 +73,17 @@ impl Client {
     }
 
     fn links_known(&mut self, is_fresh: bool) -> Result<Vec<Link>, ClientError> {
-        match self.ask("asking for the links", Question::Links(is_fresh))? {
-            Answer::Links(links) => Ok(links),
-            other => unreachable!("the session matches answers to questions, not {other:?}"),
-        }
+        let Answer::Links(links) = self.ask("asking for the links", Question::Links(is_fresh))? else { unmatched() };
+        Ok(links)
     }
 
     /// Changes a link. `find_link` makes the one to add or to reset.
     pub fn change_link(&mut self, action: LinkAction, link: Link) -> Result<(), ClientError> {
-        match self.ask("changing the link", Question::ChangeLink(LinkChange { action, link }))? {
-            Answer::Probed(_) => Ok(()),
-            other => unreachable!("the session matches answers to questions, not {other:?}"),
-        }
+        let Answer::Probed(_) = self.ask("changing the link", Question::ChangeLink(LinkChange { action, link }))?
+        else {
+            unmatched()
+        };
+        Ok(())
     }
 
     /// The public key that a receiver `client@link` has in its cluster, which must know it; `None` for a client of this cluster.

@@ -52,7 +52,7 @@ use crate::seam::io::{DiskError, Effect, Now, SegmentId, Ticket};
 use crate::seam::limits::{POSITION_MAX, RETURN_LAG_MAX, TICK_US};
 use crate::seam::mutant::Mutant;
 
-/// Only tickets of the manager have this bit, so `RaftManager::owns` recognises its completions.
+/// Only tickets of the manager have this bit, so they never equal those of the shard.
 pub const TICKET_SPACE: u64 = 1 << 62;
 /// Ticks until a segment that the disk refused is requested again.
 const PREPARE_AGAIN_TICKS: u32 = 20;
@@ -203,11 +203,6 @@ impl RaftManager {
         manager.read_voters();
         manager.note_others();
         manager
-    }
-
-    /// Whether a completion belongs to this manager.
-    pub fn owns(ticket: Ticket) -> bool {
-        ticket.0 & TICKET_SPACE != 0
     }
 
     /// One tick of time (`limits::TICK_US`).

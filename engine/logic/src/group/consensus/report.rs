@@ -14,7 +14,7 @@ pub fn logger() -> Logger {
     Logger::root(ToTracing, slog::o!())
 }
 
-/// Our name for raft's role.
+/// Our name for raft's role. Its pre-candidate is a candidate here: it knows no leader and asks for votes.
 pub fn kind_of(role: StateRole) -> RoleKind {
     match role {
         StateRole::Follower => RoleKind::Follower,

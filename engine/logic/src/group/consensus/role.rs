@@ -20,6 +20,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 
+pub use proto::client::RoleKind;
 use proto::error::Refusal;
 use proto::ids::{Address, NodeId, RequestId};
 use proto::peer::LeaderRequest;
@@ -55,27 +56,6 @@ pub trait Desk {
     fn admit(&mut self, request: Request);
 }
 
-/// The three roles. raft's pre-candidate is a candidate here: it knows no leader and asks for votes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum RoleKind {
-    /// Follows the leader.
-    Follower,
-    /// Asks for votes.
-    Candidate,
-    /// Orders the log.
-    Leader,
-}
-
-impl fmt::Display for RoleKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            RoleKind::Follower => "follower",
-            RoleKind::Candidate => "candidate",
-            RoleKind::Leader => "leader",
-        })
-    }
-}
-
 /// Whether a node may go from one role to another in one step (Raft paper, figure 4).
 pub fn may_become(from: RoleKind, to: RoleKind) -> bool {
     matches!(
@@ -97,10 +77,14 @@ pub trait Role: fmt::Debug {
     fn on_leader_known(&mut self, leader: NodeId, desk: &mut dyn Desk);
     /// The known leader no longer leads, and no other is known.
     fn on_leader_lost(&mut self);
+    /// The requests that it holds.
+    fn held(&mut self) -> &mut Held;
     /// Time passes: requests that waited too long are refused.
-    fn on_tick(&mut self, now: Now, desk: &mut dyn Desk);
-    /// Ends the role and returns the requests that it holds.
-    fn into_held(self: Box<Self>) -> Held;
+    fn on_tick(&mut self, now: Now, desk: &mut dyn Desk) {
+        while let Some((_, request)) = self.held().queue.pop_front_if(|(deadline_us, _)| *deadline_us <= now.mono_us) {
+            desk.refuse(request, Refusal::NoLeader, NO_LEADER);
+        }
+    }
 }
 
 /// Requests that wait for a leader, oldest first, each with its deadline.
@@ -120,26 +104,8 @@ impl Held {
         assert!(self.queue.len() <= REQUESTS_HELD_MAX);
     }
 
-    fn refuse_due(&mut self, now: Now, desk: &mut dyn Desk) {
-        while self.queue.front().is_some_and(|(deadline_us, _)| *deadline_us <= now.mono_us) {
-            if let Some((_, request)) = self.queue.pop_front() {
-                desk.refuse(request, Refusal::NoLeader, NO_LEADER);
-            }
-        }
-    }
-
     fn drain(&mut self) -> impl Iterator<Item = Request> + '_ {
         self.queue.drain(..).map(|(_, request)| request)
-    }
-
-    /// Number of waiting requests.
-    pub fn len(&self) -> usize {
-        self.queue.len()
-    }
-
-    /// Whether no request waits.
-    pub fn is_empty(&self) -> bool {
-        self.queue.is_empty()
     }
 }
 
@@ -187,12 +153,8 @@ impl Role for Follower {
         self.leader = None;
     }
 
-    fn on_tick(&mut self, now: Now, desk: &mut dyn Desk) {
-        self.held.refuse_due(now, desk);
-    }
-
-    fn into_held(self: Box<Self>) -> Held {
-        self.held
+    fn held(&mut self) -> &mut Held {
+        &mut self.held
     }
 }
 
@@ -217,12 +179,8 @@ impl Role for Candidate {
 
     fn on_leader_lost(&mut self) {}
 
-    fn on_tick(&mut self, now: Now, desk: &mut dyn Desk) {
-        self.held.refuse_due(now, desk);
-    }
-
-    fn into_held(self: Box<Self>) -> Held {
-        self.held
+    fn held(&mut self) -> &mut Held {
+        &mut self.held
     }
 }
 
@@ -258,21 +216,17 @@ impl Role for Leader {
         assert!(!self.serving, "a leader that served loses its leadership only by becoming a follower");
     }
 
-    fn on_tick(&mut self, now: Now, desk: &mut dyn Desk) {
-        self.held.refuse_due(now, desk);
-    }
-
-    fn into_held(self: Box<Self>) -> Held {
-        self.held
+    fn held(&mut self) -> &mut Held {
+        &mut self.held
     }
 }
 
 /// Changes the role of `node`. The held requests move along.
-pub fn change(node: NodeId, role: Box<dyn Role>, to: RoleKind) -> Box<dyn Role> {
+pub fn change(node: NodeId, mut role: Box<dyn Role>, to: RoleKind) -> Box<dyn Role> {
     let from = role.kind();
     assert!(may_become(from, to), "{node} cannot go from {from} to {to}");
-    let held = role.into_held();
-    tracing::info!(%node, %from, %to, held = held.len(), "role changes");
+    let held = std::mem::take(role.held());
+    tracing::info!(%node, %from, %to, held = held.queue.len(), "role changes");
     match to {
         RoleKind::Follower => Box::new(Follower { leader: None, held }),
         RoleKind::Candidate => Box::new(Candidate { held }),

@@ -117,7 +117,7 @@ fn full_queue_answers_busy() {
     assert!(notes.0.is_empty());
     role.on_request(at(0), request(5000, 1), &mut notes);
     assert_eq!(notes.0, ["r5000:Busy"]);
-    assert_eq!(role.held.len(), REQUESTS_HELD_MAX);
+    assert_eq!(role.held.queue.len(), REQUESTS_HELD_MAX);
 }
 
 /// Raft paper, figure 4: the arrows between the three states, and no other.

@@ -155,16 +155,9 @@ impl Desk for LeaderDesk<'_> {
                 let is_right = |member: &Member| member.up && member.cores == cores && !has_moved(member);
                 let is_news = member.is_some_and(|member| !is_right(member) && (is_level || has_moved(member)));
                 if is_news && self.admission.may_change_ring(node, self.now) {
-                    let up = is_level;
-                    let change = RecordBody::RingChange {
-                        node,
-                        incarnation,
-                        cores,
-                        up,
-                        client_address,
-                        peer_address,
-                        rejoin: None,
-                    };
+                    let (up, rejoin) = (is_level, None);
+                    let change =
+                        RecordBody::RingChange { node, incarnation, cores, up, client_address, peer_address, rejoin };
                     self.admission.propose(None, change);
                 }
             }
@@ -277,12 +270,8 @@ impl LeaderDesk<'_> {
     fn change_key(&mut self, asker: Asker, grant: Grant) {
         let revoking = self.admission.revoking();
         if !grant.is_revoked() && revoking.contains(&grant.key) {
-            return refuse(
-                self.out,
-                asker,
-                Refusal::Busy,
-                "this key is being revoked; make a new one with `helio keys`",
-            );
+            let text = "this key is being revoked; make a new one with `helio keys`";
+            return refuse(self.out, asker, Refusal::Busy, text);
         }
         if self.state.lacks_room_for(grant.key)
             && let Some(key) = self.state.oldest_revoked_token(|key| !revoking.contains(key))
@@ -377,15 +366,9 @@ impl Admission {
             return;
         }
         tracing::info!(%node, "a node does not respond: marking it as down");
-        let change = RecordBody::RingChange {
-            node,
-            incarnation: member.incarnation,
-            cores: member.cores,
-            up: false,
-            client_address: String::new(),
-            peer_address: String::new(),
-            rejoin: None,
-        };
+        let &Member { incarnation, cores, .. } = member;
+        let (up, client_address, peer_address, rejoin) = (false, String::new(), String::new(), None);
+        let change = RecordBody::RingChange { node, incarnation, cores, up, client_address, peer_address, rejoin };
         self.propose(None, change);
     }
 
@@ -464,15 +447,11 @@ impl Admission {
             }
             Outcome::Acked(upto, _) => LeaderAnswer::Acked { upto: upto.clone() },
             Outcome::Nothing | Outcome::Changed => LeaderAnswer::Applied { index },
-            Outcome::Ignored => LeaderAnswer::Refused {
-                refusal: Refusal::Busy,
-                text: "the cluster changed meanwhile; try again".to_owned(),
-            },
+            Outcome::Ignored => return refuse(out, asker, Refusal::Busy, "the cluster changed meanwhile; try again"),
             Outcome::Dropped(Some(dropped), _) => LeaderAnswer::Dropped(dropped.clone()),
-            Outcome::Dropped(None, _) => LeaderAnswer::Refused {
-                refusal: Refusal::UnknownReceiver,
-                text: "the inbox was unregistered meanwhile".to_owned(),
-            },
+            Outcome::Dropped(None, _) => {
+                return refuse(out, asker, Refusal::UnknownReceiver, "the inbox was unregistered meanwhile");
+            }
             Outcome::Copying(..)
             | Outcome::Copied(_)
             | Outcome::Founded

@@ -517,7 +517,7 @@ impl Storage for Log {
     }
 
     fn snapshot(&self, _request_index: u64, to: u64) -> RaftResult<Snapshot> {
-        // raft waits, while our own messages offer the snapshot to the node that lacks entries (`group::snapshots`).
+        // raft waits, while our own messages offer the snapshot to the node that lacks entries (`group::snapshot`).
         self.wanted.borrow_mut().insert(to);
         Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable))
     }

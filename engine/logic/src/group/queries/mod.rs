@@ -50,7 +50,7 @@ impl Queries {
             }
             CoreNote::InboxSubscribe { name, conn } => self.barrier.waiter(core, conn).opens = Some(name),
             CoreNote::InboxEndAsk { conn, request } => self.barrier.waiter(core, conn).end = Some(request),
-            CoreNote::InboxPull { conn, after, .. } => self.subscriptions.on_pull(state, conn, after, cx.out),
+            CoreNote::InboxPull { conn, after } => self.subscriptions.on_pull(state, conn, after, cx.out),
             CoreNote::InboxUnsubscribe { conn } => {
                 self.barrier.forget(conn);
                 self.subscriptions.on_unsubscribe(conn);
@@ -93,13 +93,12 @@ impl Queries {
         }
         // Cores ask for the grants again by themselves.
         for (conn, Waiter { asker, opens, end, queries }) in self.barrier.end().conns {
-            for request in queries.iter().filter_map(ClientRequest::request) {
+            // A connection whose inbox cannot be opened ends, with its question about the last place.
+            for request in queries.iter().filter_map(ClientRequest::request).chain(end.filter(|_| opens.is_none())) {
                 asker.refuse(cx, request, Refusal::NotReady, "this node hears no leader; try again");
             }
             if opens.is_some() {
                 cx.tell(asker.core, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });
-            } else if let Some(request) = end {
-                cx.tell(asker.core, CoreNote::InboxEndTold { conn, request, result: Err(Refusal::NotReady) });
             }
         }
     }
@@ -120,7 +119,7 @@ impl Queries {
             if let Some(request) = end
                 && let Some(last) = self.subscriptions.end_of(state, conn)
             {
-                cx.tell(asker.core, CoreNote::InboxEndTold { conn, request, result: Ok(last) });
+                asker.tell(cx, ClientReply::InboxEnd { request, last });
             }
         }
         if cx.requests.has_room() && self.barrier.begin() {

@@ -101,7 +101,7 @@ fn serve(state: &State, conn: ConnId, subscription: &mut Subscription, out: &mut
     let entries = state.entries_after(inbox, after, INBOX_PULL_ENTRIES);
     if !entries.is_empty() {
         subscription.waits_after = None;
-        out.push(Effect::Tell { core: subscription.core, note: CoreNote::InboxEntries { inbox, conn, entries } });
+        out.push(Effect::Tell { core: subscription.core, note: CoreNote::InboxEntries { conn, entries } });
     } else if let Some(upto) = state.acked_of(inbox).filter(|&acked| acked > after) {
         out.push(Effect::Tell { core: subscription.core, note: CoreNote::InboxDropped { conn, upto } });
     }

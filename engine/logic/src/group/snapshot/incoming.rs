@@ -18,6 +18,7 @@ use crate::seam::io::{DiskError, Effect, Ticket};
 use crate::seam::limits::{SNAPSHOT_ASK_US, SNAPSHOT_ASKS_MAX};
 
 /// See the top of this file.
+#[derive(Default)]
 pub(super) struct Incoming {
     pub from: Address,
     pub mark: SnapshotMark,
@@ -30,10 +31,13 @@ pub(super) struct Incoming {
     step: Step,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Step {
+    #[default]
     Asking,
-    Writing { bytes: u64 },
+    Writing {
+        bytes: u64,
+    },
     Finishing,
     Durable,
 }
@@ -47,17 +51,7 @@ impl Incoming {
     pub fn new(cx: &mut Context<'_>, from: Address, mark: SnapshotMark, cluster: ClusterId) -> Incoming {
         tracing::info!(index = mark.index.0, %from, "requesting a snapshot: the leader deleted the missing entries");
         let loading = Loading::new(SnapshotHeader { mark, cluster });
-        let mut incoming = Incoming {
-            from,
-            mark,
-            offset: 0,
-            loading: Some(loading),
-            state: None,
-            asked_us: 0,
-            asks: 0,
-            under_way: None,
-            step: Step::Asking,
-        };
+        let mut incoming = Incoming { from, mark, loading: Some(loading), ..Incoming::default() };
         incoming.ask(cx);
         incoming
     }

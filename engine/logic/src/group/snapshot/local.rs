@@ -56,6 +56,7 @@ struct Read {
 }
 
 /// See the top of this file.
+#[derive(Default)]
 pub(super) struct Local {
     kept: Vec<Kept>,      // ascending
     bad: Vec<LogIndex>,   // damaged, but still on disk
@@ -73,17 +74,7 @@ impl Local {
     /// that the nodes of a cluster do not all write at the same time.
     pub fn new(kept: Vec<Kept>, bad: Vec<LogIndex>, segment_bytes: u32, number: u64) -> Local {
         let half = u64::from(segment_bytes) / 2;
-        Local {
-            kept,
-            bad,
-            is_one_missing: false,
-            making: None,
-            budget: 0,
-            log_bytes_min: half + half / 4 * (number % 4) / 4,
-            again_us: 0,
-            reads: BTreeMap::new(),
-            encoder: Encoder::new(),
-        }
+        Local { kept, bad, log_bytes_min: half + half / 4 * (number % 4) / 4, ..Local::default() }
     }
 
     /// Upper bound for the bytes of the kept snapshots and the next one, if each is larger than the one before.

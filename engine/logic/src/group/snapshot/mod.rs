@@ -65,8 +65,31 @@ impl Snapshots {
         }
     }
 
+    /// A message about a snapshot.
+    pub fn on_peer(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut State,
+        manager: &RaftManager,
+        from: Address,
+        message: PeerMessage,
+    ) {
+        let mark = |index, term| SnapshotMark { index, term };
+        match message {
+            PeerMessage::SnapshotOffer { index, term } => self.on_offer(cx, state, manager, from, mark(index, term)),
+            PeerMessage::SnapshotAsk { index, term, offset } => self.local.on_ask(cx, from, mark(index, term), offset),
+            PeerMessage::SnapshotPart { index, term, offset, data } => {
+                self.with_incoming(cx, |incoming, cx| incoming.on_part(cx, from, (mark(index, term), offset), data))
+            }
+            PeerMessage::SnapshotGone { index, term } => {
+                self.with_incoming(cx, |incoming, _| incoming.on_gone(from, mark(index, term)))
+            }
+            other => unreachable!("no part of the group takes {other:?}"),
+        }
+    }
+
     /// Another node offers a snapshot.
-    pub fn on_offer(
+    fn on_offer(
         &mut self,
         cx: &mut Context<'_>,
         state: &mut State,
@@ -87,21 +110,6 @@ impl Snapshots {
             self.local.give_up(cx, state);
             self.incoming = Some(Incoming::new(cx, from, mark, self.cluster));
         }
-    }
-
-    /// A node that lags asks for a part of a snapshot.
-    pub fn on_ask(&mut self, cx: &mut Context<'_>, from: Address, mark: SnapshotMark, offset: u64) {
-        self.local.on_ask(cx, from, mark, offset);
-    }
-
-    /// A part arrived.
-    pub fn on_part(&mut self, cx: &mut Context<'_>, from: Address, place: (SnapshotMark, u64), data: Vec<u8>) {
-        self.with_incoming(cx, |incoming, cx| incoming.on_part(cx, from, place, data));
-    }
-
-    /// Another node no longer has this snapshot.
-    pub fn on_gone(&mut self, cx: &mut Context<'_>, from: Address, mark: SnapshotMark) {
-        self.with_incoming(cx, |incoming, _| incoming.on_gone(from, mark));
     }
 
     /// A write or the finish of a snapshot is done.

@@ -8,7 +8,7 @@ use proto::checksum::crc64;
 use proto::codec::{Encoder, encode_piece};
 use proto::grants::KeyId;
 use proto::ids::{ImageId, InboxId, LogIndex, SessionId};
-use proto::snapshot::{Head, InboxItem, PIECE_ITEMS_MAX, Piece, SessionItem, UndeliveredItem};
+use proto::snapshot::{Head, PIECE_ITEMS_MAX, Piece, UndeliveredItem};
 
 use super::State;
 use super::frozen::{Cursor, Frozen, inbox_item, session_item};
@@ -79,12 +79,8 @@ impl State {
 
     fn next_piece(&self, frozen: &mut Frozen) -> Option<Piece> {
         let mut piece = Piece::default();
-        if frozen.cursor == Cursor::Nothing {
-            frozen.cursor = Cursor::Grants(None);
-            return Some(Piece { head: Some(frozen.head.clone()), ..piece });
-        }
         match frozen.cursor {
-            Cursor::Nothing => unreachable!("the head was handed out"),
+            Cursor::Nothing => (piece.head, frozen.cursor) = (Some(frozen.head.clone()), Cursor::Grants(None)),
             Cursor::Grants(after) => take_grants(frozen, after, &mut piece),
             Cursor::Inboxes(after) => self.take_inboxes(frozen, after, &mut piece),
             Cursor::Sessions(after) => self.take_sessions(frozen, after, &mut piece),
@@ -100,35 +96,16 @@ impl State {
     }
 
     fn take_inboxes(&self, frozen: &mut Frozen, after: InboxId, piece: &mut Piece) {
-        let range = (Excluded(after), Included(InboxId(frozen.upto.0)));
-        let live = self.inboxes.range(range).take(PIECE_ITEMS_MAX).map(|(&id, inbox)| (id, inbox_item(id, inbox)));
-        let kept = frozen.inboxes.range((Excluded(after), Unbounded)).take(PIECE_ITEMS_MAX);
-        // Kept copies replace the current items.
-        let mut merged: BTreeMap<InboxId, InboxItem> = live.collect();
-        merged.extend(kept.map(|(&id, item)| (id, item.clone())));
-        piece.inboxes = merged.into_values().take(PIECE_ITEMS_MAX).collect();
-        let Some(last) = piece.inboxes.last().map(|last| last.inbox) else {
-            frozen.cursor = Cursor::Sessions(SessionId(0));
-            return;
-        };
-        cut_upto(&mut frozen.inboxes, &last);
-        frozen.cursor = Cursor::Inboxes(last);
+        let live = self.inboxes.range((Excluded(after), Included(InboxId(frozen.upto.0))));
+        piece.inboxes = take_next(live.map(|(&id, inbox)| (id, inbox_item(id, inbox))), &mut frozen.inboxes, after);
+        frozen.cursor = piece.inboxes.last().map_or(Cursor::Sessions(SessionId(0)), |last| Cursor::Inboxes(last.inbox));
     }
 
     fn take_sessions(&self, frozen: &mut Frozen, after: SessionId, piece: &mut Piece) {
-        let range = (Excluded(after), Included(SessionId(frozen.upto.0)));
-        let live = self.sessions.range(range).take(PIECE_ITEMS_MAX).map(|(&id, session)| session_item(id, session));
-        let kept = frozen.sessions.range((Excluded(after), Unbounded)).take(PIECE_ITEMS_MAX);
-        // Kept copies replace the current items.
-        let mut merged: BTreeMap<SessionId, SessionItem> = live.map(|item| (item.session, item)).collect();
-        merged.extend(kept.map(|(&id, item)| (id, item.clone())));
-        piece.sessions = merged.into_values().take(PIECE_ITEMS_MAX).collect();
-        let Some(last) = piece.sessions.last().map(|last| last.session) else {
-            frozen.cursor = Cursor::Images(ImageId::default());
-            return;
-        };
-        cut_upto(&mut frozen.sessions, &last);
-        frozen.cursor = Cursor::Sessions(last);
+        let live = self.sessions.range((Excluded(after), Included(SessionId(frozen.upto.0))));
+        piece.sessions = take_next(live.map(|(&id, known)| (id, session_item(id, known))), &mut frozen.sessions, after);
+        frozen.cursor =
+            piece.sessions.last().map_or(Cursor::Images(ImageId::default()), |last| Cursor::Sessions(last.session));
     }
 
     fn take_images(&self, frozen: &mut Frozen, after: ImageId, piece: &mut Piece) {
@@ -177,6 +154,20 @@ impl State {
             cut_upto(&mut frozen.readies, &last.index);
         }
     }
+}
+
+/// The items of the next piece: the `live` ones after `after`, replaced and completed by the `kept` copies.
+fn take_next<K: Ord + Copy, V: Clone>(
+    live: impl Iterator<Item = (K, V)>,
+    kept: &mut BTreeMap<K, V>,
+    after: K,
+) -> Vec<V> {
+    let copies = kept.range((Excluded(after), Unbounded)).take(PIECE_ITEMS_MAX).map(|(&key, item)| (key, item.clone()));
+    let merged: BTreeMap<K, V> = live.take(PIECE_ITEMS_MAX).chain(copies).collect();
+    if let Some(last) = merged.keys().take(PIECE_ITEMS_MAX).next_back() {
+        cut_upto(kept, last);
+    }
+    merged.into_values().take(PIECE_ITEMS_MAX).collect()
 }
 
 fn take_grants(frozen: &mut Frozen, after: Option<KeyId>, piece: &mut Piece) {

@@ -6,8 +6,8 @@ use proto::limits::CHUNK_BYTES_MAX;
 
 use crate::image::store::slot::Slot;
 
-/// See the top of this file.
-#[derive(Debug)]
+/// What this core has of an object.
+#[derive(Debug, Default)]
 pub(super) struct Object {
     pub chunks: Vec<Chunk>, // by number, all of them
     pub claim: LogIndex,    // the record that names this core as holder; 0 while the image is undecided
@@ -42,16 +42,12 @@ impl Chunk {
 impl Object {
     pub fn new(object: ObjectId, now_us: u64) -> Object {
         let count = object.fingerprint.length.div_ceil(CHUNK_BYTES_MAX as u64) as usize;
-        let chunks = vec![Chunk::Missing; count];
-        Object {
-            chunks,
-            claim: LogIndex(0),
-            is_whole: false,
-            is_coming: false,
-            touched_us: now_us,
-            ingest: None,
-            promised_blocks: 0,
-        }
+        Object { chunks: vec![Chunk::Missing; count], touched_us: now_us, ..Object::default() }
+    }
+
+    /// Whether a chunk is being read, to see whether it is right.
+    pub fn is_doubted(&self) -> bool {
+        self.chunks.iter().any(|chunk| matches!(chunk, Chunk::Doubted(_)))
     }
 
     /// Exclusive end of the prefix of `length` bytes that need not be sent again, unless this process ends.

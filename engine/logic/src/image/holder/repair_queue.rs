@@ -8,7 +8,7 @@ use proto::ids::{Address, ObjectId, RequestId};
 use crate::seam::limits::{FETCH_AGAIN_US, REPAIR_LOOKS_MAX};
 
 /// See the top of this file.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Repairs {
     pub lacking: BTreeMap<ObjectId, u64>, // claimed objects with missing chunks, and when to try next
     pub hopeless: BTreeSet<ObjectId>,     // no other holder has the chunks of these
@@ -31,19 +31,9 @@ pub(super) struct Repair {
 }
 
 impl Repairs {
-    /// Requests are numbered from a random start, so that an answer to a former life of this process is ignored.
+    /// Requests are numbered from a random start, so that an answer to an earlier process is ignored.
     pub fn new(entropy: u64) -> Repairs {
-        Repairs {
-            lacking: BTreeMap::new(),
-            hopeless: BTreeSet::new(),
-            busy: BTreeMap::new(),
-            at: ObjectId::default(),
-            by_request: BTreeMap::new(),
-            last_request: entropy >> 1,
-            is_told: false,
-            copied: BTreeSet::new(),
-            is_copied_told: false,
-        }
+        Repairs { last_request: entropy >> 1, ..Repairs::default() }
     }
 
     /// A claimed object lacks a chunk, which is fetched from then on.

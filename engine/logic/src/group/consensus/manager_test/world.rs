@@ -11,7 +11,7 @@ use raft::eraftpb::MessageType;
 use raft::{GetEntriesContext, StateRole, Storage};
 
 use super::disk::Disk;
-use crate::group::consensus::manager::{ProposeError, Proposed, RaftManager};
+use crate::group::consensus::manager::{ProposeError, Proposed, RaftManager, TICKET_SPACE};
 use crate::group::consensus::random::Random;
 use crate::group::consensus::{Audience, Desk, ManagerConfig, Request, convert};
 use crate::group::log::layout::SegmentHeader;
@@ -300,13 +300,13 @@ impl World {
         let manager = it.manager.as_mut().unwrap();
         match op {
             Op::Flush(ticket, writes) => {
-                assert!(RaftManager::owns(ticket));
+                assert_ne!(ticket.0 & TICKET_SPACE, 0);
                 it.disk.write(&writes, usize::MAX);
                 it.durable = it.disk.terms();
                 manager.on_log_flushed(ticket);
             }
             Op::Vote(ticket, sector) => {
-                assert!(RaftManager::owns(ticket));
+                assert_ne!(ticket.0 & TICKET_SPACE, 0);
                 it.disk.votes = [sector.clone(), sector];
                 manager.on_vote_written(ticket);
             }
