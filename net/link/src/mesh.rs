@@ -4,15 +4,9 @@
 //! held for nanoseconds. It wakes the other core only if that one waits for items; the core then takes everything at
 //! once. A wake costs a system call if the other core sleeps, so two busy cores pay for it once a batch.
 //!
-//! Why not glommio's `shared_channel`: it wakes more slowly, needs two halves to be connected for each pair of cores,
-//! and makes the sender wait when it is full. It is faster only at rates far above those between the cores of a node.
-//! Measured by `examples/loopback.rs mesh channel` (2-core VM, dev profile, three runs):
-//!
-//! ```text
-//!                  round trip, p50    one way
-//! mesh             25 to 26 us        2.8 to 2.9 million items/s
-//! shared_channel   70 to 71 us        8.5 to 10.2 million items/s
-//! ```
+//! Why not glommio's `shared_channel`: its round trip takes nearly three times as long, it needs two halves to be connected
+//! for each pair of cores, and it makes the sender wait when it is full. It is faster only at millions of items a second, far
+//! above the rates between the cores of a node.
 //!
 //! Items that may be lost are refused at `MESH_ITEMS_MAX`. The protocol between the cores bounds those that must not be
 //! lost; if they ever reach `MESH_ITEMS_END`, something is broken, and the sender gets an error.
