@@ -2,10 +2,31 @@
 
 use crate::versions::Version;
 
-/// Why a request was refused. Programs decide by this code; the text sent with it is for people.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-#[repr(u16)]
-pub enum Refusal {
+/// Declares each reason once. One that the first release lacks adds `(version, what older programs are told)`.
+macro_rules! refusals {
+    ($($(#[$doc:meta])* $name:ident = $code:literal $(($since:expr, $before:ident))?,)*) => {
+        /// Why a request was refused. Programs decide by this code; the text sent with it is for people.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
+        #[repr(u16)]
+        pub enum Refusal {
+            $($(#[$doc])* $name = $code,)*
+        }
+
+        impl Refusal {
+            /// All reasons.
+            pub const ALL: [Refusal; [$($code),*].len()] = [$(Refusal::$name),*];
+
+            /// For a reason that the first release lacks: the version that added it, and what older ones are told instead.
+            pub(crate) fn added(self) -> Option<(Version, Refusal)> {
+                match self {
+                    $(Refusal::$name => None$(.or(Some(($since, Refusal::$before))))?,)*
+                }
+            }
+        }
+    };
+}
+
+refusals! {
     /// A receiver's name is not registered.
     UnknownReceiver = 1,
     /// The image is larger than the cluster accepts.
@@ -60,35 +81,6 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// All reasons.
-    pub const ALL: [Refusal; 25] = [
-        Refusal::UnknownReceiver,
-        Refusal::ImageTooLarge,
-        Refusal::ImageEmpty,
-        Refusal::NoSpace,
-        Refusal::Busy,
-        Refusal::NoLeader,
-        Refusal::WrongCluster,
-        Refusal::BadRequest,
-        Refusal::DifferentBytes,
-        Refusal::SessionUnknown,
-        Refusal::OutOfWindow,
-        Refusal::AlreadyFinished,
-        Refusal::VersionUnsupported,
-        Refusal::NotHome,
-        Refusal::NameInvalid,
-        Refusal::NotReady,
-        Refusal::Superseded,
-        Refusal::NotHeld,
-        Refusal::NotMember,
-        Refusal::Damaged,
-        Refusal::Withdrawn,
-        Refusal::LinkInvalid,
-        Refusal::NotPermitted,
-        Refusal::NotWaiting,
-        Refusal::WrongSeal,
-    ];
-
     /// The code on the wire.
     pub fn code(self) -> u16 {
         self as u16
@@ -104,37 +96,6 @@ impl Refusal {
         match self.added() {
             Some((since, before)) if version < since => before.known_in(version),
             _ => self,
-        }
-    }
-
-    /// For a reason that the first release lacks: the version that added it, and what older ones are told instead.
-    pub(crate) fn added(self) -> Option<(Version, Refusal)> {
-        match self {
-            Refusal::UnknownReceiver
-            | Refusal::ImageTooLarge
-            | Refusal::ImageEmpty
-            | Refusal::NoSpace
-            | Refusal::Busy
-            | Refusal::NoLeader
-            | Refusal::WrongCluster
-            | Refusal::BadRequest
-            | Refusal::DifferentBytes
-            | Refusal::SessionUnknown
-            | Refusal::OutOfWindow
-            | Refusal::AlreadyFinished
-            | Refusal::VersionUnsupported
-            | Refusal::NotHome
-            | Refusal::NameInvalid
-            | Refusal::NotReady
-            | Refusal::Superseded
-            | Refusal::NotHeld
-            | Refusal::NotMember
-            | Refusal::Damaged
-            | Refusal::Withdrawn
-            | Refusal::LinkInvalid
-            | Refusal::NotPermitted
-            | Refusal::NotWaiting
-            | Refusal::WrongSeal => None,
         }
     }
 
