@@ -1,8 +1,9 @@
-//! Sealed images: the sender encrypts them, and only their receivers can see the picture and its name.
+//! Sealed images: the sender encrypts them, and only their receivers can see the picture, its name and its details.
 //!
 //! ```text
 //! age file (age-encryption.org/v1), one small header for each receiver
-//!   tar archive: a header with the comment `heliograph`, then one file: the picture under its name
+//!   tar archive: a header with the comment `heliograph`, then one file: the picture under its name.
+//!     Further fields are its extended attributes `user.heliograph.KEY`
 //! ```
 //! So anybody with the key can open a sealed image with `age -d -i KEY FILE | tar x`. An image that was encrypted by `age` alone is opened,
 //! too: then the plain bytes are the picture, and its name did not travel inside.
@@ -28,6 +29,10 @@ pub const OUTER_NAME: &str = "sealed.tar.age";
 const BLOCK_BYTES: usize = 512;
 /// What the second block of an archive begins with if it was made here.
 const MARK: &[u8] = b"22 comment=heliograph\n";
+/// What the key of a field begins with in that header. `tar` knows such keys, and ignores them unless it is asked.
+const FIELD: &str = "SCHILY.xattr.user.heliograph.";
+/// Bytes of that header.
+const HEADER_BYTES_MAX: u64 = 64 << 10;
 /// The file with private keys begins with lines like this.
 const COMMENT: char = '#';
 
@@ -59,6 +64,15 @@ pub enum OpenError {
     Io(io::Error),
 }
 
+/// What a sealed image says about its picture. Nobody but its sender has checked it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Inside {
+    /// The file name.
+    pub name: String,
+    /// Keys and values, as they were given to `seal_with`.
+    pub fields: Vec<(String, String)>,
+}
+
 /// The private keys of a receiver. Images are sealed for the last one; older ones still open what was sealed for them.
 pub struct Keys(Vec<Identity>);
 
@@ -71,7 +85,7 @@ impl Keys {
 
     /// Reads the file of the program `age`: one key a line, and comments.
     pub fn parse(text: &str) -> Result<Keys, KeyError> {
-        let lines = (1..).zip(text.lines().map(str::trim));
+        let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
         let keys = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with(COMMENT));
         let keys = keys.map(|(number, line)| Identity::from_str(line).map_err(|_| KeyError::Private(number)));
         let keys = keys.collect::<Result<Vec<Identity>, KeyError>>()?;
@@ -107,7 +121,18 @@ fn recipient(text: &str) -> Result<Recipient, KeyError> {
 }
 
 /// Writes the image of `length` bytes to `out`, so that only the owners of these public keys can read it or its name.
-pub fn seal(seals: &[String], name: &str, (image, length): (impl Read, u64), out: impl Write) -> io::Result<()> {
+pub fn seal(seals: &[String], name: &str, image: (impl Read, u64), out: impl Write) -> io::Result<()> {
+    seal_with(seals, name, &[], image, out)
+}
+
+/// As `seal`, and hides these fields, too. Their keys must not have a '='.
+pub fn seal_with(
+    seals: &[String],
+    name: &str,
+    fields: &[(String, String)],
+    (image, length): (impl Read, u64),
+    out: impl Write,
+) -> io::Result<()> {
     let invalid = |error: &dyn fmt::Display| io::Error::new(io::ErrorKind::InvalidInput, error.to_string());
     let recipients = seals.iter().map(|text| recipient(text)).collect::<Result<Vec<_>, _>>();
     let recipients = recipients.map_err(|error| invalid(&error))?;
@@ -115,7 +140,15 @@ pub fn seal(seals: &[String], name: &str, (image, length): (impl Read, u64), out
     let encryptor = Encryptor::with_recipients(recipients).map_err(|error| invalid(&error))?;
     let mut archive = Builder::new(encryptor.wrap_output(out)?);
     let name = if name.is_empty() { "image" } else { name };
-    archive.append_pax_extensions([("comment", &b"heliograph"[..]), ("path", name.as_bytes())])?;
+    let keys: Vec<String> = fields.iter().map(|(key, _)| format!("{FIELD}{key}")).collect();
+    let further = keys.iter().zip(fields).map(|(key, (_, value))| (key.as_str(), value.as_bytes()));
+    let records: Vec<_> =
+        [("comment", &b"heliograph"[..]), ("path", name.as_bytes())].into_iter().chain(further).collect();
+    let bytes: usize = records.iter().map(|(key, value)| key.len() + value.len() + 8).sum();
+    if bytes as u64 > HEADER_BYTES_MAX || keys.iter().any(|key| key.contains('=')) {
+        return Err(invalid(&"the name and the fields are too long, or the key of a field has a '='"));
+    }
+    archive.append_pax_extensions(records)?;
     let mut header = Header::new_ustar();
     header.set_entry_type(EntryType::Regular);
     header.set_path("image")?; // The name above counts.
@@ -133,7 +166,12 @@ pub fn seal(seals: &[String], name: &str, (image, length): (impl Read, u64), out
 /// Writes the picture in a sealed image to `out`, and returns its name, if it came with one.
 ///
 /// What was written counts only after a successful return: the end of a sealed image proves that nothing is missing.
-pub fn open(keys: &Keys, sealed: impl Read, mut out: impl Write) -> Result<Option<String>, OpenError> {
+pub fn open(keys: &Keys, sealed: impl Read, out: impl Write) -> Result<Option<String>, OpenError> {
+    Ok(open_with(keys, sealed, out)?.map(|inside| inside.name))
+}
+
+/// As `open`, and returns the fields, too.
+pub fn open_with(keys: &Keys, sealed: impl Read, mut out: impl Write) -> Result<Option<Inside>, OpenError> {
     let identities = keys.0.iter().map(|key| key as &dyn age::Identity);
     let decryptor = Decryptor::new(sealed).map_err(open_error)?;
     let mut plain = decryptor.decrypt(identities).map_err(open_error)?;
@@ -145,13 +183,34 @@ pub fn open(keys: &Keys, sealed: impl Read, mut out: impl Write) -> Result<Optio
         return Ok(None);
     }
     let mut archive = Archive::new(Cursor::new(start).chain(plain));
-    let mut entries = archive.entries().map_err(read_error)?;
+    // Raw, because the crate ends a record of the header at the first line break in its value.
+    let mut entries = archive.entries().map_err(read_error)?.raw(true);
     let broken = || OpenError::Broken("it has no picture".to_owned());
-    let mut entry = entries.next().ok_or_else(broken)?.map_err(read_error)?;
-    let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+    let mut next = || entries.next().ok_or_else(broken)?.map_err(read_error);
+    let mut header = Vec::new();
+    next()?.take(HEADER_BYTES_MAX).read_to_end(&mut header).map_err(read_error)?;
+    let mut entry = next()?;
+    let mut inside =
+        Inside { name: String::from_utf8_lossy(&entry.header().path_bytes()).into_owned(), fields: Vec::new() };
+    let mut rest = &header[..];
+    while let Some((key, value)) = next_record(&mut rest) {
+        match key.strip_prefix(FIELD) {
+            Some(key) => inside.fields.push((key.to_owned(), value)),
+            None if key == "path" => inside.name = value,
+            None => {}
+        }
+    }
     copy(&mut entry, &mut out)?;
     copy(&mut archive.into_inner(), &mut io::sink())?; // The last bytes prove that nothing is missing.
-    Ok(Some(name))
+    Ok(Some(inside))
+}
+
+/// Takes "LENGTH KEY=VALUE" and a line break from a pax header. The length counts all of that.
+fn next_record(header: &mut &[u8]) -> Option<(String, String)> {
+    let digits = header.iter().position(|&byte| byte == b' ')?;
+    let length = str::from_utf8(&header[..digits]).ok()?.parse().ok()?;
+    let record = String::from_utf8_lossy(header.split_off(..length)?.get(digits + 1..)?.strip_suffix(b"\n")?);
+    record.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()))
 }
 
 /// As `io::copy`, but tells the errors of both sides apart.
@@ -188,7 +247,9 @@ fn read_error(error: io::Error) -> OpenError {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::{BLOCK_BYTES, KeyError, Keys, MAGIC, OpenError, check_public, open, seal};
+    use super::{
+        BLOCK_BYTES, Inside, KeyError, Keys, MAGIC, OpenError, check_public, open, open_with, seal, seal_with,
+    };
 
     fn sealed(keys: &[&Keys], name: &str, image: &[u8]) -> Vec<u8> {
         let seals: Vec<String> = keys.iter().map(|keys| keys.public()).collect();
@@ -220,6 +281,22 @@ mod tests {
             }
             assert!(matches!(opened(&other, &bytes), Err(OpenError::OtherKey)));
         }
+    }
+
+    #[test]
+    fn name_and_fields_come_back_whatever_characters_they_have() {
+        let keys = Keys::generate();
+        let texts = ["a\nb.jpg", "x\n10 size=0\n", "a=b ", "写真\r\\", "\n"].map(str::to_owned);
+        // Lengths around those at which the length of a record gets another digit.
+        for text in texts.into_iter().chain((60..100).chain(955..1000).map(|length| "x".repeat(length))) {
+            let fields = vec![("label.a".to_owned(), text.clone()), ("path".to_owned(), String::new())];
+            let (mut bytes, mut image) = (Vec::new(), Vec::new());
+            seal_with(&[keys.public()], &text, &fields, (&b"picture"[..], 7), &mut bytes).unwrap();
+            assert_eq!(open_with(&keys, &*bytes, &mut image).unwrap(), Some(Inside { name: text, fields }));
+            assert_eq!(image, b"picture");
+        }
+        let long = [("a".to_owned(), "x".repeat(64 << 10))];
+        assert!(seal_with(&[keys.public()], "a", &long, (&b"x"[..], 1), Vec::new()).is_err());
     }
 
     #[test]
@@ -260,7 +337,7 @@ mod tests {
     #[test]
     fn key_file_may_have_older_keys() {
         let (old, new) = (Keys::generate(), Keys::generate());
-        let both = Keys::parse(&format!("# mine\n\n{}{}", old.to_text(), new.to_text())).unwrap();
+        let both = Keys::parse(&format!("\u{feff}# mine\r\n\n{}{}", old.to_text(), new.to_text())).unwrap();
         assert_eq!(both.public(), new.public());
         check_public(&both.public()).unwrap();
         assert!(opened(&both, &sealed(&[&old], "a", b"x")).is_ok());
