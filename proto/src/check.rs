@@ -9,6 +9,7 @@ mod peer;
 mod record;
 mod snapshot;
 
+use crate::description::Details;
 use crate::grants::Grant;
 use std::borrow::Borrow;
 
@@ -73,6 +74,9 @@ pub enum CheckError {
     /// The text cannot be the public key of a receiver.
     #[error("the seal is not up to {SEAL_BYTES_MAX} letters and digits")]
     Seal,
+    /// The path of an image does not end with its name.
+    #[error("the path does not end with the file name")]
+    Path,
     /// A list has an item twice.
     #[error("{field}: item {second} repeats item {first}")]
     Twice {
@@ -149,6 +153,11 @@ fn seal(public: &str) -> Result<(), CheckError> {
 
 fn file_name(name: &str) -> Result<(), CheckError> {
     check_file_name(name).map_err(|error| CheckError::Name { field: "name", error })
+}
+
+fn named(name: &str, details: &Details) -> Result<(), CheckError> {
+    file_name(name)?;
+    details.check_name(name).map_err(|_| CheckError::Path)
 }
 
 /// What came over a link is only for clients of this cluster: images never take a second hop.

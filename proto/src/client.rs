@@ -19,7 +19,7 @@
 use wire_derive::Wire;
 
 use crate::counts::Counts;
-use crate::description::Description;
+use crate::description::{Description, Details};
 use crate::error::Refusal;
 use crate::grants::{GrantPage, KeyId};
 use crate::guide::Guide;
@@ -271,7 +271,7 @@ pub struct Begin {
     /// Names, 1 to `RECEIVERS_MAX`, none twice.
     pub receivers: Vec<String>,
     /// What its sender says about it.
-    #[wire(parts(name))]
+    #[wire(parts(name, details))]
     pub description: Description,
     /// Who sends. It only tells the node where images for other clusters wait.
     pub sender: String,
@@ -319,6 +319,8 @@ pub enum ClientReply {
         image_bytes_max: u64,
         /// Body bytes permitted since the connection began.
         credit: u64,
+        /// The cluster has enabled at least this version.
+        enabled: Version,
     },
     /// Answers `Register`.
     #[wire(kind = 0x0202)]
@@ -594,6 +596,8 @@ pub struct ImageHead {
     pub sender: String,
     /// The sender's file name; a hint, never a path.
     pub name: String,
+    /// What else the sender says about it.
+    pub details: Details,
     /// Its `Ready` record.
     pub index: LogIndex,
     /// No node has the bytes any more. No chunks follow, and the receiver discards those that it already has. The place
@@ -694,6 +698,8 @@ pub struct NodeStatus {
     pub version: Version,
     /// The version whose records the cluster uses.
     pub enabled: Version,
+    /// Whether the cluster may be about to enable this node's version: no member is known to prevent it.
+    pub is_enabling: bool,
     /// The version of each member, as it last reported it. Empty from a node of the first release.
     #[wire(with = sparse)]
     pub versions: Vec<(NodeId, Version)>,
@@ -714,6 +720,8 @@ pub struct RelayStatus {
     pub images: u64,
     /// Their bytes.
     pub bytes: u64,
+    /// Those of them whose details it may have dropped, since it was not upgraded.
+    pub without_details: u64,
 }
 
 /// What one core of a node knows.

@@ -434,6 +434,7 @@ fn list_that_refers_to_one_long_string_many_times_is_refused_before_it_takes_mem
         sender: name,
         origin: None,
         seals: 0,
+        details: None,
     };
     let root = request::Begin::create(&mut builder, &args);
     builder.finish_minimal(root);

@@ -1,21 +1,193 @@
 //! What a sender says about an image. It travels unchanged through the record and the snapshot to the receiver.
+//!
+//! A new field is added to `Fields` and to `Details` in `schema/ids.fbs`. Nothing else in the engine names the fields.
 
 use std::sync::Arc;
 
-/// The file name of an image. Cloning it allocates nothing.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Description {
-    name: Arc<str>,
+use wire_derive::Wire;
+
+use crate::limits::{FILE_NAME_BYTES_MAX, PATH_BYTES_MAX};
+use crate::name::check_file_name;
+
+/// The file name of an image and its details. Cloning it allocates nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Description(Said);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Said {
+    Name(Arc<str>),
+    More(Arc<(Box<str>, Details)>), // the details are not empty
 }
 
+// Every node keeps one for each waiting image. Without details it costs no more than the name.
+const _: () = assert!(size_of::<Description>() == size_of::<Arc<str>>());
+
+static NO_DETAILS: Details = Details(None);
+
 impl Description {
-    /// An image with this file name.
+    /// An image with this file name, and no details.
     pub fn named(name: &str) -> Description {
-        Description { name: name.into() }
+        Description(Said::Name(name.into()))
+    }
+
+    /// An image with details. If they have a path, `name` is its last part, or empty to take it from there.
+    pub fn new(name: &str, details: Details) -> Result<Description, DetailsError> {
+        if details.is_empty() {
+            return Ok(Description::named(name));
+        }
+        let name: Box<str> = if name.is_empty() { details.file_name().unwrap_or_default() } else { name }.into();
+        details.check_name(&name)?;
+        Ok(Description(Said::More(Arc::new((name, details)))))
     }
 
     /// The file name: at most `FILE_NAME_BYTES_MAX` bytes, never a path, and empty if the sender gave none.
     pub fn name(&self) -> &str {
-        &self.name
+        match &self.0 {
+            Said::Name(name) => name,
+            Said::More(more) => &more.0,
+        }
+    }
+
+    /// What a message calls the image: its path if it has one, else its name.
+    pub fn shown(&self) -> &str {
+        self.details().path().unwrap_or(self.name())
+    }
+
+    /// Everything but the name.
+    pub fn details(&self) -> &Details {
+        match &self.0 {
+            Said::Name(_) => &NO_DETAILS,
+            Said::More(more) => &more.1,
+        }
     }
 }
+
+impl Default for Description {
+    fn default() -> Description {
+        Description(Said::Name(Arc::default()))
+    }
+}
+
+/// What an image may carry beside its name. A value always keeps the rules of its fields. Cloning it allocates nothing.
+///
+/// ```
+/// # use proto::description::{Description, Details, DetailsError};
+/// let details = Details::default().with_path("DCIM/100CANON/IMG_0001.JPG")?;
+/// assert_eq!(Description::new("", details)?.name(), "IMG_0001.JPG");
+/// # Ok::<(), DetailsError>(())
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Details(pub(crate) Option<Arc<Fields>>); // never with empty fields
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::Details)]
+pub(crate) struct Fields {
+    path: Option<String>,
+}
+
+/// Why details are refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DetailsError {
+    /// The path is too long.
+    #[error("the path has {0} bytes, at most {PATH_BYTES_MAX} are allowed")]
+    PathLength(usize),
+    /// This part of the path cannot be the name of a file.
+    #[error(
+        "the path has the part {0:?}: it must be relative, like folder/photo.jpg, and each part a file name of 1 to \
+         {FILE_NAME_BYTES_MAX} bytes other than . and .."
+    )]
+    PathPart(String),
+    /// The file name is not the last part of the path.
+    #[error("the path does not end with the file name {0:?}: leave out the name, or make them agree")]
+    Name(String),
+}
+
+impl Details {
+    /// Whether nothing is said.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// A relative path that ends with the file name. It has no empty part, no `.` or `..`, and no NUL. Any other character may be
+    /// in it, and a folder of the receiver may be a symbolic link: joining it to a directory is not safe by itself.
+    pub fn path(&self) -> Option<&str> {
+        self.0.as_ref()?.path.as_deref()
+    }
+
+    /// With this path, whose parts are separated by `/`.
+    pub fn with_path(self, path: &str) -> Result<Details, DetailsError> {
+        if path.len() > PATH_BYTES_MAX {
+            return Err(DetailsError::PathLength(path.len()));
+        }
+        match path.split('/').find(|part| part.is_empty() || check_file_name(part).is_err()) {
+            Some(part) => Err(DetailsError::PathPart(part.to_owned())),
+            None => Ok(self.change(|fields| fields.path = Some(path.to_owned()))),
+        }
+    }
+
+    /// For the same image under another file name. A path that cannot end with that name is left out.
+    #[must_use]
+    pub fn renamed(self, name: &str) -> Details {
+        let Some((path, old)) = self.path().zip(self.file_name()).filter(|(_, old)| *old != name) else { return self };
+        let path = [&path[..path.len() - old.len()], name].concat();
+        let renamed = self.clone().with_path(&path).ok().filter(|renamed| renamed.check_name(name).is_ok());
+        renamed.unwrap_or_else(|| self.change(|fields| fields.path = None))
+    }
+
+    /// Appends what tells this image from another with the same bytes and name, and must therefore be equal in a retry. The state
+    /// keeps checksums of it, so it never changes for details that exist.
+    pub fn identify(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.path().unwrap_or_default().as_bytes());
+    }
+
+    /// Whether a sender may have added all of this unasked. Then its first attempt may have been made without any details, before
+    /// the sender or the cluster was upgraded.
+    pub fn may_be_implied(&self) -> bool {
+        true
+    }
+
+    /// As keys and texts, the form in which a sealed image holds them.
+    pub fn to_fields(&self) -> Vec<(String, String)> {
+        let mut fields = Vec::new();
+        fields.extend(self.path().map(|path| ("path".to_owned(), path.to_owned())));
+        fields
+    }
+
+    /// The inverse of `to_fields`. It skips keys of later versions.
+    pub fn from_fields(fields: &[(String, String)]) -> Result<Details, DetailsError> {
+        fields.iter().try_fold(Details::default(), |details, (key, text)| match key.as_str() {
+            "path" => details.with_path(text),
+            _ => Ok(details),
+        })
+    }
+
+    /// Checks what was decoded.
+    pub(crate) fn checked(fields: Fields) -> Result<Details, DetailsError> {
+        let mut details = Details::default();
+        if let Some(path) = fields.path {
+            details = details.with_path(&path)?;
+        }
+        Ok(details)
+    }
+
+    /// Whether they can belong to an image of this name.
+    pub(crate) fn check_name(&self, name: &str) -> Result<(), DetailsError> {
+        if self.file_name().is_some_and(|own| own != name) { Err(DetailsError::Name(name.to_owned())) } else { Ok(()) }
+    }
+
+    fn file_name(&self) -> Option<&str> {
+        self.path()?.rsplit('/').next()
+    }
+
+    fn change(self, change: impl FnOnce(&mut Fields)) -> Details {
+        let mut fields = self.0.unwrap_or_default();
+        change(Arc::make_mut(&mut fields));
+        Details(Some(fields).filter(|fields| **fields != Fields::default()))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+#[path = "description_test.rs"]
+mod tests;

@@ -2,6 +2,7 @@
 
 use wire_derive::Wire;
 
+use crate::description::Details;
 use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex};
 
 /// An inbox and what waits in it.
@@ -103,6 +104,8 @@ pub struct WaitingImage {
     pub sender: String,
     /// The sender's file name; a hint, never a path.
     pub name: String,
+    /// What else the sender says about it.
+    pub details: Details,
     /// When it was accepted, in milliseconds since 1970.
     pub accepted_ms: u64,
     /// No node has its bytes any more.

@@ -43,6 +43,10 @@ pub const GRANTS_PAGE: usize = 128;
 pub const OUTBOX_IMAGES_MAX: u64 = 65_536;
 /// Bytes of the file name that travels with an image.
 pub const FILE_NAME_BYTES_MAX: usize = 255;
+/// Bytes of the path of an image.
+pub const PATH_BYTES_MAX: usize = 1024;
+/// Bytes of all details of an image when they are encoded.
+pub const DETAILS_BYTES_MAX: usize = PATH_BYTES_MAX + 96;
 /// Bytes of the public key with which images for a receiver are sealed.
 pub const SEAL_BYTES_MAX: usize = 128;
 /// Bytes of an address, "host:port".
@@ -127,5 +131,6 @@ const _: () = assert!(LANE_CREDIT_BYTES >= CHUNK_BYTES_MAX as u64);
 const MEMBER_BYTES_MAX: usize = 2 * ADDRESS_BYTES_MAX + ZONE_BYTES_MAX + 64;
 const _: () = assert!(NODES_MAX * MEMBER_BYTES_MAX <= RAFT_MESSAGE_BYTES_MAX);
 const _: () = assert!(NODES_MAX * (MEMBER_BYTES_MAX + 8 * WEIGHT_MAX as usize) <= FRAME_META_BYTES_MAX);
-const _: () = assert!(RECEIVERS_MAX * (INNER_NAME_BYTES_MAX + 12) + 1024 < CLIENT_META_BYTES_MAX);
+const _: () = assert!(RECEIVERS_MAX * (INNER_NAME_BYTES_MAX + 12) + DETAILS_BYTES_MAX + 1024 < CLIENT_META_BYTES_MAX);
+const _: () = assert!(WAITING_PAGE * (DETAILS_BYTES_MAX + 1024) < FRAME_META_BYTES_MAX);
 const _: () = assert!(RECEIVERS_MAX * (INNER_NAME_BYTES_MAX + HOLDERS_MAX * 16 + 40) < FRAME_META_BYTES_MAX);

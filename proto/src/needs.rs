@@ -3,6 +3,7 @@
 //! Whatever older nodes cannot read, or would read differently, names its version here. That includes a new field, which they
 //! would drop without a word. See `engine/notes/029-versions.md`.
 
+use crate::description::Details;
 use crate::error::Refusal;
 use crate::members::ClusterChange;
 use crate::peer::LeaderRequest;
@@ -14,11 +15,11 @@ impl RecordBody {
     pub fn needs(&self) -> Version {
         match self {
             RecordBody::Enable { version } => *version,
+            RecordBody::Ready(ready) => ready.description.details().needs(),
             RecordBody::Refused { refusal, .. } => refusal.needs(),
             RecordBody::Genesis { .. }
             | RecordBody::Register { .. }
             | RecordBody::OpenSession { .. }
-            | RecordBody::Ready(_)
             | RecordBody::Acked { .. }
             | RecordBody::RingChange { .. }
             | RecordBody::ExpireSessions { .. }
@@ -47,11 +48,11 @@ impl LeaderRequest {
     pub fn needs(&self) -> Version {
         match self {
             LeaderRequest::ChangeCluster(change) => change.needs(),
+            LeaderRequest::Intent(intent) => intent.description.details().needs(),
             LeaderRequest::Withdraw { refusal, .. } => refusal.needs(),
             LeaderRequest::Register { .. }
             | LeaderRequest::OpenSession { .. }
             | LeaderRequest::EndSession { .. }
-            | LeaderRequest::Intent(_)
             | LeaderRequest::Ack { .. }
             | LeaderRequest::Probe { .. }
             | LeaderRequest::Return { .. }
@@ -74,6 +75,13 @@ impl ClusterChange {
             | ClusterChange::Grant(_)
             | ClusterChange::Revoke(_) => Version::FIRST,
         }
+    }
+}
+
+impl Details {
+    /// The version that a cluster must have enabled to keep them.
+    pub fn needs(&self) -> Version {
+        if self.is_empty() { Version::FIRST } else { Version::DETAILS }
     }
 }
 

@@ -488,7 +488,7 @@ pub struct Intent {
     /// The names of all receivers.
     pub receivers: Vec<String>,
     /// What its sender says about it.
-    #[wire(parts(name))]
+    #[wire(parts(name, details))]
     pub description: Description,
     /// Where it was sent first, if it came over a link.
     #[wire(parts(origin_sender, origin_image))]

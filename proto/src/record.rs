@@ -225,7 +225,7 @@ pub struct Ready {
     /// Who has the bytes.
     pub holders: Vec<Holder>,
     /// What its sender says about it.
-    #[wire(parts(name))]
+    #[wire(parts(name, details))]
     pub description: Description,
     /// Where it was sent first, if it came over a link.
     #[wire(parts(origin_sender, origin_image))]

@@ -3,7 +3,7 @@
 //! Compiled for tests and with the feature `samples`. The values keep every rule of `check`, and differ in every field,
 //! so that a codec that mixes up two fields does not survive its round trip.
 
-use crate::description::Description;
+use crate::description::{Description, Details};
 use crate::grants::{Grant, GrantPage, KeyId};
 use std::sync::Arc;
 
@@ -81,7 +81,27 @@ impl Message {
         all.push(Message::Credit(LinkCredit { credit: 1 << 40 }));
         all.push(Message::Kept(Kept { length: 1000, crc32: 7, bytes: 600 }));
         all.extend(peer_messages().into_iter().map(Message::Peer));
-        all
+        let detailed: Vec<Message> = all.iter().filter_map(Message::with_details).collect();
+        [all, detailed].concat()
+    }
+
+    /// The same with details, or with what it says about them.
+    fn with_details(&self) -> Option<Message> {
+        let (mut message, path) = (self.clone(), details().remove(0));
+        match &mut message {
+            Message::Request(ClientRequest::Begin(begin)) => begin.description = described(path),
+            Message::Reply(ClientReply::Welcome { enabled, .. }) => *enabled = Version(9),
+            Message::Reply(ClientReply::Head(head)) => head.details = path.renamed(&head.name),
+            Message::Reply(ClientReply::Waiting { page, .. }) => page.images[0].details = path,
+            Message::Reply(ClientReply::Status { status, .. }) => {
+                (status.is_enabling, status.relays.first_mut()?.without_details) = (true, 3);
+            }
+            Message::Peer(PeerMessage::Request { body: LeaderRequest::Intent(intent), .. }) => {
+                intent.description = described(path);
+            }
+            _ => return None,
+        }
+        Some(message)
     }
 
     /// Header and meta of its frame; the body, of `BODY_BYTES`, would follow.
@@ -149,6 +169,17 @@ pub const FINGERPRINT: Fingerprint = Fingerprint { length: 7_654_321, checksum: 
 
 fn names(names: &[&str]) -> Vec<String> {
     names.iter().map(|&name| name.to_owned()).collect()
+}
+
+/// Details of an image named `a.png`, one for each field.
+pub fn details() -> Vec<Details> {
+    let none = Details::default;
+    let all = [none().with_path("DCIM/写真/a.png")];
+    all.into_iter().map(|details| details.expect("a valid sample")).collect()
+}
+
+fn described(details: Details) -> Description {
+    Description::new("a.png", details).expect("a valid sample")
 }
 
 fn holder(node: u64, core: u16, incarnation: u32) -> Holder {
@@ -269,6 +300,7 @@ pub fn client_replies() -> Vec<ClientReply> {
             guide: ring().guide("gallery"),
             image_bytes_max: 64 << 20,
             credit: 8 << 20,
+            enabled: Version::FIRST,
         },
         ClientReply::Registered { request: REQUEST, inbox: INBOX },
         ClientReply::SessionOpened { request: REQUEST, session: SessionId(4711), next: Sequence(2) },
@@ -290,6 +322,7 @@ pub fn client_replies() -> Vec<ClientReply> {
             fingerprint: FINGERPRINT,
             sender: "camera-1".to_owned(),
             name: "a.png".to_owned(),
+            details: Details::default(),
             index: LogIndex(1234),
             is_damaged: false,
             receivers: Vec::new(),
@@ -301,6 +334,7 @@ pub fn client_replies() -> Vec<ClientReply> {
             fingerprint: FINGERPRINT,
             sender: "camera-1".to_owned(),
             name: "b.png".to_owned(),
+            details: Details::default(),
             index: LogIndex(1235),
             is_damaged: true,
             receivers: names(&["gallery", "archive"]),
@@ -358,6 +392,7 @@ fn waiting_image() -> WaitingImage {
         fingerprint: FINGERPRINT,
         sender: "camera-1".to_owned(),
         name: "a.png".to_owned(),
+        details: Details::default(),
         accepted_ms: 1_763_803_380_000,
         is_damaged: true,
     }
@@ -411,6 +446,7 @@ pub fn node_status() -> NodeStatus {
             text: "no space".to_owned(),
             images: 16,
             bytes: 17,
+            without_details: 0,
         }],
         settings: settings(),
         gone: vec![NodeId(3)],
@@ -418,6 +454,7 @@ pub fn node_status() -> NodeStatus {
         undecided: 21,
         version: Version(9),
         enabled: Version(8),
+        is_enabling: false,
         versions: vec![(NodeId(1), Version(9)), (NodeId(2), Version(8))],
         stored: vec![(NodeId(1), 19), (NodeId(2), 20)],
         counts: Counts {
@@ -732,7 +769,8 @@ pub fn records() -> Vec<Record> {
     ];
     let with_time =
         |(position, body)| Record { time_ms: 1_763_803_380_000 + position as u64, behind_s: position as i32 - 1, body };
-    bodies.into_iter().enumerate().map(with_time).collect()
+    let detailed = |details| RecordBody::Ready(Ready { description: described(details), ..ready() });
+    bodies.into_iter().chain(details().into_iter().map(detailed)).enumerate().map(with_time).collect()
 }
 
 /// Pieces of a snapshot.
@@ -786,7 +824,11 @@ pub fn pieces() -> Vec<Piece> {
     vec![
         Piece { head: Some(head), ..Piece::default() },
         Piece { inboxes: vec![inbox], sessions: vec![session], images: vec![image], ..Piece::default() },
-        Piece { undelivered: vec![undelivered], ..Piece::default() },
+        Piece { undelivered: vec![undelivered.clone()], ..Piece::default() },
+        Piece {
+            undelivered: vec![UndeliveredItem { description: described(details().remove(0)), ..undelivered }],
+            ..Piece::default()
+        },
     ]
 }
 

@@ -177,7 +177,7 @@ pub struct UndeliveredItem {
     /// The name of the sender.
     pub sender: Arc<str>,
     /// What its sender says about it.
-    #[wire(parts(name))]
+    #[wire(parts(name, details))]
     pub description: Description,
     /// Log time of the record, in seconds.
     pub accepted_s: u32,

@@ -14,6 +14,8 @@ impl Version {
     pub const FIRST: Version = Version(7);
     /// The first one that reports its version, and knows `RecordBody::Enable`.
     pub const GATE: Version = Version(8);
+    /// The first one that keeps the `Details` of an image.
+    pub const DETAILS: Version = Version(8);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -10,6 +10,7 @@ use flatbuffers::{
 };
 
 use crate::check::CheckError;
+use crate::description::DetailsError;
 use crate::error::Refusal;
 use crate::frame::{FrameHeader, Kind};
 use crate::limits::NODES_MAX;
@@ -134,6 +135,9 @@ pub enum DecodeError {
         /// One of them.
         field: &'static str,
     },
+    /// The details of an image break a rule.
+    #[error(transparent)]
+    Details(Box<DetailsError>),
     /// The message breaks a rule.
     #[error(transparent)]
     Check(#[from] CheckError),

@@ -324,9 +324,9 @@ impl Group {
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match (&mut self.phase, note) {
             (phase, CoreNote::Report(report, relays, counts)) => {
-                let node = self.config.address.node;
+                let (node, now) = (self.config.address.node, cx.now);
                 let status = || match &phase {
-                    Phase::Running(running) => with_own_addresses(running.status(), &self.config),
+                    Phase::Running(running) => with_own_addresses(running.status(now), &self.config),
                     _ => NodeStatus { node, version: self.config.version, ..NodeStatus::default() },
                 };
                 self.reports.on_report(cx, (from, (report, relays, counts)), status);

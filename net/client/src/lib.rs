@@ -61,6 +61,7 @@ pub mod troubles;
 
 pub use credentials::{Credentials, KeyError, KeySource, read_key_file, warn_if_public};
 pub use error::{ClientError, SendError};
+pub use proto::description::{Description, Details, DetailsError};
 pub use session::Routing;
 pub use shell::claim::InboxClaim;
 pub use shell::client::{Client, Look, look_at, status_of};

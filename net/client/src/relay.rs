@@ -25,6 +25,7 @@ use proto::error::Refusal;
 use proto::ids::{ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::links::{Relay, session_sender};
+use proto::versions::Version;
 
 use crate::limits::{RELAY_STUCK_US, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WAIT_US_MAX, REQUEST_AGAIN_US};
 use crate::line::{Line, LineEvent};
@@ -118,6 +119,7 @@ pub struct RelaySession {
     home_failures: u32,         // connections in a row that the own node closed
     news_at: u64,               // when something last moved
     unreached_at: Option<u64>,  // since when the other cluster cannot be reached although images wait
+    enabled: Version,           // at the other cluster, when this connection began
     status: RelayStatus,
 }
 
@@ -154,6 +156,7 @@ impl RelaySession {
             home_failures: 0,
             news_at: 0,
             unreached_at: None,
+            enabled: Version::FIRST,
             status,
         }
     }
@@ -283,7 +286,7 @@ impl RelaySession {
             sender: head.sender.clone(),
             receivers: head.receivers.clone(),
             fingerprint: head.fingerprint,
-            description: Description::named(&head.name),
+            description: Description::new(&head.name, head.details.clone()).expect("the own node has checked it"),
             resumes,
             origin: Some(head.image),
             seals: 0, // It was judged in the own cluster.
@@ -313,7 +316,7 @@ impl RelaySession {
             LineEvent::Nothing => {}
             LineEvent::Up(welcome) => {
                 (self.credit, self.spent, self.news_at) = (welcome.credit, 0, now_us);
-                self.unreached_at = None;
+                (self.unreached_at, self.enabled) = (None, welcome.enabled);
             }
             LineEvent::Down => self.start_over(now_us, "", actions),
             LineEvent::Reply(reply, _) => self.on_reply(now_us, reply, actions),
@@ -392,7 +395,14 @@ impl RelaySession {
     fn on_accepted(&mut self, now_us: u64, image: ImageId, actions: &mut Actions) {
         let Some(passing) = self.find(image) else { return };
         passing.is_done = true;
-        let length = passing.head.fingerprint.length;
+        let (length, needs) = (passing.head.fingerprint.length, passing.head.details.needs());
+        if needs > self.enabled {
+            if self.status.without_details == 0 {
+                let link = &self.relay.link.name;
+                tracing::warn!(link, "the other cluster drops paths, times, types and labels: upgrade all its nodes");
+            }
+            self.status.without_details += 1;
+        }
         self.status.images += 1;
         self.status.bytes += length;
         (self.failures, self.news_at, self.is_streaming) = (0, now_us, true);

@@ -1,6 +1,7 @@
 use proto::client::{ClientReply, ClientRequest, ImageHead};
 use proto::ids::{ClusterId, CoreId, Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
 use proto::links::{Link, Relay};
+use proto::versions::Version;
 
 use crate::relay::{RelayEvent, RelayInput, RelaySession};
 use crate::scripted::{CLUSTER, Links, bytes, compare, number, refusal, welcome};
@@ -94,6 +95,7 @@ fn welcome_of_home() -> ClientReply {
         guide: welcome.guide,
         image_bytes_max: 1,
         credit: 1,
+        enabled: Version::OWN,
     }
 }
 
@@ -105,6 +107,7 @@ fn head(place: u64, length: u64, is_damaged: bool) -> ImageHead {
         fingerprint: Fingerprint { length, checksum: 1 },
         sender: "camera".to_owned(),
         name: String::new(),
+        details: Default::default(),
         index: LogIndex(50),
         is_damaged,
         receivers: vec!["gallery".to_owned()],

@@ -6,6 +6,7 @@ use proto::guide::Guide;
 use proto::ids::{ClusterId, CoreId, NodeId, RingEpoch};
 use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::ring::{Member, Ring};
+use proto::versions::Version;
 
 use crate::session::{Action, ConnectFailure, LinkId, LinkInput, Routing, SessionOptions, Welcome};
 
@@ -55,6 +56,7 @@ pub(crate) fn welcome(node: u64, client: &str) -> Box<Welcome> {
         guide: ring(1, &[]).guide(client),
         image_bytes_max: 64 << 20,
         credit: UPLOAD_CREDIT_BYTES,
+        enabled: Version::OWN,
     })
 }
 

@@ -9,8 +9,10 @@ mod session;
 pub use session::SenderSession;
 pub(crate) use session::too_large;
 
+use proto::description::Details;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, SessionId};
+use proto::versions::Version;
 
 use crate::session::{Key, LinkId, LinkInput, SessionFailure};
 use crate::troubles::Troubles;
@@ -39,6 +41,10 @@ pub enum SenderInput {
     Link(LinkInput),
     /// Send this image.
     Submit(ImageJob),
+    /// Send this image with details. It is refused unless the cluster is known to keep them: `SenderSession::enabled`.
+    SubmitWith(ImageJob, Details),
+    /// A node has said that the cluster has enabled this version.
+    Enabled(Version),
     /// Forget this image: its bytes cannot be read any more. No later event names it.
     Withdraw {
         /// Which.

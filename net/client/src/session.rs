@@ -14,6 +14,7 @@ use proto::client::{ClientReply, ClientRequest, Target};
 use proto::error::Refusal;
 use proto::guide::Guide;
 use proto::ids::{ClusterId, CoreId, NodeId};
+use proto::versions::Version;
 
 /// A session's number for a connection. It is never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -73,14 +74,16 @@ pub struct Welcome {
     pub image_bytes_max: u64,
     /// Body bytes permitted since the connection began.
     pub credit: u64,
+    /// The cluster has enabled at least this version.
+    pub enabled: Version,
 }
 
 impl Welcome {
     /// The facts, if `reply` is a welcome; else the reply as it was.
     pub fn from_reply(reply: ClientReply) -> Result<Welcome, Box<ClientReply>> {
         match reply {
-            ClientReply::Welcome { version, cluster, node, core, guide, image_bytes_max, credit } => {
-                Ok(Welcome { version, cluster, node, core, guide, image_bytes_max, credit })
+            ClientReply::Welcome { version, cluster, node, core, guide, image_bytes_max, credit, enabled } => {
+                Ok(Welcome { version, cluster, node, core, guide, image_bytes_max, credit, enabled })
             }
             other => Err(Box::new(other)),
         }

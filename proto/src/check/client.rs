@@ -2,8 +2,8 @@
 
 use super::{
     CheckError, at_least_one, chunk_offset, client_name, cluster_change, core, file_name, fingerprint, grant, guide,
-    holders, image, image_end, inbox, inner_name, length, link, link_change, members, node, range, receiver_name,
-    receiver_names, seal,
+    holders, image, image_end, inbox, inner_name, length, link, link_change, members, named, node, range,
+    receiver_name, receiver_names, seal,
 };
 use crate::client::{Begin, ClientReply, ClientRequest, ImageHead, NodeStatus, Target};
 use crate::frame::Kept;
@@ -180,7 +180,7 @@ impl ImageHead {
         inner_name("sender", &self.sender)?;
         length("receivers", self.receivers.len(), 0, RECEIVERS_MAX)?;
         self.receivers.iter().try_for_each(|name| client_name("receivers", name))?;
-        file_name(&self.name)
+        named(&self.name, &self.details)
     }
 }
 
@@ -199,7 +199,7 @@ impl WaitingImage {
         image(self.image)?;
         fingerprint(self.fingerprint)?;
         inner_name("images.sender", &self.sender)?;
-        file_name(&self.name)
+        named(&self.name, &self.details)
     }
 }
 

@@ -597,6 +597,7 @@ impl<'a> Begin<'a> {
   pub const VT_ORIGIN: ::flatbuffers::VOffsetT = 20;
   pub const VT_KEY: ::flatbuffers::VOffsetT = 22;
   pub const VT_SEALS: ::flatbuffers::VOffsetT = 24;
+  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 26;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -610,6 +611,7 @@ impl<'a> Begin<'a> {
     let mut builder = BeginBuilder::new(_fbb);
     builder.add_seals(args.seals);
     builder.add_low_water(args.low_water);
+    if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.key { builder.add_key(x); }
     if let Some(x) = args.origin { builder.add_origin(x); }
     if let Some(x) = args.sender { builder.add_sender(x); }
@@ -700,6 +702,13 @@ impl<'a> Begin<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Begin::VT_SEALS, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn details(&self) -> Option<super::ids::Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(Begin::VT_DETAILS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Begin<'_> {
@@ -719,6 +728,7 @@ impl ::flatbuffers::Verifiable for Begin<'_> {
      .visit_field::<super::ids::ImageId>("origin", Self::VT_ORIGIN, false)?
      .visit_field::<super::ids::U128>("key", Self::VT_KEY, true)?
      .visit_field::<u64>("seals", Self::VT_SEALS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
      .finish();
     Ok(())
   }
@@ -735,6 +745,7 @@ pub struct BeginArgs<'a> {
     pub origin: Option<&'a super::ids::ImageId>,
     pub key: Option<&'a super::ids::U128>,
     pub seals: u64,
+    pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
 }
 impl<'a> Default for BeginArgs<'a> {
   #[inline]
@@ -751,6 +762,7 @@ impl<'a> Default for BeginArgs<'a> {
       origin: None,
       key: None, // required field
       seals: 0,
+      details: None,
     }
   }
 }
@@ -805,6 +817,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BeginBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Begin::VT_SEALS, seals, 0);
   }
   #[inline]
+  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<super::ids::Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(Begin::VT_DETAILS, details);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BeginBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     BeginBuilder {
@@ -840,6 +856,7 @@ impl ::core::fmt::Debug for Begin<'_> {
       ds.field("origin", &self.origin());
       ds.field("key", &self.key());
       ds.field("seals", &self.seals());
+      ds.field("details", &self.details());
       ds.finish()
   }
 }
@@ -3805,6 +3822,7 @@ impl<'a> Welcome<'a> {
   pub const VT_GUIDE: ::flatbuffers::VOffsetT = 10;
   pub const VT_IMAGE_BYTES_MAX: ::flatbuffers::VOffsetT = 12;
   pub const VT_CREDIT: ::flatbuffers::VOffsetT = 14;
+  pub const VT_ENABLED: ::flatbuffers::VOffsetT = 16;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3821,6 +3839,7 @@ impl<'a> Welcome<'a> {
     if let Some(x) = args.guide { builder.add_guide(x); }
     if let Some(x) = args.address { builder.add_address(x); }
     if let Some(x) = args.cluster { builder.add_cluster(x); }
+    builder.add_enabled(args.enabled);
     builder.add_version(args.version);
     builder.finish()
   }
@@ -3868,6 +3887,13 @@ impl<'a> Welcome<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Welcome::VT_CREDIT, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn enabled(&self) -> u16 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(Welcome::VT_ENABLED, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Welcome<'_> {
@@ -3882,6 +3908,7 @@ impl ::flatbuffers::Verifiable for Welcome<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Guide>>("guide", Self::VT_GUIDE, true)?
      .visit_field::<u64>("image_bytes_max", Self::VT_IMAGE_BYTES_MAX, false)?
      .visit_field::<u64>("credit", Self::VT_CREDIT, false)?
+     .visit_field::<u16>("enabled", Self::VT_ENABLED, false)?
      .finish();
     Ok(())
   }
@@ -3893,6 +3920,7 @@ pub struct WelcomeArgs<'a> {
     pub guide: Option<::flatbuffers::WIPOffset<super::ids::Guide<'a>>>,
     pub image_bytes_max: u64,
     pub credit: u64,
+    pub enabled: u16,
 }
 impl<'a> Default for WelcomeArgs<'a> {
   #[inline]
@@ -3904,6 +3932,7 @@ impl<'a> Default for WelcomeArgs<'a> {
       guide: None, // required field
       image_bytes_max: 0,
       credit: 0,
+      enabled: 0,
     }
   }
 }
@@ -3938,6 +3967,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WelcomeBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Welcome::VT_CREDIT, credit, 0);
   }
   #[inline]
+  pub fn add_enabled(&mut self, enabled: u16) {
+    self.fbb_.push_slot::<u16>(Welcome::VT_ENABLED, enabled, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WelcomeBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     WelcomeBuilder {
@@ -3964,6 +3997,7 @@ impl ::core::fmt::Debug for Welcome<'_> {
       ds.field("guide", &self.guide());
       ds.field("image_bytes_max", &self.image_bytes_max());
       ds.field("credit", &self.credit());
+      ds.field("enabled", &self.enabled());
       ds.finish()
   }
 }
@@ -4954,6 +4988,7 @@ impl<'a> Head<'a> {
   pub const VT_INDEX: ::flatbuffers::VOffsetT = 14;
   pub const VT_DAMAGED: ::flatbuffers::VOffsetT = 16;
   pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 18;
+  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 20;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -4966,6 +5001,7 @@ impl<'a> Head<'a> {
   ) -> ::flatbuffers::WIPOffset<Head<'bldr>> {
     let mut builder = HeadBuilder::new(_fbb);
     builder.add_index(args.index);
+    if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.receivers { builder.add_receivers(x); }
     if let Some(x) = args.name { builder.add_name(x); }
     if let Some(x) = args.sender { builder.add_sender(x); }
@@ -5033,6 +5069,13 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Head::VT_RECEIVERS, None)}
   }
+  #[inline]
+  pub fn details(&self) -> Option<super::ids::Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(Head::VT_DETAILS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -5049,6 +5092,7 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<u64>("index", Self::VT_INDEX, false)?
      .visit_field::<bool>("damaged", Self::VT_DAMAGED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("receivers", Self::VT_RECEIVERS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
      .finish();
     Ok(())
   }
@@ -5062,6 +5106,7 @@ pub struct HeadArgs<'a> {
     pub index: u64,
     pub damaged: bool,
     pub receivers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -5075,6 +5120,7 @@ impl<'a> Default for HeadArgs<'a> {
       index: 0,
       damaged: false,
       receivers: None,
+      details: None,
     }
   }
 }
@@ -5117,6 +5163,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Head::VT_RECEIVERS, receivers);
   }
   #[inline]
+  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<super::ids::Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(Head::VT_DETAILS, details);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -5147,6 +5197,7 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("index", &self.index());
       ds.field("damaged", &self.damaged());
       ds.field("receivers", &self.receivers());
+      ds.field("details", &self.details());
       ds.finish()
   }
 }
@@ -5923,6 +5974,7 @@ impl<'a> RelayStatus<'a> {
   pub const VT_TEXT: ::flatbuffers::VOffsetT = 8;
   pub const VT_IMAGES: ::flatbuffers::VOffsetT = 10;
   pub const VT_BYTES: ::flatbuffers::VOffsetT = 12;
+  pub const VT_WITHOUT_DETAILS: ::flatbuffers::VOffsetT = 14;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -5934,6 +5986,7 @@ impl<'a> RelayStatus<'a> {
     args: &'args RelayStatusArgs<'args>
   ) -> ::flatbuffers::WIPOffset<RelayStatus<'bldr>> {
     let mut builder = RelayStatusBuilder::new(_fbb);
+    builder.add_without_details(args.without_details);
     builder.add_bytes(args.bytes);
     builder.add_images(args.images);
     if let Some(x) = args.text { builder.add_text(x); }
@@ -5978,6 +6031,13 @@ impl<'a> RelayStatus<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(RelayStatus::VT_BYTES, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn without_details(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RelayStatus::VT_WITHOUT_DETAILS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for RelayStatus<'_> {
@@ -5991,6 +6051,7 @@ impl ::flatbuffers::Verifiable for RelayStatus<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("text", Self::VT_TEXT, true)?
      .visit_field::<u64>("images", Self::VT_IMAGES, false)?
      .visit_field::<u64>("bytes", Self::VT_BYTES, false)?
+     .visit_field::<u64>("without_details", Self::VT_WITHOUT_DETAILS, false)?
      .finish();
     Ok(())
   }
@@ -6001,6 +6062,7 @@ pub struct RelayStatusArgs<'a> {
     pub text: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub images: u64,
     pub bytes: u64,
+    pub without_details: u64,
 }
 impl<'a> Default for RelayStatusArgs<'a> {
   #[inline]
@@ -6011,6 +6073,7 @@ impl<'a> Default for RelayStatusArgs<'a> {
       text: None, // required field
       images: 0,
       bytes: 0,
+      without_details: 0,
     }
   }
 }
@@ -6041,6 +6104,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RelayStatusBuilder<'a, 'b, A>
     self.fbb_.push_slot::<u64>(RelayStatus::VT_BYTES, bytes, 0);
   }
   #[inline]
+  pub fn add_without_details(&mut self, without_details: u64) {
+    self.fbb_.push_slot::<u64>(RelayStatus::VT_WITHOUT_DETAILS, without_details, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RelayStatusBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     RelayStatusBuilder {
@@ -6065,6 +6132,7 @@ impl ::core::fmt::Debug for RelayStatus<'_> {
       ds.field("text", &self.text());
       ds.field("images", &self.images());
       ds.field("bytes", &self.bytes());
+      ds.field("without_details", &self.without_details());
       ds.finish()
   }
 }
@@ -6115,6 +6183,7 @@ impl<'a> NodeStatus<'a> {
   pub const VT_VERSION: ::flatbuffers::VOffsetT = 60;
   pub const VT_ENABLED: ::flatbuffers::VOffsetT = 62;
   pub const VT_VERSIONS: ::flatbuffers::VOffsetT = 64;
+  pub const VT_ENABLING: ::flatbuffers::VOffsetT = 66;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -6153,6 +6222,7 @@ impl<'a> NodeStatus<'a> {
     builder.add_incarnation(args.incarnation);
     builder.add_enabled(args.enabled);
     builder.add_version(args.version);
+    builder.add_enabling(args.enabling);
     builder.add_log_rotten(args.log_rotten);
     builder.add_snapshot_under_way(args.snapshot_under_way);
     builder.add_healing(args.healing);
@@ -6378,6 +6448,13 @@ impl<'a> NodeStatus<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, MemberVersion>>>(NodeStatus::VT_VERSIONS, None)}
   }
+  #[inline]
+  pub fn enabling(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(NodeStatus::VT_ENABLING, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for NodeStatus<'_> {
@@ -6417,6 +6494,7 @@ impl ::flatbuffers::Verifiable for NodeStatus<'_> {
      .visit_field::<u16>("version", Self::VT_VERSION, false)?
      .visit_field::<u16>("enabled", Self::VT_ENABLED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, MemberVersion>>>("versions", Self::VT_VERSIONS, false)?
+     .visit_field::<bool>("enabling", Self::VT_ENABLING, false)?
      .finish();
     Ok(())
   }
@@ -6453,6 +6531,7 @@ pub struct NodeStatusArgs<'a> {
     pub version: u16,
     pub enabled: u16,
     pub versions: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, MemberVersion>>>,
+    pub enabling: bool,
 }
 impl<'a> Default for NodeStatusArgs<'a> {
   #[inline]
@@ -6489,6 +6568,7 @@ impl<'a> Default for NodeStatusArgs<'a> {
       version: 0,
       enabled: 0,
       versions: None,
+      enabling: false,
     }
   }
 }
@@ -6623,6 +6703,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> NodeStatusBuilder<'a, 'b, A> 
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(NodeStatus::VT_VERSIONS, versions);
   }
   #[inline]
+  pub fn add_enabling(&mut self, enabling: bool) {
+    self.fbb_.push_slot::<bool>(NodeStatus::VT_ENABLING, enabling, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> NodeStatusBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     NodeStatusBuilder {
@@ -6674,6 +6758,7 @@ impl ::core::fmt::Debug for NodeStatus<'_> {
       ds.field("version", &self.version());
       ds.field("enabled", &self.enabled());
       ds.field("versions", &self.versions());
+      ds.field("enabling", &self.enabling());
       ds.finish()
   }
 }
@@ -7660,6 +7745,7 @@ impl<'a> WaitingImage<'a> {
   pub const VT_NAME: ::flatbuffers::VOffsetT = 12;
   pub const VT_ACCEPTED_MS: ::flatbuffers::VOffsetT = 14;
   pub const VT_DAMAGED: ::flatbuffers::VOffsetT = 16;
+  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 18;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -7673,6 +7759,7 @@ impl<'a> WaitingImage<'a> {
     let mut builder = WaitingImageBuilder::new(_fbb);
     builder.add_accepted_ms(args.accepted_ms);
     builder.add_seq(args.seq);
+    if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.name { builder.add_name(x); }
     if let Some(x) = args.sender { builder.add_sender(x); }
     if let Some(x) = args.fingerprint { builder.add_fingerprint(x); }
@@ -7731,6 +7818,13 @@ impl<'a> WaitingImage<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(WaitingImage::VT_DAMAGED, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn details(&self) -> Option<super::ids::Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(WaitingImage::VT_DETAILS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for WaitingImage<'_> {
@@ -7746,6 +7840,7 @@ impl ::flatbuffers::Verifiable for WaitingImage<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
      .visit_field::<u64>("accepted_ms", Self::VT_ACCEPTED_MS, false)?
      .visit_field::<bool>("damaged", Self::VT_DAMAGED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
      .finish();
     Ok(())
   }
@@ -7758,6 +7853,7 @@ pub struct WaitingImageArgs<'a> {
     pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub accepted_ms: u64,
     pub damaged: bool,
+    pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
 }
 impl<'a> Default for WaitingImageArgs<'a> {
   #[inline]
@@ -7770,6 +7866,7 @@ impl<'a> Default for WaitingImageArgs<'a> {
       name: None, // required field
       accepted_ms: 0,
       damaged: false,
+      details: None,
     }
   }
 }
@@ -7808,6 +7905,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WaitingImageBuilder<'a, 'b, A
     self.fbb_.push_slot::<bool>(WaitingImage::VT_DAMAGED, damaged, false);
   }
   #[inline]
+  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<super::ids::Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(WaitingImage::VT_DETAILS, details);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WaitingImageBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     WaitingImageBuilder {
@@ -7836,6 +7937,7 @@ impl ::core::fmt::Debug for WaitingImage<'_> {
       ds.field("name", &self.name());
       ds.field("accepted_ms", &self.accepted_ms());
       ds.field("damaged", &self.damaged());
+      ds.field("details", &self.details());
       ds.finish()
   }
 }

@@ -1225,6 +1225,7 @@ impl<'a> Intent<'a> {
   pub const VT_ORIGIN_IMAGE: ::flatbuffers::VOffsetT = 16;
   pub const VT_KEY: ::flatbuffers::VOffsetT = 18;
   pub const VT_SEALS: ::flatbuffers::VOffsetT = 20;
+  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 22;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1238,6 +1239,7 @@ impl<'a> Intent<'a> {
     let mut builder = IntentBuilder::new(_fbb);
     builder.add_seals(args.seals);
     builder.add_low_water(args.low_water);
+    if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.key { builder.add_key(x); }
     if let Some(x) = args.origin_image { builder.add_origin_image(x); }
     if let Some(x) = args.origin_sender { builder.add_origin_sender(x); }
@@ -1312,6 +1314,13 @@ impl<'a> Intent<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Intent::VT_SEALS, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn details(&self) -> Option<super::ids::Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(Intent::VT_DETAILS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Intent<'_> {
@@ -1329,6 +1338,7 @@ impl ::flatbuffers::Verifiable for Intent<'_> {
      .visit_field::<super::ids::ImageId>("origin_image", Self::VT_ORIGIN_IMAGE, false)?
      .visit_field::<super::ids::U128>("key", Self::VT_KEY, true)?
      .visit_field::<u64>("seals", Self::VT_SEALS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
      .finish();
     Ok(())
   }
@@ -1343,6 +1353,7 @@ pub struct IntentArgs<'a> {
     pub origin_image: Option<&'a super::ids::ImageId>,
     pub key: Option<&'a super::ids::U128>,
     pub seals: u64,
+    pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
 }
 impl<'a> Default for IntentArgs<'a> {
   #[inline]
@@ -1357,6 +1368,7 @@ impl<'a> Default for IntentArgs<'a> {
       origin_image: None,
       key: None, // required field
       seals: 0,
+      details: None,
     }
   }
 }
@@ -1403,6 +1415,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> IntentBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Intent::VT_SEALS, seals, 0);
   }
   #[inline]
+  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<super::ids::Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(Intent::VT_DETAILS, details);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> IntentBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     IntentBuilder {
@@ -1434,6 +1450,7 @@ impl ::core::fmt::Debug for Intent<'_> {
       ds.field("origin_image", &self.origin_image());
       ds.field("key", &self.key());
       ds.field("seals", &self.seals());
+      ds.field("details", &self.details());
       ds.finish()
   }
 }

@@ -690,6 +690,7 @@ impl<'a> Ready<'a> {
   pub const VT_LOW_WATER: ::flatbuffers::VOffsetT = 14;
   pub const VT_ORIGIN_SENDER: ::flatbuffers::VOffsetT = 16;
   pub const VT_ORIGIN_IMAGE: ::flatbuffers::VOffsetT = 18;
+  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 20;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -702,6 +703,7 @@ impl<'a> Ready<'a> {
   ) -> ::flatbuffers::WIPOffset<Ready<'bldr>> {
     let mut builder = ReadyBuilder::new(_fbb);
     builder.add_low_water(args.low_water);
+    if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.origin_image { builder.add_origin_image(x); }
     if let Some(x) = args.origin_sender { builder.add_origin_sender(x); }
     if let Some(x) = args.fingerprint { builder.add_fingerprint(x); }
@@ -769,6 +771,13 @@ impl<'a> Ready<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<super::ids::ImageId>(Ready::VT_ORIGIN_IMAGE, None)}
   }
+  #[inline]
+  pub fn details(&self) -> Option<super::ids::Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(Ready::VT_DETAILS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Ready<'_> {
@@ -785,6 +794,7 @@ impl ::flatbuffers::Verifiable for Ready<'_> {
      .visit_field::<u64>("low_water", Self::VT_LOW_WATER, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("origin_sender", Self::VT_ORIGIN_SENDER, false)?
      .visit_field::<super::ids::ImageId>("origin_image", Self::VT_ORIGIN_IMAGE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
      .finish();
     Ok(())
   }
@@ -798,6 +808,7 @@ pub struct ReadyArgs<'a> {
     pub low_water: u64,
     pub origin_sender: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub origin_image: Option<&'a super::ids::ImageId>,
+    pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
 }
 impl<'a> Default for ReadyArgs<'a> {
   #[inline]
@@ -811,6 +822,7 @@ impl<'a> Default for ReadyArgs<'a> {
       low_water: 0,
       origin_sender: None,
       origin_image: None,
+      details: None,
     }
   }
 }
@@ -853,6 +865,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReadyBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<&super::ids::ImageId>(Ready::VT_ORIGIN_IMAGE, origin_image);
   }
   #[inline]
+  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<super::ids::Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(Ready::VT_DETAILS, details);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReadyBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ReadyBuilder {
@@ -883,6 +899,7 @@ impl ::core::fmt::Debug for Ready<'_> {
       ds.field("low_water", &self.low_water());
       ds.field("origin_sender", &self.origin_sender());
       ds.field("origin_image", &self.origin_image());
+      ds.field("details", &self.details());
       ds.finish()
   }
 }

@@ -1476,6 +1476,7 @@ impl<'a> Undelivered<'a> {
   pub const VT_HOLDERS: ::flatbuffers::VOffsetT = 16;
   pub const VT_ACCEPTED_S: ::flatbuffers::VOffsetT = 18;
   pub const VT_COMING: ::flatbuffers::VOffsetT = 20;
+  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 22;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1488,6 +1489,7 @@ impl<'a> Undelivered<'a> {
   ) -> ::flatbuffers::WIPOffset<Undelivered<'bldr>> {
     let mut builder = UndeliveredBuilder::new(_fbb);
     builder.add_index(args.index);
+    if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.coming { builder.add_coming(x); }
     builder.add_accepted_s(args.accepted_s);
     if let Some(x) = args.holders { builder.add_holders(x); }
@@ -1563,6 +1565,13 @@ impl<'a> Undelivered<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>(Undelivered::VT_COMING, None)}
   }
+  #[inline]
+  pub fn details(&self) -> Option<super::ids::Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(Undelivered::VT_DETAILS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Undelivered<'_> {
@@ -1580,6 +1589,7 @@ impl ::flatbuffers::Verifiable for Undelivered<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Holder>>>("holders", Self::VT_HOLDERS, true)?
      .visit_field::<u32>("accepted_s", Self::VT_ACCEPTED_S, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Holder>>>("coming", Self::VT_COMING, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
      .finish();
     Ok(())
   }
@@ -1594,6 +1604,7 @@ pub struct UndeliveredArgs<'a> {
     pub holders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>,
     pub accepted_s: u32,
     pub coming: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>,
+    pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
 }
 impl<'a> Default for UndeliveredArgs<'a> {
   #[inline]
@@ -1608,6 +1619,7 @@ impl<'a> Default for UndeliveredArgs<'a> {
       holders: None, // required field
       accepted_s: 0,
       coming: None,
+      details: None,
     }
   }
 }
@@ -1654,6 +1666,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> UndeliveredBuilder<'a, 'b, A>
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Undelivered::VT_COMING, coming);
   }
   #[inline]
+  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<super::ids::Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(Undelivered::VT_DETAILS, details);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> UndeliveredBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     UndeliveredBuilder {
@@ -1686,6 +1702,7 @@ impl ::core::fmt::Debug for Undelivered<'_> {
       ds.field("holders", &self.holders());
       ds.field("accepted_s", &self.accepted_s());
       ds.field("coming", &self.coming());
+      ds.field("details", &self.details());
       ds.finish()
   }
 }

@@ -7,7 +7,7 @@ use super::{DecodeError, Encoder, Item, Offset, Put, Take, with};
 use crate::check;
 use crate::client::Target;
 use crate::counts::TIMES;
-use crate::description::Description;
+use crate::description::{Description, Details, DetailsError};
 use crate::generated::{ids, peer, reply};
 use crate::ids::{CoreId, NodeId, RingEpoch};
 use crate::inboxes::WaitingPage;
@@ -22,8 +22,14 @@ type Images<'a> = Vector<'a, ForwardsUOffset<reply::WaitingImage<'a>>>;
 type Heads<'a> = Vector<'a, peer::RaftEntry>;
 
 stored! {
-    Description: |description, encoder| -> Text { encoder.builder.create_string(description.name()) },
-        |name: &str| Ok(Description::named(name));
+    Description: |description, encoder| -> (Text, <Details as Put>::Out) {
+        (encoder.builder.create_string(description.name()), description.details().put(encoder))
+    }, |found: (&str, Option<ids::Details<'_>>)| Description::new(found.0, Take::take(found.1)?).map_err(bad);
+    Details: |details, encoder| -> Option<Offset<ids::Details<'static>>> { details.0.put(encoder) },
+        |found: Option<ids::Details<'_>>| match found {
+            Some(found) => Details::checked(Take::take(found)?).map_err(bad),
+            None => Ok(Details::default()),
+        };
     [u64; TIMES]: |buckets, encoder| -> Offset<Vector<'static, u64>> { Item::list(buckets, encoder) },
         |found: Vector<'_, u64>| Ok(std::array::from_fn(|at| if at < found.len() { found.get(at) } else { 0 }));
     Target: |target, encoder| -> (Option<u16>, Option<Text>) { put_target(target, encoder) },
@@ -43,6 +49,10 @@ stored! {
     };
     Vec<RaftEntry>: |entries, encoder| -> (Offset<Heads<'static>>, with::Bytes) { put_entries(entries, encoder) },
         |found: (Heads<'_>, Vector<'_, u8>)| take_entries(found);
+}
+
+fn bad(error: DetailsError) -> DecodeError {
+    DecodeError::Details(Box::new(error))
 }
 
 fn put_target(target: &Target, encoder: &mut Encoder) -> (Option<u16>, Option<Text>) {

@@ -181,7 +181,7 @@ impl Running {
 
     fn on_request(&mut self, cx: &mut Context<'_>, request: Request) {
         // Before it is passed on: an older node could not read it, or would drop a part of it.
-        if let Some((refusal, text)) = self.gate.refusal(&self.state, request.body.needs(), cx.now) {
+        if let Some((refusal, text)) = self.gate.refusal_of(&self.state, &request.body, cx.now) {
             let body = LeaderAnswer::Refused { refusal, text };
             return cx.send(request.origin, PeerMessage::Answer { request: request.request, body });
         }
@@ -429,7 +429,7 @@ impl Running {
     }
 
     /// The status, for clients that ask.
-    pub fn status(&self) -> NodeStatus {
+    pub fn status(&self, now: Now) -> NodeStatus {
         let (standing, log) = (self.manager.state(), self.manager.log().stats());
         let (clients, sessions, undelivered) = self.state.counts();
         NodeStatus {
@@ -456,6 +456,7 @@ impl Running {
             undecided: self.duties.admission.load(Load::default()).undecided,
             version: self.gate.runs(),
             enabled: self.state.enabled(),
+            is_enabling: self.gate.is_enabling(&self.state, now),
             versions: self.state.versions(),
             ..self.snapshots.status()
         }

@@ -44,7 +44,7 @@ use self::items::{Inbox, ReadyState, Receivers, Session};
 pub use self::links::text_of_unknown;
 pub use self::memory::{Remembered, Waiting};
 pub use self::rebuild::{BadSnapshot, Rebuild};
-pub use self::sessions::{Standing, content_of};
+pub use self::sessions::{Standing, content_of, earlier_content_of};
 use crate::seam::io::{Claim, InboxEntry};
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 use crate::seam::mutant::Mutant;

@@ -92,6 +92,7 @@ impl Clients {
             guide,
             image_bytes_max: cx.view.image_bytes_max,
             credit: UPLOAD_CREDIT_BYTES,
+            enabled: cx.view.enabled,
         };
         cx.reply(conn, welcome);
     }

@@ -442,6 +442,7 @@ impl Delivery {
                     fingerprint: entry.fingerprint,
                     sender: entry.sender.to_string(),
                     name: entry.description.name().to_owned(),
+                    details: entry.description.details().clone(),
                     index: entry.index,
                     is_damaged,
                     receivers: entry.receivers.clone(),

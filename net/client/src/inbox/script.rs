@@ -27,6 +27,7 @@ fn head(seq: u64) -> ImageHead {
         fingerprint: Fingerprint { length: seq * CHUNK, checksum },
         sender: "sender".to_owned(),
         name: "x".to_owned(),
+        details: Default::default(),
         index: LogIndex(seq + 100),
         is_damaged: false,
         receivers: Vec::new(),

@@ -9,6 +9,7 @@
 //!          +--- link up, Begin ------+----------------> Asking
 //! ```
 
+use proto::description::Description;
 use proto::ids::Sequence;
 use proto::limits::CHUNK_BYTES_MAX;
 
@@ -49,6 +50,7 @@ impl Stage {
 #[derive(Debug)]
 pub(super) struct Flight {
     pub(super) job: ImageJob,
+    pub(super) description: Description,
     stage: Stage,
     sent_end: u64,     // <= length; end of the bytes sent on this link
     durable_end: u64,  // <= length; as last told
@@ -70,9 +72,10 @@ pub(super) enum Moved {
 
 impl Flight {
     /// An image whose first `Begin` is sent now, followed by its bytes.
-    pub(super) fn new(job: ImageJob, now_us: u64) -> Flight {
+    pub(super) fn new(job: ImageJob, description: Description, now_us: u64) -> Flight {
         Flight {
             job,
+            description,
             stage: Stage::Sending,
             sent_end: 0,
             durable_end: 0,

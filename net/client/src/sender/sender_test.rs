@@ -130,6 +130,7 @@ impl Script {
                 fingerprint: Fingerprint::default(),
                 sender: String::new(),
                 name: String::new(),
+                details: Default::default(),
                 index: LogIndex(0),
                 is_damaged: false,
                 receivers: Vec::new(),

@@ -16,12 +16,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use proto::client::{Begin, ClientReply, ClientRequest};
-use proto::description::Description;
+use proto::description::{Description, Details};
 use proto::error::Refusal;
 use proto::ids::{ImageId, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, RECEIVERS_MAX, SESSION_WINDOW};
 use proto::links::queue_of;
 use proto::name::{NameError, check_file_name, check_name, check_receiver};
+use proto::versions::Version;
 
 use crate::limits::{ASK_AFTER_US, IMAGES_SUBMITTED_MAX, REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, SENDER_TICK_US};
 use crate::line::{Line, LineEvent};
@@ -51,6 +52,7 @@ pub struct SenderSession {
     credit: u64,
     spent: u64,
     image_bytes_max: u64,
+    enabled: Version,   // never falls
     accepted_here: u64, // on this link
     accepted_at: u64,
     progressed_at: u64,
@@ -62,6 +64,7 @@ pub struct SenderSession {
 #[derive(Debug)]
 struct Waiting {
     job: ImageJob,
+    description: Description,
     since: u64,
 }
 
@@ -79,6 +82,9 @@ enum Phase {
     /// Ended.
     Failed,
 }
+
+const TEXT_OF_NO_DETAILS: &str = "this cluster cannot keep the path, time, type or labels of an image until all its nodes \
+    are upgraded and up; `helio status` shows their versions";
 
 type Actions = Vec<Action<SenderEvent>>;
 
@@ -104,6 +110,7 @@ impl SenderSession {
             credit: 0,
             spent: 0,
             image_bytes_max: u64::MAX,
+            enabled: Version::FIRST,
             accepted_here: 0,
             accepted_at: 0,
             progressed_at: 0,
@@ -120,7 +127,9 @@ impl SenderSession {
                 self.progressed_at = now_us;
             }
             SenderInput::Start | SenderInput::Tick => {}
-            SenderInput::Submit(job) => self.on_submit(now_us, job, actions),
+            SenderInput::Submit(job) => self.on_submit(now_us, job, Details::default(), actions),
+            SenderInput::SubmitWith(job, details) => self.on_submit(now_us, job, details, actions),
+            SenderInput::Enabled(version) => self.enabled = self.enabled.max(version),
             SenderInput::Withdraw { key, unsent } => {
                 self.spent -= unsent; // No node will give credit back for what it never got.
                 self.on_withdraw(key);
@@ -157,6 +166,11 @@ impl SenderSession {
     /// Largest image that the cluster accepts; `u64::MAX` until a node has told it.
     pub fn image_bytes_max(&self) -> u64 {
         self.image_bytes_max
+    }
+
+    /// The cluster has enabled at least this version.
+    pub fn enabled(&self) -> Version {
+        self.enabled
     }
 
     /// When bytes last moved on a slow line; 0 if the line was never slow.
@@ -202,7 +216,7 @@ impl SenderSession {
         }
     }
 
-    fn on_submit(&mut self, now_us: u64, job: ImageJob, actions: &mut Actions) {
+    fn on_submit(&mut self, now_us: u64, job: ImageJob, details: Details, actions: &mut Actions) {
         if self.keys.contains_key(&job.key) {
             return; // Only the first submission under a key counts.
         }
@@ -213,12 +227,15 @@ impl SenderSession {
             }
             _ => job_fault(&job),
         };
-        if let Some((refusal, text)) = refusal {
-            actions.push(Action::Event(SenderEvent::Refused { key: job.key, refusal, text }));
-            return;
+        let describe =
+            || Description::new(&job.name, details).map_err(|error| (Refusal::NameInvalid, error.to_string()));
+        match refusal.map_or_else(describe, Err) {
+            Ok(description) => {
+                self.keys.insert(job.key, None);
+                self.waiting.push_back(Waiting { job, description, since: now_us });
+            }
+            Err((refusal, text)) => actions.push(Action::Event(SenderEvent::Refused { key: job.key, refusal, text })),
         }
-        self.keys.insert(job.key, None);
-        self.waiting.push_back(Waiting { job, since: now_us });
     }
 
     fn on_withdraw(&mut self, key: Key) {
@@ -247,6 +264,7 @@ impl SenderSession {
     fn on_up(&mut self, now_us: u64, welcome: &Welcome, actions: &mut Actions) {
         (self.credit, self.spent, self.credit_at) = (welcome.credit, 0, now_us);
         self.image_bytes_max = welcome.image_bytes_max;
+        self.enabled = self.enabled.max(welcome.enabled);
         self.accepted_here = 0;
         self.accepted_at = now_us;
         let parked = |flight: &Flight| flight.stage() == Stage::Parked;
@@ -374,7 +392,7 @@ impl SenderSession {
             if self.repeated.take() == Some(image.sequence) && refusal != Refusal::DifferentBytes {
                 // An earlier attempt was refused. This one gets an answer of its own.
                 self.keys.insert(flight.job.key, None);
-                self.waiting.push_front(Waiting { job: flight.job, since: now_us });
+                self.waiting.push_front(Waiting { job: flight.job, description: flight.description, since: now_us });
                 return;
             }
             actions.push(Action::Event(SenderEvent::Refused { key: flight.job.key, refusal, text }));
@@ -555,11 +573,17 @@ impl SenderSession {
     fn begin_next(&mut self, now_us: u64, left: u64, actions: &mut Actions) -> bool {
         let Some(waiting) = self.waiting.front() else { return false };
         let (key, length) = (waiting.job.key, waiting.job.fingerprint.length);
-        if length > self.image_bytes_max {
+        let fault = if length > self.image_bytes_max {
+            Some((Refusal::ImageTooLarge, too_large(length, self.image_bytes_max)))
+        } else {
+            // An older node would drop the details without a word.
+            let is_kept = waiting.description.details().needs() <= self.enabled;
+            (!is_kept).then(|| (Refusal::VersionUnsupported, TEXT_OF_NO_DETAILS.to_owned()))
+        };
+        if let Some((refusal, text)) = fault {
             self.waiting.pop_front();
             self.keys.remove(&key);
-            let text = too_large(length, self.image_bytes_max);
-            actions.push(Action::Event(SenderEvent::Refused { key, refusal: Refusal::ImageTooLarge, text }));
+            actions.push(Action::Event(SenderEvent::Refused { key, refusal, text }));
             return true;
         }
         let window_left = self.next_sequence.0 - self.low_water().0 < SESSION_WINDOW;
@@ -570,7 +594,7 @@ impl SenderSession {
         let sequence = self.next_sequence;
         self.next_sequence = Sequence(sequence.0 + 1);
         self.keys.insert(key, Some(sequence));
-        self.flights.insert(sequence, Flight::new(waiting.job, now_us));
+        self.flights.insert(sequence, Flight::new(waiting.job, waiting.description, now_us));
         self.sort(sequence);
         if let Some(session) = self.session() {
             actions.push(Action::Event(SenderEvent::Begun { key, image: ImageId { session, sequence } }));
@@ -592,7 +616,7 @@ impl SenderSession {
 
     fn send_begin(&self, sequence: Sequence, resumes: bool, actions: &mut Actions) {
         let (Some(up), Some(session)) = (self.line.up(), self.session()) else { return };
-        let job = &self.flights[&sequence].job;
+        let Flight { job, description, .. } = &self.flights[&sequence];
         let begin = Begin {
             key: self.key,
             cluster: self.line.cluster(),
@@ -600,7 +624,7 @@ impl SenderSession {
             low_water: self.low_water(),
             receivers: job.receivers.clone(),
             fingerprint: job.fingerprint,
-            description: Description::named(&job.name),
+            description: description.clone(),
             resumes,
             sender: self.sender.clone(),
             origin: None,

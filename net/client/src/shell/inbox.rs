@@ -7,9 +7,10 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use proto::client::{ClientReply, ImageHead};
+use proto::description::Details;
 use proto::ids::{ClusterId, InboxId, InboxSeq};
 use proto::limits::IMAGE_BYTES_MAX_DEFAULT;
-use seal::{Keys, OpenError};
+use seal::{Inside, Keys, OpenError};
 
 use crate::error::ClientError;
 use crate::inbox::{InboxEvent, InboxInput, InboxSession};
@@ -29,21 +30,30 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// The picture in a sealed image, under its own name; any other image as it is.
+    /// The picture in a sealed image, with its own name and details; any other image as it is.
     pub fn open(self, keys: &Keys) -> Result<Delivery, OpenError> {
         if !self.bytes.starts_with(seal::MAGIC) {
             return Ok(self);
         }
         let mut bytes = Vec::with_capacity(self.bytes.len());
-        let name = seal::open(keys, &*self.bytes, &mut bytes)?;
-        Ok(Delivery { head: opened_head(self.head, name), bytes })
+        let inside = seal::open_with(keys, &*self.bytes, &mut bytes)?;
+        Ok(Delivery { head: opened_head(self.head, inside), bytes })
     }
 }
 
-/// The head of a sealed image that was opened. One that `age` alone encrypted has no name inside.
-pub(super) fn opened_head(head: ImageHead, name: Option<String>) -> ImageHead {
-    let name = name.unwrap_or_else(|| head.name.strip_suffix(".age").unwrap_or(&head.name).to_owned());
-    ImageHead { name, ..head }
+/// The head of a sealed image that was opened. One that `age` alone encrypted has nothing inside but the picture.
+pub(super) fn opened_head(head: ImageHead, inside: Option<Inside>) -> ImageHead {
+    let outer = || head.name.strip_suffix(".age").unwrap_or(&head.name).to_owned();
+    let Inside { name, fields } = inside.unwrap_or_else(|| Inside { name: outer(), fields: Vec::new() });
+    // No node could check them. They must not block the inbox.
+    let mut details = Details::from_fields(&fields).unwrap_or_else(|error| {
+        tracing::warn!(image = %head.image, %error, "the details in a sealed image are left out");
+        Details::default()
+    });
+    if details.is_empty() {
+        details = head.details;
+    }
+    ImageHead { details: details.renamed(&name), name, ..head }
 }
 
 /// Takes the bytes of one image after another. An error ends the receiving call: the image is not acknowledged, and comes

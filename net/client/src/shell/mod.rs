@@ -5,6 +5,7 @@ pub mod client;
 pub mod connection;
 mod directory;
 pub mod directory_inbox;
+mod enabling;
 pub mod inbox;
 mod known_receivers;
 pub mod links;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use proto::checksum::crc64;
+use proto::description::Description;
 use proto::ids::Fingerprint;
 use tempfile::NamedTempFile;
 
@@ -60,7 +61,7 @@ impl Repeats {
     pub fn prepare(
         &self,
         source: &dyn ImageSource,
-        (name, receivers, seals): (&str, &[String], u64),
+        (description, receivers, seals): (&Description, &[String], u64),
         seal: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<Kept> {
         let no_folder = || {
@@ -73,10 +74,16 @@ impl Repeats {
         fs::create_dir_all(folder)?;
         remove_old(folder);
         let plain = read_through(source)?.fingerprint;
-        let content = format!("{} {:x} {name} {}", plain.length, plain.checksum, receivers.join(" "));
-        let note = folder.join(format!("{:032x}-{:016x}", self.session, crc64(content.as_bytes())));
-        if let Some(known) = Note::read(&note)? {
-            return known.open(note);
+        let (name, details) = (description.name(), description.details());
+        let mut content = format!("{} {:x} {name} {}", plain.length, plain.checksum, receivers.join(" ")).into_bytes();
+        let note_of = |content: &[u8]| folder.join(format!("{:032x}-{:016x}", self.session, crc64(content)));
+        let earlier = details.may_be_implied().then(|| note_of(&content));
+        details.identify(&mut content);
+        let note = note_of(&content);
+        for note in [&note].into_iter().chain(&earlier) {
+            if let Some(known) = Note::read(note)? {
+                return known.open(note.clone());
+            }
         }
         let mut sealed = NamedTempFile::new_in(folder)?;
         seal(&mut sealed)?;

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use proto::checksum::session_key;
+use proto::description::Description;
 use proto::ids::Fingerprint;
 use proto::seals::number_of;
 use tempfile::{SpooledData, SpooledTempFile};
@@ -30,7 +31,7 @@ pub(super) struct Outgoing {
     pub source: Arc<dyn ImageSource>,
     pub fingerprint: Fingerprint,
     pub chunks: Option<Vec<u32>>, // CRC-32 of each, if the source was read here
-    pub name: String,
+    pub description: Description,
     pub seals: u64,
     pub repeat: Option<Box<Repeat>>,
 }
@@ -62,33 +63,53 @@ impl Sealing {
     pub fn prepare(
         &self,
         source: Arc<dyn ImageSource>,
-        image_name: &str,
+        description: &Description,
         receivers: &[String],
     ) -> Result<Outgoing, SendError> {
-        let failed = |error| SendError::source(image_name, error);
+        let failed = |error| SendError::source(description.shown(), error);
         let seals = self.seals_of(receivers)?;
         if seals.is_empty() {
             let reading = read_through(&*source).map_err(failed)?;
             let (fingerprint, chunks) = (reading.fingerprint, Some(reading.chunks));
-            return Ok(Outgoing { source, fingerprint, chunks, name: image_name.to_owned(), seals: 0, repeat: None });
+            return Ok(Outgoing {
+                source,
+                fingerprint,
+                chunks,
+                description: description.clone(),
+                seals: 0,
+                repeat: None,
+            });
         }
         let number = number_of(seals.iter().map(String::as_str));
         let seal = |out: &mut dyn io::Write| {
             let reader = Reader { source: &*source, offset: 0 };
-            seal::seal(&seals, image_name, (reader, source.length()), out)
+            seal::seal_with(
+                &seals,
+                description.name(),
+                &description.details().to_fields(),
+                (reader, source.length()),
+                out,
+            )
         };
-        let name = seal::OUTER_NAME.to_owned();
+        let outer = Description::named(seal::OUTER_NAME);
         if let Some(repeats) = &self.repeats {
-            let kept = repeats.prepare(&*source, (image_name, receivers, number), seal).map_err(failed)?;
+            let kept = repeats.prepare(&*source, (description, receivers, number), seal).map_err(failed)?;
             let Kept { source, fingerprint, seals, repeat } = kept;
-            return Ok(Outgoing { source, fingerprint, chunks: None, name, seals, repeat: Some(Box::new(repeat)) });
+            return Ok(Outgoing {
+                source,
+                fingerprint,
+                chunks: None,
+                description: outer,
+                seals,
+                repeat: Some(Box::new(repeat)),
+            });
         }
         let mut sealed = tempfile::spooled_tempfile_in(SEALED_MEMORY_BYTES_MAX, spool_folder());
         seal(&mut sealed).map_err(failed)?;
         let source = source_of(sealed).map_err(failed)?;
         let reading = read_through(&*source).map_err(failed)?;
         let (fingerprint, chunks) = (reading.fingerprint, Some(reading.chunks));
-        Ok(Outgoing { source, fingerprint, chunks, name, seals: number, repeat: None })
+        Ok(Outgoing { source, fingerprint, chunks, description: outer, seals: number, repeat: None })
     }
 
     /// The number of the seals for an image that is sent as it is. Only what somebody else has sealed is for receivers with keys.
@@ -107,7 +128,8 @@ impl Sealing {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).known.clear();
     }
 
-    fn seals_of(&self, receivers: &[String]) -> Result<Seals, SendError> {
+    /// The keys for which an image is sealed here; none if it is sent as it is.
+    pub fn seals_of(&self, receivers: &[String]) -> Result<Seals, SendError> {
         let seals = self.ask(receivers)?;
         if seals.is_empty() {
             return Ok(seals);

@@ -15,15 +15,18 @@ use std::time::{Duration, Instant};
 
 use proto::checksum::{crc32, session_key};
 use proto::client::{ChunkHead, ClientRequest};
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
+use proto::versions::Version;
 
 use crate::error::{ClientError, SendError};
 use crate::file_name::file_hint;
 use crate::limits::{SENDER_TURN_INPUTS_MAX, SHELL_IMAGES_MAX};
 use crate::sender::{ImageJob, SenderEvent, SenderInput, SenderSession, too_large};
 use crate::session::{Action, Key, LinkId, LinkInput, SessionFailure};
+use crate::shell::enabling::Enabling;
 use crate::shell::options::Options;
 use crate::shell::repeats::Repeat;
 use crate::shell::sealing::{Outgoing, Sealing};
@@ -119,6 +122,7 @@ pub struct Sender {
     shared: Arc<Shared>,
     key_last: AtomicU64,
     sealing: Sealing,
+    enabling: Enabling,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -131,7 +135,7 @@ impl Sender {
         }
         let session = SenderSession::new(of_session, sender)
             .map_err(|reason| ClientError::NameInvalid { name: sender.to_owned(), reason })?;
-        let sealing = Sealing::new(&options, sender);
+        let (sealing, enabling) = (Sealing::new(&options, sender), Enabling::new(&options));
         let mut wire = Wire::new(options.key.clone());
         let commander = wire.commander().map_err(ClientError::Resources)?;
         let shared = Arc::new(Shared::default());
@@ -151,7 +155,7 @@ impl Sender {
             .spawn(move || driver.run())
             .map_err(ClientError::Resources)?;
         let (session, key_last) = (SessionId(0), AtomicU64::new(0));
-        let mut sender = Sender { session, commander, shared, key_last, sealing, thread: Some(thread) };
+        let mut sender = Sender { session, commander, shared, key_last, sealing, enabling, thread: Some(thread) };
         sender.session = sender.shared.wait_opened(options.deadline, deadline_seconds)?;
         Ok(sender)
     }
@@ -170,25 +174,26 @@ impl Sender {
     ) -> Result<Receipt, SendError> {
         let name = path.display().to_string();
         let source = FileSource::open(path).map_err(|error| SendError::Source { name, error })?;
-        self.send(Arc::new(source), &file_hint(path), receivers, on_progress)
+        self.send_described(Arc::new(source), &Description::named(&file_hint(path)), receivers, on_progress)
     }
 
     /// Sends bytes under a file name and waits until they are accepted.
     pub fn send_bytes(&self, bytes: Vec<u8>, name: &str, receivers: &[String]) -> Result<Receipt, SendError> {
-        self.send(Arc::new(MemorySource(Arc::new(bytes))), name, receivers, |_, _| {})
+        self.send_described(Arc::new(MemorySource(Arc::new(bytes))), &Description::named(name), receivers, |_, _| {})
     }
 
-    /// Sends once more if a receiver got another key since this sender asked: what was refused never arrives.
-    fn send(
+    /// Sends an image with its path, time, type or labels, and waits until it is accepted. See `keeps_details`.
+    pub fn send_described(
         &self,
         source: Arc<dyn ImageSource>,
-        name: &str,
+        description: &Description,
         receivers: &[String],
         mut on_progress: impl FnMut(u64, u64),
     ) -> Result<Receipt, SendError> {
-        match self.submit(source.clone(), name, receivers)?.wait_with(&mut on_progress) {
+        match self.submit_described(source.clone(), description, receivers)?.wait_with(&mut on_progress) {
+            // A receiver got another key since this sender asked. What was refused never arrives.
             Err(SendError::Refused { refusal: Refusal::WrongSeal, .. }) => {
-                self.submit(source, name, receivers)?.wait_with(on_progress)
+                self.submit_described(source, description, receivers)?.wait_with(on_progress)
             }
             outcome => outcome,
         }
@@ -203,11 +208,21 @@ impl Sender {
         name: &str,
         receivers: &[String],
     ) -> Result<PendingImage, SendError> {
+        self.submit_described(source, &Description::named(name), receivers)
+    }
+
+    /// As `submit`, with details. Sealing hides them, too.
+    pub fn submit_described(
+        &self,
+        source: Arc<dyn ImageSource>,
+        description: &Description,
+        receivers: &[String],
+    ) -> Result<PendingImage, SendError> {
         self.check_length(source.length())?;
         if std::mem::take(&mut self.shared.lock().was_wrong_seal) {
             self.sealing.forget();
         }
-        self.hand_over(self.sealing.prepare(source, name, receivers)?, receivers)
+        self.hand_over(self.sealing.prepare(source, description, receivers)?, receivers)
     }
 
     /// As `submit`, for a source whose fingerprint is known, so that it is read only once. The bytes are sent as they are: for receivers
@@ -219,8 +234,36 @@ impl Sender {
         name: &str,
         receivers: &[String],
     ) -> Result<PendingImage, SendError> {
-        let (name, seals) = (name.to_owned(), self.sealing.number_for(&*source, receivers)?);
-        self.hand_over(Outgoing { source, fingerprint, chunks: None, name, seals, repeat: None }, receivers)
+        self.submit_known_described(source, fingerprint, &Description::named(name), receivers)
+    }
+
+    /// As `submit_known`, with details. Nodes can read them, also if the program has sealed the bytes.
+    pub fn submit_known_described(
+        &self,
+        source: Arc<dyn ImageSource>,
+        fingerprint: Fingerprint,
+        description: &Description,
+        receivers: &[String],
+    ) -> Result<PendingImage, SendError> {
+        let (description, seals) = (description.clone(), self.sealing.number_for(&*source, receivers)?);
+        self.hand_over(Outgoing { source, fingerprint, chunks: None, description, seals, repeat: None }, receivers)
+    }
+
+    /// Whether an image for these receivers can have details. Unless it is sealed, all nodes must run a version that keeps them;
+    /// until then such an image is refused with `Refusal::VersionUnsupported`. It waits for a cluster that is just enabling that.
+    pub fn keeps_details(&self, receivers: &[String]) -> Result<bool, SendError> {
+        Ok(self.has_enabled(Version::DETAILS)? || !self.sealing.seals_of(receivers)?.is_empty())
+    }
+
+    fn has_enabled(&self, version: Version) -> Result<bool, SendError> {
+        if self.shared.lock().enabled >= version {
+            return Ok(true);
+        }
+        let enabled = self.enabling.ask()?;
+        // The session learns it before any thread submits an image that needs it.
+        self.commander.send(Command::Enabled(enabled));
+        self.shared.change(|state| state.enabled = state.enabled.max(enabled));
+        Ok(enabled >= version)
     }
 
     /// A function that tells whether bytes have moved on a slow line since it was last called. There, a whole chunk may take minutes,
@@ -248,12 +291,15 @@ impl Sender {
     }
 
     fn hand_over(&self, image: Outgoing, receivers: &[String]) -> Result<PendingImage, SendError> {
-        let Outgoing { source, fingerprint, chunks, name, seals, repeat } = image;
+        let Outgoing { source, fingerprint, chunks, description, seals, repeat } = image;
+        self.has_enabled(description.details().needs())?; // If not, the session refuses the image.
         self.shared.take_room()?;
         let key = Key(self.key_last.fetch_add(1, Ordering::Relaxed) + 1);
         let slot = Arc::new(Slot { state: Mutex::default(), changed: Condvar::new() });
-        let job = ImageJob { key, receivers: receivers.to_vec(), fingerprint, name: name.clone(), seals };
-        let image = Image { source, chunks, name, fingerprint, begun: Instant::now(), slot: slot.clone(), repeat };
+        let job =
+            ImageJob { key, receivers: receivers.to_vec(), fingerprint, name: description.name().to_owned(), seals };
+        let image =
+            Image { source, chunks, description, fingerprint, begun: Instant::now(), slot: slot.clone(), repeat };
         if !self.commander.send(Command::Submit(job, image)) {
             return Err(self.shared.end_error().into());
         }
@@ -274,6 +320,7 @@ impl Drop for Sender {
 #[derive(Debug)]
 enum Command {
     Submit(ImageJob, Image),
+    Enabled(Version),
     Stop,
 }
 
@@ -281,7 +328,7 @@ enum Command {
 struct Image {
     source: Arc<dyn ImageSource>,
     chunks: Option<Vec<u32>>, // CRC-32 of each, from the first reading
-    name: String,
+    description: Description,
     fingerprint: Fingerprint,
     begun: Instant, // when it was handed over, later when it was begun
     slot: Arc<Slot>,
@@ -297,12 +344,12 @@ impl Image {
         buffer: &'a mut Vec<u8>,
     ) -> Result<(&'a [u8], u32), SendError> {
         let bytes = bytes_of(&*self.source, offset, length as usize, buffer)
-            .map_err(|error| SendError::source(&self.name, error))?;
+            .map_err(|error| SendError::source(self.description.shown(), error))?;
         let known = self.chunks.as_ref().map(|chunks| chunks[(offset / CHUNK_BYTES_MAX as u64) as usize]);
         // Bytes that are lent from memory cannot have changed.
         let crc32 = known.filter(|_| self.source.in_memory().is_some()).unwrap_or_else(|| crc32(bytes));
         if known.is_some_and(|known| known != crc32) {
-            return Err(SendError::SourceChanged { name: self.name.clone() });
+            return Err(SendError::SourceChanged { name: self.description.shown().to_owned() });
         }
         Ok((bytes, crc32))
     }
@@ -310,7 +357,7 @@ impl Image {
 
 impl std::fmt::Debug for Image {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Image").field("name", &self.name).field("fingerprint", &self.fingerprint).finish()
+        f.debug_struct("Image").field("description", &self.description).field("fingerprint", &self.fingerprint).finish()
     }
 }
 
@@ -371,6 +418,7 @@ struct SharedState {
     under_way: usize, // <= SHELL_IMAGES_MAX
     troubles: Troubles,
     image_bytes_max: u64, // since it was opened
+    enabled: Version,
     failure: Option<SessionFailure>,
     ended: bool,
     was_wrong_seal: bool, // an image was refused for that
@@ -484,9 +532,11 @@ impl Driver {
             }
             Told::Link(input) => self.step(SenderInput::Link(input)),
             Told::Command(Command::Submit(job, image)) => {
+                let details = image.description.details().clone();
                 self.running.insert(job.key, image);
-                self.step(SenderInput::Submit(job));
+                self.step(SenderInput::SubmitWith(job, details));
             }
+            Told::Command(Command::Enabled(version)) => self.step(SenderInput::Enabled(version)),
             Told::Command(Command::Stop) => {
                 if let Some((link, request)) = self.session.end() {
                     self.wire.send(link, &request, &[]);
@@ -560,8 +610,8 @@ impl Driver {
             }
             SenderEvent::SessionOpened { session } => {
                 tracing::debug!(%session, "session opened");
-                let image_bytes_max = self.session.image_bytes_max();
-                self.shared.change(|state| (state.opened, state.image_bytes_max) = (Some(session), image_bytes_max));
+                let told = (Some(session), self.session.image_bytes_max(), self.session.enabled());
+                self.shared.change(|state| (state.opened, state.image_bytes_max, state.enabled) = told);
             }
             SenderEvent::Progress { key, durable_end } => {
                 if let Some(image) = self.running.get(&key) {

@@ -185,7 +185,7 @@ impl Store {
         // The file that was there loses its name, and stays readable.
         let file = self.directory.create(PARTIAL).map_err(failed)?;
         let mut picture = Summing { file, sums: Sums::new(), length: 0 };
-        match seal::open(keys, BufReader::new(&*sealed), &mut picture) {
+        match seal::open_with(keys, BufReader::new(&*sealed), &mut picture) {
             Err(OpenError::Io(error)) => Err(failed(error)),
             opened => Ok(Some(opened.map(|name| (name, picture)))),
         }
@@ -261,7 +261,7 @@ impl ImageSink for Store {
 }
 
 /// The name and the file of a picture, or why it stays sealed.
-type Opened = Result<(Option<String>, Summing), OpenError>;
+type Opened = Result<(Option<seal::Inside>, Summing), OpenError>;
 
 /// A file that is written, and its checksum.
 struct Summing {

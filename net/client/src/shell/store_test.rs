@@ -30,6 +30,7 @@ fn head(seq: u64, name: &str, bytes: &[u8]) -> ImageHead {
         fingerprint: Fingerprint { length: bytes.len() as u64, checksum: crc64(bytes) },
         sender: "sender".to_owned(),
         name: name.to_owned(),
+        details: Default::default(),
         index: LogIndex(1),
         is_damaged: false,
         receivers: Vec::new(),

@@ -19,6 +19,7 @@ use proto::ids::{
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxStatus};
 use proto::limits::{CHUNK_BYTES_MAX, UPLOAD_CREDIT_BYTES};
 use proto::ring::{Member, Ring};
+use proto::versions::Version;
 
 pub const CLUSTER: ClusterId = ClusterId(0xfa4e);
 
@@ -432,6 +433,7 @@ impl Connection {
                     guide,
                     image_bytes_max: 64 << 20,
                     credit: self.credit,
+                    enabled: Version::OWN,
                 });
             }
         };
@@ -719,7 +721,18 @@ fn push(
     let seq = InboxSeq(images.len() as u64 + 1);
     let (sender, name) = (sender.to_owned(), name.to_owned());
     images.push((
-        ImageHead { inbox, seq, image, fingerprint, sender, name, index, is_damaged: false, receivers: Vec::new() },
+        ImageHead {
+            inbox,
+            seq,
+            image,
+            fingerprint,
+            sender,
+            name,
+            details: Default::default(),
+            index,
+            is_damaged: false,
+            receivers: Vec::new(),
+        },
         bytes,
     ));
 }

@@ -10,12 +10,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Address, Fingerprint, Holder, ImageId, RequestId, Sequence, SessionId};
 use proto::peer::{Intent, LeaderAnswer};
 use proto::record::{Ready, RecordBody};
 
-use crate::group::state::{Standing, State, content_of};
+use crate::group::state::{Standing, State, content_of, earlier_content_of};
 use crate::seam::limits::{INTENT_GONE_US, INTENTS_AN_IMAGE, UNDECIDED_MAX, WITHDRAW_AFTER_US};
 use crate::seam::mutant::Mutant;
 
@@ -227,7 +228,11 @@ impl Open {
             holders.truncate(state.copies_needed()); // The others free theirs.
             match state.inboxes_for(image.session, receivers, fingerprint.length, seals) {
                 Ok(receivers) => {
-                    let (description, origin) = (description.clone(), origin.clone());
+                    // Only an image from another cluster gets here with details that this one cannot keep yet.
+                    let is_kept = description.details().needs() <= state.enabled();
+                    let description =
+                        if is_kept { description.clone() } else { Description::named(description.name()) };
+                    let origin = origin.clone();
                     let ready = Ready { image, low_water, fingerprint, description, receivers, holders, origin };
                     Some(RecordBody::Ready(ready))
                 }
@@ -242,9 +247,16 @@ impl Open {
 pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) -> Option<LeaderAnswer> {
     let Intent { image, low_water, fingerprint, ref description, ref receivers, ref origin, .. } = *intent;
     // Who only wants it refused does not name them.
-    let names = receivers.iter().map(String::as_str);
-    let content = (!receivers.is_empty()).then(|| content_of(description, names, origin.as_ref()));
-    match state.standing(image, low_water, fingerprint, content) {
+    let names = || receivers.iter().map(String::as_str);
+    let content = (!receivers.is_empty()).then(|| content_of(description, names(), origin.as_ref()));
+    let mut standing = state.standing(image, low_water, fingerprint, content);
+    if standing == Standing::Refused(Refusal::DifferentBytes)
+        && origin.is_none()
+        && let Some(earlier) = earlier_content_of(description, names())
+    {
+        standing = state.standing(image, low_water, fingerprint, Some(earlier));
+    }
+    match standing {
         Standing::Open => None,
         Standing::Ready { index, holders } => {
             let full = state.full_for(image.session, receivers);
@@ -273,7 +285,7 @@ fn text_of(refusal: Refusal, image: ImageId) -> String {
         Refusal::OutOfWindow => format!("image {image} is too far ahead of its session's oldest unfinished image"),
         Refusal::DifferentBytes => {
             format!(
-                "another image was accepted as {image}: bytes, file name or receivers differ; use a new image id or key"
+                "another image was accepted as {image}: bytes, file name, path, labels or receivers differ; use a new image id or key"
             )
         }
         Refusal::UnknownReceiver => {

@@ -91,8 +91,22 @@ impl Gate {
         Some(self.own.runs).filter(is_newer).map(|own| own.min(lowest(state, floor))).filter(is_newer)
     }
 
+    /// Why a request cannot be passed on or judged now.
+    pub fn refusal_of(&self, state: &State, request: &LeaderRequest, now: Now) -> Option<(Refusal, String)> {
+        let (refusal, text) = self.refusal(state, request.needs(), now)?;
+        let LeaderRequest::Intent(intent) = request else { return Some((refusal, text)) };
+        // An image from another cluster must not wait for an upgrade: it arrives without its details. Any other one hears "not
+        // yet", since this node may lag, and only a record refuses an image for good.
+        (intent.origin.is_none() || refusal == Refusal::Busy).then_some((Refusal::Busy, text))
+    }
+
+    /// Whether this node's version is not enabled, and no member is known to prevent that.
+    pub fn is_enabling(&self, state: &State, now: Now) -> bool {
+        self.refusal(state, self.own.runs, now).is_some_and(|(refusal, _)| refusal == Refusal::Busy)
+    }
+
     /// Why a request that needs this version is refused; `None` if the version is enabled.
-    pub fn refusal(&self, state: &State, needs: Version, now: Now) -> Option<(Refusal, String)> {
+    fn refusal(&self, state: &State, needs: Version, now: Now) -> Option<(Refusal, String)> {
         if needs <= state.enabled() {
             return None;
         }

@@ -26,7 +26,8 @@
 
 use proto::ids::{ClusterId, LogIndex, Term};
 use proto::limits::{
-    FILE_NAME_BYTES_MAX, HOLDERS_MAX, NAME_BYTES_MAX, RAFT_MESSAGE_BYTES_MAX, RECEIVERS_MAX, SECTOR_BYTES,
+    DETAILS_BYTES_MAX, FILE_NAME_BYTES_MAX, HOLDERS_MAX, NAME_BYTES_MAX, RAFT_MESSAGE_BYTES_MAX, RECEIVERS_MAX,
+    SECTOR_BYTES,
 };
 use proto::snapshot::PIECE_ITEMS_MAX;
 
@@ -37,8 +38,9 @@ use crate::seam::limits::POSITION_MAX;
 pub const HEADER_BYTES: usize = SECTOR_BYTES;
 /// Largest payload of one piece.
 pub const PAYLOAD_BYTES_MAX: usize = 4 << 20;
-/// Bytes of an image with the most receivers and holders and the longest names.
-const ITEM_BYTES_MAX: usize = RECEIVERS_MAX * 8 + HOLDERS_MAX * 16 + NAME_BYTES_MAX + FILE_NAME_BYTES_MAX + 256;
+/// Bytes of an image with the most receivers and holders and the longest description.
+const ITEM_BYTES_MAX: usize =
+    RECEIVERS_MAX * 8 + HOLDERS_MAX * 16 + NAME_BYTES_MAX + FILE_NAME_BYTES_MAX + DETAILS_BYTES_MAX + 256;
 const _: () = assert!(PIECE_ITEMS_MAX * ITEM_BYTES_MAX < PAYLOAD_BYTES_MAX);
 const _: () = assert!(RAFT_MESSAGE_BYTES_MAX < PAYLOAD_BYTES_MAX, "a piece with the most members");
 

@@ -94,6 +94,7 @@ impl State {
             fingerprint: entry.fingerprint,
             sender: entry.sender.to_string(),
             name: entry.description.name().to_owned(),
+            details: entry.description.details().clone(),
             accepted_ms: u64::from(self.readies[&entry.index].accepted_s) * 1000,
             is_damaged: entry.holders.is_empty(),
         };

@@ -36,9 +36,25 @@ pub enum Standing {
     Refused(Refusal),
 }
 
-/// Checksum of what an image id stands for beside its bytes: the file name and the receivers. If it came over a link, also who
-/// sent it there, as which image: a cluster restored from an old copy uses its ids again.
+/// Checksum of what an image id stands for beside its bytes: the file name, the receivers, and the details that identify it. If
+/// it came over a link, also who sent it there, as which image: a cluster restored from an old copy uses its ids again.
 pub fn content_of<'a>(
+    description: &'a Description,
+    receivers: impl Iterator<Item = &'a str>,
+    origin: Option<&Origin>,
+) -> u64 {
+    content_with(!description.details().is_empty(), description, receivers, origin)
+}
+
+/// The other checksum that a first attempt of this image may have left: one without details if it has only such as senders add by
+/// themselves, and one with details that identify nothing if it has none.
+pub fn earlier_content_of<'a>(description: &'a Description, receivers: impl Iterator<Item = &'a str>) -> Option<u64> {
+    let details = description.details();
+    details.may_be_implied().then(|| content_with(details.is_empty(), description, receivers, None))
+}
+
+fn content_with<'a>(
+    has_details: bool,
     description: &'a Description,
     receivers: impl Iterator<Item = &'a str>,
     origin: Option<&Origin>,
@@ -53,6 +69,11 @@ pub fn content_of<'a>(
     for text in [description.name()].into_iter().chain(receivers) {
         ended.extend_from_slice(text.as_bytes());
         ended.push(0);
+    }
+    // The origin identifies an image, which keeps or loses its details depending on when it arrives.
+    if has_details && origin.is_none() {
+        ended.push(b'/'); // No receiver begins with it.
+        description.details().identify(&mut ended);
     }
     crc64(&ended)
 }

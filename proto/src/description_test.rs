@@ -1,0 +1,52 @@
+//! The rules of each field, and that they hold for what is decoded.
+
+use super::{Description, Details, DetailsError, Fields};
+use crate::samples;
+
+fn none() -> Details {
+    Details::default()
+}
+
+#[test]
+fn path_is_relative_and_stays_below_its_folder() {
+    let longest = vec!["x".repeat(204); 5].join("/");
+    for path in ["a", "DCIM/100CANON/IMG_0001.JPG", "a\\..\\b", ".hidden/...", "写真/a\nb", &longest] {
+        assert_eq!(none().with_path(path).unwrap().path(), Some(path));
+    }
+    for path in ["", "/etc/passwd", "a/", "a//b", "./a", "a/../b", "..", "a\0b", &"x".repeat(256)] {
+        assert!(matches!(none().with_path(path), Err(DetailsError::PathPart(_))), "{path:?}");
+    }
+    assert_eq!(none().with_path(&format!("{longest}x")), Err(DetailsError::PathLength(1025)));
+}
+
+#[test]
+fn name_is_the_end_of_the_path() {
+    let details = none().with_path("a/b.jpg").unwrap();
+    assert_eq!(Description::new("", details.clone()), Description::new("b.jpg", details.clone()));
+    assert_eq!(Description::new("c.jpg", details.clone()), Err(DetailsError::Name("c.jpg".into())));
+    assert_eq!(Description::new("c.jpg", none()), Ok(Description::named("c.jpg")));
+    assert_eq!(details.clone().renamed("c").path(), Some("a/c"));
+    for name in ["", "..", "c/d"] {
+        assert_eq!(details.clone().renamed(name), none(), "{name:?}");
+    }
+}
+
+#[test]
+fn fields_of_a_sealed_image_give_the_same_details() {
+    for details in samples::details() {
+        let later = [("colour".to_owned(), "red".to_owned())];
+        assert_eq!(Details::from_fields(&[&details.to_fields()[..], &later].concat()), Ok(details));
+    }
+    assert!(Details::from_fields(&[("path".to_owned(), "../a".to_owned())]).is_err());
+}
+
+#[test]
+fn decoded_fields_are_checked() {
+    let with = |change: fn(&mut Fields)| {
+        let mut fields = Fields::default();
+        change(&mut fields);
+        Details::checked(fields)
+    };
+    assert_eq!(with(|_| {}), Ok(none()));
+    assert!(with(|fields| fields.path = Some("../a".into())).is_err());
+}
