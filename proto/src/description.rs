@@ -3,6 +3,7 @@
 //! A new field is added to `Fields` and to `Details` in `schema/ids.fbs`. Nothing else in the engine names the fields.
 
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use wire_derive::Wire;
 
@@ -83,6 +84,7 @@ pub struct Details(pub(crate) Option<Arc<Fields>>); // never with empty fields
 #[wire(table = ids::Details)]
 pub(crate) struct Fields {
     path: Option<String>,
+    modified_ns: Option<i64>,
 }
 
 /// Why details are refused.
@@ -101,6 +103,9 @@ pub enum DetailsError {
     /// The file name is not the last part of the path.
     #[error("the path does not end with the file name {0:?}: leave out the name, or make them agree")]
     Name(String),
+    /// The time is out of range, or no number.
+    #[error("the modification time must be in the years 1678 to 2261")]
+    Time,
 }
 
 impl Details {
@@ -124,6 +129,33 @@ impl Details {
             Some(part) => Err(DetailsError::PathPart(part.to_owned())),
             None => Ok(self.change(|fields| fields.path = Some(path.to_owned()))),
         }
+    }
+
+    /// When the file was last modified, in nanoseconds since 1970.
+    pub fn modified_ns(&self) -> Option<i64> {
+        self.0.as_ref()?.modified_ns
+    }
+
+    /// The same, as a time.
+    pub fn modified(&self) -> Option<SystemTime> {
+        let ns = self.modified_ns()?;
+        let distance = Duration::from_nanos(ns.unsigned_abs());
+        Some(if ns < 0 { SystemTime::UNIX_EPOCH - distance } else { SystemTime::UNIX_EPOCH + distance })
+    }
+
+    /// With this modification time, in nanoseconds since 1970.
+    #[must_use]
+    pub fn with_modified_ns(self, ns: i64) -> Details {
+        self.change(|fields| fields.modified_ns = Some(ns))
+    }
+
+    /// With this modification time.
+    pub fn with_modified(self, time: SystemTime) -> Result<Details, DetailsError> {
+        let ns = match time.duration_since(SystemTime::UNIX_EPOCH) {
+            Ok(after) => i64::try_from(after.as_nanos()),
+            Err(before) => i64::try_from(before.duration().as_nanos()).map(|ns| -ns),
+        };
+        Ok(self.with_modified_ns(ns.map_err(|_| DetailsError::Time)?))
     }
 
     /// For the same image under another file name. A path that cannot end with that name is left out.
@@ -151,6 +183,7 @@ impl Details {
     pub fn to_fields(&self) -> Vec<(String, String)> {
         let mut fields = Vec::new();
         fields.extend(self.path().map(|path| ("path".to_owned(), path.to_owned())));
+        fields.extend(self.modified_ns().map(|ns| ("modified_ns".to_owned(), ns.to_string())));
         fields
     }
 
@@ -158,6 +191,7 @@ impl Details {
     pub fn from_fields(fields: &[(String, String)]) -> Result<Details, DetailsError> {
         fields.iter().try_fold(Details::default(), |details, (key, text)| match key.as_str() {
             "path" => details.with_path(text),
+            "modified_ns" => Ok(details.with_modified_ns(text.parse().map_err(|_| DetailsError::Time)?)),
             _ => Ok(details),
         })
     }
@@ -167,6 +201,9 @@ impl Details {
         let mut details = Details::default();
         if let Some(path) = fields.path {
             details = details.with_path(&path)?;
+        }
+        if let Some(ns) = fields.modified_ns {
+            details = details.with_modified_ns(ns);
         }
         Ok(details)
     }

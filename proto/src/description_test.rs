@@ -32,6 +32,16 @@ fn name_is_the_end_of_the_path() {
 }
 
 #[test]
+fn time_keeps_its_nanoseconds_on_both_sides_of_1970() {
+    for ns in [0, 1, -1, 1_798_000_000_123_456_789, i64::MAX, -i64::MAX] {
+        let details = none().with_modified_ns(ns);
+        assert_eq!(none().with_modified(details.modified().unwrap()).unwrap().modified_ns(), Some(ns));
+    }
+    let late = none().with_modified_ns(i64::MAX).modified().unwrap() + std::time::Duration::from_nanos(1);
+    assert_eq!(none().with_modified(late), Err(DetailsError::Time));
+}
+
+#[test]
 fn fields_of_a_sealed_image_give_the_same_details() {
     for details in samples::details() {
         let later = [("colour".to_owned(), "red".to_owned())];

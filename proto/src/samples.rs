@@ -174,7 +174,7 @@ fn names(names: &[&str]) -> Vec<String> {
 /// Details of an image named `a.png`, one for each field.
 pub fn details() -> Vec<Details> {
     let none = Details::default;
-    let all = [none().with_path("DCIM/写真/a.png")];
+    let all = [none().with_path("DCIM/写真/a.png"), Ok(none().with_modified_ns(0))];
     all.into_iter().map(|details| details.expect("a valid sample")).collect()
 }
 

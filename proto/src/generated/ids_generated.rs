@@ -821,6 +821,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Details<'a> {
 
 impl<'a> Details<'a> {
   pub const VT_PATH: ::flatbuffers::VOffsetT = 4;
+  pub const VT_MODIFIED_NS: ::flatbuffers::VOffsetT = 6;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -832,6 +833,7 @@ impl<'a> Details<'a> {
     args: &'args DetailsArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Details<'bldr>> {
     let mut builder = DetailsBuilder::new(_fbb);
+    if let Some(x) = args.modified_ns { builder.add_modified_ns(x); }
     if let Some(x) = args.path { builder.add_path(x); }
     builder.finish()
   }
@@ -844,6 +846,13 @@ impl<'a> Details<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Details::VT_PATH, None)}
   }
+  #[inline]
+  pub fn modified_ns(&self) -> Option<i64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(Details::VT_MODIFIED_NS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Details<'_> {
@@ -853,18 +862,21 @@ impl ::flatbuffers::Verifiable for Details<'_> {
   ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
     v.visit_table(pos)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("path", Self::VT_PATH, false)?
+     .visit_field::<i64>("modified_ns", Self::VT_MODIFIED_NS, false)?
      .finish();
     Ok(())
   }
 }
 pub struct DetailsArgs<'a> {
     pub path: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub modified_ns: Option<i64>,
 }
 impl<'a> Default for DetailsArgs<'a> {
   #[inline]
   fn default() -> Self {
     DetailsArgs {
       path: None,
+      modified_ns: None,
     }
   }
 }
@@ -877,6 +889,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DetailsBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_path(&mut self, path: ::flatbuffers::WIPOffset<&'b  str>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Details::VT_PATH, path);
+  }
+  #[inline]
+  pub fn add_modified_ns(&mut self, modified_ns: i64) {
+    self.fbb_.push_slot_always::<i64>(Details::VT_MODIFIED_NS, modified_ns);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DetailsBuilder<'a, 'b, A> {
@@ -897,6 +913,7 @@ impl ::core::fmt::Debug for Details<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Details");
       ds.field("path", &self.path());
+      ds.field("modified_ns", &self.modified_ns());
       ds.finish()
   }
 }
