@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use wire_derive::Wire;
 
-use crate::limits::{FILE_NAME_BYTES_MAX, PATH_BYTES_MAX};
+use crate::limits::{CONTENT_TYPE_BYTES_MAX, FILE_NAME_BYTES_MAX, PATH_BYTES_MAX};
 use crate::name::check_file_name;
 
 /// The file name of an image and its details. Cloning it allocates nothing.
@@ -85,6 +85,7 @@ pub struct Details(pub(crate) Option<Arc<Fields>>); // never with empty fields
 pub(crate) struct Fields {
     path: Option<String>,
     modified_ns: Option<i64>,
+    content_type: Option<String>,
 }
 
 /// Why details are refused.
@@ -106,6 +107,9 @@ pub enum DetailsError {
     /// The time is out of range, or no number.
     #[error("the modification time must be in the years 1678 to 2261")]
     Time,
+    /// The text is no content type.
+    #[error("a content type is like image/jpeg, with at most {CONTENT_TYPE_BYTES_MAX} printable ASCII characters")]
+    ContentType,
 }
 
 impl Details {
@@ -158,6 +162,23 @@ impl Details {
         Ok(self.with_modified_ns(ns.map_err(|_| DetailsError::Time)?))
     }
 
+    /// What the sender says that the bytes are. Nothing has compared it with them.
+    pub fn content_type(&self) -> Option<&str> {
+        self.0.as_ref()?.content_type.as_deref()
+    }
+
+    /// With this content type: `type/subtype`, perhaps followed by parameters.
+    pub fn with_content_type(self, text: &str) -> Result<Details, DetailsError> {
+        let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte);
+        let is_word = |word: &str| !word.is_empty() && word.bytes().all(is_letter);
+        let words = text.split(';').next().and_then(|essence| essence.trim_end().split_once('/'));
+        let is_printable = text.len() <= CONTENT_TYPE_BYTES_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+        if !is_printable || !words.is_some_and(|(kind, subtype)| is_word(kind) && is_word(subtype)) {
+            return Err(DetailsError::ContentType);
+        }
+        Ok(self.change(|fields| fields.content_type = Some(text.to_owned())))
+    }
+
     /// For the same image under another file name. A path that cannot end with that name is left out.
     #[must_use]
     pub fn renamed(self, name: &str) -> Details {
@@ -184,6 +205,7 @@ impl Details {
         let mut fields = Vec::new();
         fields.extend(self.path().map(|path| ("path".to_owned(), path.to_owned())));
         fields.extend(self.modified_ns().map(|ns| ("modified_ns".to_owned(), ns.to_string())));
+        fields.extend(self.content_type().map(|text| ("content_type".to_owned(), text.to_owned())));
         fields
     }
 
@@ -192,6 +214,7 @@ impl Details {
         fields.iter().try_fold(Details::default(), |details, (key, text)| match key.as_str() {
             "path" => details.with_path(text),
             "modified_ns" => Ok(details.with_modified_ns(text.parse().map_err(|_| DetailsError::Time)?)),
+            "content_type" => details.with_content_type(text),
             _ => Ok(details),
         })
     }
@@ -204,6 +227,9 @@ impl Details {
         }
         if let Some(ns) = fields.modified_ns {
             details = details.with_modified_ns(ns);
+        }
+        if let Some(text) = fields.content_type {
+            details = details.with_content_type(&text)?;
         }
         Ok(details)
     }

@@ -42,6 +42,17 @@ fn time_keeps_its_nanoseconds_on_both_sides_of_1970() {
 }
 
 #[test]
+fn content_type_fits_into_a_header() {
+    for text in ["image/jpeg", "image/svg+xml", "text/plain ; charset=\"utf-8\""] {
+        assert_eq!(none().with_content_type(text).unwrap().content_type(), Some(text));
+    }
+    for text in ["", "jpeg", "image/", "/jpeg", "a/b/c", "a/b, c/d", "a/b; x\r\ny: z", "a/ä", &format!("a/{:254}", "b")]
+    {
+        assert_eq!(none().with_content_type(text), Err(DetailsError::ContentType), "{text:?}");
+    }
+}
+
+#[test]
 fn fields_of_a_sealed_image_give_the_same_details() {
     for details in samples::details() {
         let later = [("colour".to_owned(), "red".to_owned())];
@@ -59,4 +70,5 @@ fn decoded_fields_are_checked() {
     };
     assert_eq!(with(|_| {}), Ok(none()));
     assert!(with(|fields| fields.path = Some("../a".into())).is_err());
+    assert!(with(|fields| fields.content_type = Some("a\nb".into())).is_err());
 }

@@ -45,8 +45,10 @@ pub const OUTBOX_IMAGES_MAX: u64 = 65_536;
 pub const FILE_NAME_BYTES_MAX: usize = 255;
 /// Bytes of the path of an image.
 pub const PATH_BYTES_MAX: usize = 1024;
+/// Bytes of its content type.
+pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
 /// Bytes of all details of an image when they are encoded.
-pub const DETAILS_BYTES_MAX: usize = PATH_BYTES_MAX + 96;
+pub const DETAILS_BYTES_MAX: usize = PATH_BYTES_MAX + CONTENT_TYPE_BYTES_MAX + 96;
 /// Bytes of the public key with which images for a receiver are sealed.
 pub const SEAL_BYTES_MAX: usize = 128;
 /// Bytes of an address, "host:port".

@@ -174,7 +174,11 @@ fn names(names: &[&str]) -> Vec<String> {
 /// Details of an image named `a.png`, one for each field.
 pub fn details() -> Vec<Details> {
     let none = Details::default;
-    let all = [none().with_path("DCIM/写真/a.png"), Ok(none().with_modified_ns(0))];
+    let all = [
+        none().with_path("DCIM/写真/a.png"),
+        Ok(none().with_modified_ns(0)),
+        none().with_modified_ns(-1_500_000_001).with_content_type("image/png"),
+    ];
     all.into_iter().map(|details| details.expect("a valid sample")).collect()
 }
 

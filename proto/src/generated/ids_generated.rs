@@ -822,6 +822,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Details<'a> {
 impl<'a> Details<'a> {
   pub const VT_PATH: ::flatbuffers::VOffsetT = 4;
   pub const VT_MODIFIED_NS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_CONTENT_TYPE: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -834,6 +835,7 @@ impl<'a> Details<'a> {
   ) -> ::flatbuffers::WIPOffset<Details<'bldr>> {
     let mut builder = DetailsBuilder::new(_fbb);
     if let Some(x) = args.modified_ns { builder.add_modified_ns(x); }
+    if let Some(x) = args.content_type { builder.add_content_type(x); }
     if let Some(x) = args.path { builder.add_path(x); }
     builder.finish()
   }
@@ -853,6 +855,13 @@ impl<'a> Details<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<i64>(Details::VT_MODIFIED_NS, None)}
   }
+  #[inline]
+  pub fn content_type(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Details::VT_CONTENT_TYPE, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Details<'_> {
@@ -863,6 +872,7 @@ impl ::flatbuffers::Verifiable for Details<'_> {
     v.visit_table(pos)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("path", Self::VT_PATH, false)?
      .visit_field::<i64>("modified_ns", Self::VT_MODIFIED_NS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("content_type", Self::VT_CONTENT_TYPE, false)?
      .finish();
     Ok(())
   }
@@ -870,6 +880,7 @@ impl ::flatbuffers::Verifiable for Details<'_> {
 pub struct DetailsArgs<'a> {
     pub path: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub modified_ns: Option<i64>,
+    pub content_type: Option<::flatbuffers::WIPOffset<&'a str>>,
 }
 impl<'a> Default for DetailsArgs<'a> {
   #[inline]
@@ -877,6 +888,7 @@ impl<'a> Default for DetailsArgs<'a> {
     DetailsArgs {
       path: None,
       modified_ns: None,
+      content_type: None,
     }
   }
 }
@@ -893,6 +905,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DetailsBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_modified_ns(&mut self, modified_ns: i64) {
     self.fbb_.push_slot_always::<i64>(Details::VT_MODIFIED_NS, modified_ns);
+  }
+  #[inline]
+  pub fn add_content_type(&mut self, content_type: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Details::VT_CONTENT_TYPE, content_type);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DetailsBuilder<'a, 'b, A> {
@@ -914,6 +930,7 @@ impl ::core::fmt::Debug for Details<'_> {
     let mut ds = f.debug_struct("Details");
       ds.field("path", &self.path());
       ds.field("modified_ns", &self.modified_ns());
+      ds.field("content_type", &self.content_type());
       ds.finish()
   }
 }
