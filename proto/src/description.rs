@@ -7,8 +7,10 @@ use std::time::{Duration, SystemTime};
 
 use wire_derive::Wire;
 
-use crate::limits::{CONTENT_TYPE_BYTES_MAX, FILE_NAME_BYTES_MAX, PATH_BYTES_MAX};
-use crate::name::check_file_name;
+use crate::limits::{
+    CONTENT_TYPE_BYTES_MAX, FILE_NAME_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX,
+};
+use crate::name::{check_file_name, check_name};
 
 /// The file name of an image and its details. Cloning it allocates nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +76,7 @@ impl Default for Description {
 /// ```
 /// # use proto::description::{Description, Details, DetailsError};
 /// let details = Details::default().with_path("DCIM/100CANON/IMG_0001.JPG")?;
+/// let details = details.with_label("line", "3")?;
 /// assert_eq!(Description::new("", details)?.name(), "IMG_0001.JPG");
 /// # Ok::<(), DetailsError>(())
 /// ```
@@ -86,6 +89,8 @@ pub(crate) struct Fields {
     path: Option<String>,
     modified_ns: Option<i64>,
     content_type: Option<String>,
+    #[wire(with = sparse)]
+    labels: Vec<String>, // "key=value", ascending by key
 }
 
 /// Why details are refused.
@@ -110,6 +115,18 @@ pub enum DetailsError {
     /// The text is no content type.
     #[error("a content type is like image/jpeg, with at most {CONTENT_TYPE_BYTES_MAX} printable ASCII characters")]
     ContentType,
+    /// This label breaks the rules.
+    #[error(
+        "the label {0:?} is not KEY=VALUE: a key has 1 to {NAME_BYTES_MAX} ASCII letters, digits, '.', '_' and '-', and a \
+         value is any text without NUL"
+    )]
+    Label(String),
+    /// Two labels have this key.
+    #[error("the label {0:?} is given twice: a key has one value")]
+    LabelTwice(String),
+    /// There are too many labels, or they are too long.
+    #[error("an image has at most {LABELS_MAX} labels, with {LABEL_BYTES_MAX} bytes in all their keys and values")]
+    Labels,
 }
 
 impl Details {
@@ -179,6 +196,46 @@ impl Details {
         Ok(self.change(|fields| fields.content_type = Some(text.to_owned())))
     }
 
+    /// Keys and values, ascending by key.
+    pub fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().flat_map(|fields| &fields.labels).filter_map(|label| label.split_once('='))
+    }
+
+    /// The value of the label with this key.
+    pub fn label(&self, key: &str) -> Option<&str> {
+        self.labels().find(|(own, _)| *own == key).map(|(_, value)| value)
+    }
+
+    /// Whether each label of `wanted` is here, with the same value.
+    pub fn has_labels_of(&self, wanted: &Details) -> bool {
+        wanted.labels().all(|(key, value)| self.label(key) == Some(value))
+    }
+
+    /// With one more label.
+    pub fn with_label(self, key: &str, value: &str) -> Result<Details, DetailsError> {
+        let bytes: usize = self.labels().chain([(key, value)]).map(|(key, value)| key.len() + value.len()).sum();
+        if bytes > LABEL_BYTES_MAX || self.labels().count() >= LABELS_MAX {
+            return Err(DetailsError::Labels);
+        }
+        let label = [key, "=", value].concat();
+        if check_name(key).is_err() || value.contains('\0') {
+            return Err(DetailsError::Label(label));
+        }
+        if self.label(key).is_some() {
+            return Err(DetailsError::LabelTwice(key.to_owned()));
+        }
+        let place = self.labels().take_while(|(own, _)| *own < key).count();
+        Ok(self.change(|fields| fields.labels.insert(place, label)))
+    }
+
+    /// With one more label, written as `key=value`.
+    pub fn with_label_text(self, text: &str) -> Result<Details, DetailsError> {
+        match text.split_once('=') {
+            Some((key, value)) => self.with_label(key, value),
+            None => Err(DetailsError::Label(text[..text.floor_char_boundary(NAME_BYTES_MAX)].to_owned())),
+        }
+    }
+
     /// For the same image under another file name. A path that cannot end with that name is left out.
     #[must_use]
     pub fn renamed(self, name: &str) -> Details {
@@ -192,12 +249,16 @@ impl Details {
     /// keeps checksums of it, so it never changes for details that exist.
     pub fn identify(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(self.path().unwrap_or_default().as_bytes());
+        for label in self.0.iter().flat_map(|fields| &fields.labels) {
+            out.push(0);
+            out.extend_from_slice(label.as_bytes());
+        }
     }
 
     /// Whether a sender may have added all of this unasked. Then its first attempt may have been made without any details, before
     /// the sender or the cluster was upgraded.
     pub fn may_be_implied(&self) -> bool {
-        true
+        self.labels().next().is_none()
     }
 
     /// As keys and texts, the form in which a sealed image holds them.
@@ -206,6 +267,7 @@ impl Details {
         fields.extend(self.path().map(|path| ("path".to_owned(), path.to_owned())));
         fields.extend(self.modified_ns().map(|ns| ("modified_ns".to_owned(), ns.to_string())));
         fields.extend(self.content_type().map(|text| ("content_type".to_owned(), text.to_owned())));
+        fields.extend(self.labels().map(|(key, value)| (format!("label.{key}"), value.to_owned())));
         fields
     }
 
@@ -215,6 +277,7 @@ impl Details {
             "path" => details.with_path(text),
             "modified_ns" => Ok(details.with_modified_ns(text.parse().map_err(|_| DetailsError::Time)?)),
             "content_type" => details.with_content_type(text),
+            key if let Some(key) = key.strip_prefix("label.") => details.with_label(key, text),
             _ => Ok(details),
         })
     }
@@ -231,7 +294,7 @@ impl Details {
         if let Some(text) = fields.content_type {
             details = details.with_content_type(&text)?;
         }
-        Ok(details)
+        fields.labels.iter().try_fold(details, |details, label| details.with_label_text(label))
     }
 
     /// Whether they can belong to an image of this name.

@@ -53,6 +53,24 @@ fn content_type_fits_into_a_header() {
 }
 
 #[test]
+fn labels_are_a_bounded_map() {
+    let of = |labels: &[&str]| labels.iter().try_fold(none(), |details, label| details.with_label_text(label));
+    let details = of(&["b=x=y", "a.b=", "a=1"]).unwrap();
+    assert_eq!(details.labels().collect::<Vec<_>>(), [("a", "1"), ("a.b", ""), ("b", "x=y")]);
+    assert!(details.has_labels_of(&of(&["a=1", "a.b="]).unwrap()) && details.has_labels_of(&none()));
+    assert!(!details.has_labels_of(&of(&["a=2"]).unwrap()) && !details.has_labels_of(&of(&["A=1"]).unwrap()));
+    for label in ["a", "=1", "a b=1", "ä=1", "a=\0"] {
+        assert_eq!(of(&[label]), Err(DetailsError::Label(label.into())));
+    }
+    assert!(matches!(none().with_label("a=b", "c"), Err(DetailsError::Label(_))));
+    assert_eq!(of(&["a=1", "a=1"]), Err(DetailsError::LabelTwice("a".into())));
+    assert!(none().with_label("a", &"x".repeat(2047)).is_ok());
+    assert_eq!(none().with_label("a", &"x".repeat(2048)), Err(DetailsError::Labels));
+    let full = (0..32).try_fold(none(), |details, number| details.with_label(&number.to_string(), "")).unwrap();
+    assert_eq!(full.with_label("a", ""), Err(DetailsError::Labels));
+}
+
+#[test]
 fn fields_of_a_sealed_image_give_the_same_details() {
     for details in samples::details() {
         let later = [("colour".to_owned(), "red".to_owned())];
@@ -71,4 +89,5 @@ fn decoded_fields_are_checked() {
     assert_eq!(with(|_| {}), Ok(none()));
     assert!(with(|fields| fields.path = Some("../a".into())).is_err());
     assert!(with(|fields| fields.content_type = Some("a\nb".into())).is_err());
+    assert!(with(|fields| fields.labels = vec!["a=1".into(), "a=2".into()]).is_err());
 }

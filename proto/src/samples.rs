@@ -178,6 +178,7 @@ pub fn details() -> Vec<Details> {
         none().with_path("DCIM/写真/a.png"),
         Ok(none().with_modified_ns(0)),
         none().with_modified_ns(-1_500_000_001).with_content_type("image/png"),
+        none().with_label("verdict", "gut\nok").and_then(|details| details.with_label("line", "")),
     ];
     all.into_iter().map(|details| details.expect("a valid sample")).collect()
 }

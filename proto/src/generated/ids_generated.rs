@@ -823,6 +823,7 @@ impl<'a> Details<'a> {
   pub const VT_PATH: ::flatbuffers::VOffsetT = 4;
   pub const VT_MODIFIED_NS: ::flatbuffers::VOffsetT = 6;
   pub const VT_CONTENT_TYPE: ::flatbuffers::VOffsetT = 8;
+  pub const VT_LABELS: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -835,6 +836,7 @@ impl<'a> Details<'a> {
   ) -> ::flatbuffers::WIPOffset<Details<'bldr>> {
     let mut builder = DetailsBuilder::new(_fbb);
     if let Some(x) = args.modified_ns { builder.add_modified_ns(x); }
+    if let Some(x) = args.labels { builder.add_labels(x); }
     if let Some(x) = args.content_type { builder.add_content_type(x); }
     if let Some(x) = args.path { builder.add_path(x); }
     builder.finish()
@@ -862,6 +864,13 @@ impl<'a> Details<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Details::VT_CONTENT_TYPE, None)}
   }
+  #[inline]
+  pub fn labels(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Details::VT_LABELS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Details<'_> {
@@ -873,6 +882,7 @@ impl ::flatbuffers::Verifiable for Details<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("path", Self::VT_PATH, false)?
      .visit_field::<i64>("modified_ns", Self::VT_MODIFIED_NS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("content_type", Self::VT_CONTENT_TYPE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("labels", Self::VT_LABELS, false)?
      .finish();
     Ok(())
   }
@@ -881,6 +891,7 @@ pub struct DetailsArgs<'a> {
     pub path: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub modified_ns: Option<i64>,
     pub content_type: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub labels: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
 }
 impl<'a> Default for DetailsArgs<'a> {
   #[inline]
@@ -889,6 +900,7 @@ impl<'a> Default for DetailsArgs<'a> {
       path: None,
       modified_ns: None,
       content_type: None,
+      labels: None,
     }
   }
 }
@@ -911,6 +923,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DetailsBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Details::VT_CONTENT_TYPE, content_type);
   }
   #[inline]
+  pub fn add_labels(&mut self, labels: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<&'b  str>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Details::VT_LABELS, labels);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DetailsBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     DetailsBuilder {
@@ -931,6 +947,7 @@ impl ::core::fmt::Debug for Details<'_> {
       ds.field("path", &self.path());
       ds.field("modified_ns", &self.modified_ns());
       ds.field("content_type", &self.content_type());
+      ds.field("labels", &self.labels());
       ds.finish()
   }
 }
