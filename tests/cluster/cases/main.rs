@@ -9,6 +9,7 @@ mod addresses;
 mod basics;
 mod crashes;
 mod crowd;
+mod details;
 mod errors;
 mod fanout;
 mod garbage;

@@ -9,11 +9,12 @@ use client::session::{
 };
 use logic::seam::io::ConnId;
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, ImageHead, Target};
-use proto::description::Description;
+use proto::description::{Description, Details};
 use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, CoreId, Fingerprint, InboxId, InboxSeq, LogIndex, NodeId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
 use proto::ring::core_of;
+use proto::versions::Version;
 
 use crate::disk::Facts;
 use crate::faults::Fault;
@@ -237,9 +238,13 @@ impl SenderUser {
         if std::mem::take(&mut self.changes_next) {
             self.changed.insert(key);
         }
-        let (fingerprint, name) = (fingerprint(content, length), format!("{content}.img"));
+        // It may learn that before the node that it is connected to.
+        self.step(world, SenderInput::Enabled(world.checks.enabled()));
+        let is_detailed = content.is_multiple_of(3) && self.session.enabled() >= Version::DETAILS;
+        let name = format!("{}{content}.img", if is_detailed { "0" } else { "" });
+        let (fingerprint, details) = (fingerprint(content, length), details_of(&name));
         let job = ImageJob { key, receivers: receivers.to_vec(), fingerprint, name, seals: 0 };
-        self.step(world, SenderInput::Submit(job));
+        self.step(world, SenderInput::SubmitWith(job, details));
     }
 
     /// The newest image under way, with its content.
@@ -468,6 +473,8 @@ impl InboxUser {
             let before = self.orders.insert(head.image.session, head.image.sequence).unwrap_or_default();
             assert!(head.image.sequence > before, "{} comes after {before} of its session", head.image);
         }
+        let is_dropped = head.details.is_empty() && head.sender.contains('@'); // The gate may have been closed here.
+        assert!(is_dropped || head.details == details_of(&head.name), "{head:?} has other details than were sent");
         let what = (head.name.clone(), head.fingerprint);
         let known = self.heads.insert(seq, what.clone()).filter(|_| seq <= self.last);
         assert!(known.is_none_or(|known| known == what), "another image at {seq}");
@@ -569,6 +576,15 @@ pub fn hello(target: Target) -> ClientRequest {
         target,
         credentials: Vec::new(),
     }
+}
+
+/// An image has details if its number is written with a leading zero.
+fn details_of(name: &str) -> Details {
+    if !name.starts_with('0') || name == "0.img" {
+        return Details::default();
+    }
+    let details = Details::default().with_modified_ns(-1).with_path(&format!("card/{name}"));
+    details.and_then(|details| details.with_label("of", name)).expect("a name is a path and a label")
 }
 
 /// Sends an image under the id of another one, and ignores the replies.
