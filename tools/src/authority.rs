@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use client::{Credentials, warn_if_public};
+use client::{Credentials, text_file, warn_if_public};
 use proto::ids::NodeId;
 use proto::tunnel::{ADMINISTRATOR, ANY_NODE, name_of_node};
 use rcgen::{
@@ -103,7 +103,7 @@ impl Folder {
     /// Opens a folder that exists.
     pub fn open(path: &Path) -> Result<Folder, KeysError> {
         let file = path.join(AUTHORITIES_FILE);
-        let text = match fs::read_to_string(&file) {
+        let text = match text_file::read(&file) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(KeysError::Missing { path: path.to_owned() });
@@ -214,7 +214,7 @@ impl Folder {
 
     fn renew_client(&self, name: &str) -> Result<PathBuf, KeysError> {
         let path = self.path.join(name);
-        let text = fs::read_to_string(&path).map_err(|error| KeysError::File { path: path.clone(), error })?;
+        let text = text_file::read(&path).map_err(|error| KeysError::File { path: path.clone(), error })?;
         let own = text.find(BEGIN).map_or(&text[..], |at| &text[..at]);
         write_secret(&path, &format!("{own}{}", self.trust()))?;
         Ok(path)

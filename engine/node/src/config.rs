@@ -10,10 +10,12 @@
 pub(crate) mod advertise;
 
 use std::collections::HashSet;
+use std::io::ErrorKind;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
+use client::text_file;
 use disk::DataDirView;
 use serde::{Deserialize, Serialize};
 
@@ -185,11 +187,11 @@ struct Required {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// The file could not be read.
-    #[error("cannot read the configuration {path}: {error}; check the path and its permissions")]
+    #[error("cannot read the configuration {path}: {error}")]
     Unreadable {
         /// Which file.
         path: PathBuf,
-        /// The system's message.
+        /// Why, and the remedy.
         error: String,
     },
     /// The file is not TOML of this shape: a syntax error, a wrong type, or an unknown key.
@@ -284,8 +286,11 @@ impl NodeConfig {
 
     /// Reads a TOML file. Does not check the values yet, since flags may change them.
     pub fn load(path: &Path) -> Result<NodeConfig, ConfigError> {
-        let text = std::fs::read_to_string(path)
-            .map_err(|error| ConfigError::Unreadable { path: path.to_owned(), error: error.to_string() })?;
+        let text = text_file::read(path).map_err(|error| {
+            let remedy =
+                if error.kind() == ErrorKind::InvalidData { "" } else { "; check the path and its permissions" };
+            ConfigError::Unreadable { path: path.to_owned(), error: format!("{error}{remedy}") }
+        })?;
         NodeConfig::parse(&text, &path.display().to_string())
     }
 

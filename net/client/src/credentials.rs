@@ -11,8 +11,8 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::fs;
+use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,6 +25,8 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
+
+use crate::text_file;
 
 /// Bytes of a client's token.
 pub const TOKEN_BYTES: usize = 32;
@@ -112,6 +114,7 @@ impl Credentials {
 
     /// Reads the text of a key file.
     pub fn parse(text: &str) -> Result<Credentials, KeyError> {
+        let text = text_file::plain(text);
         let malformed = |error: rustls::pki_types::pem::Error| KeyError::Malformed(error.to_string());
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
         let mut authorities = certificates.map_err(malformed)?;
@@ -222,11 +225,10 @@ impl Credentials {
 
 /// The text of a key file. Warns if it has a secret that everybody can read.
 pub fn read_key_file(path: &Path) -> Result<String, KeyError> {
-    let mut text = String::new();
-    File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > FILE_BYTES_MAX {
-        return Err(KeyError::Malformed(format!("it has more than {FILE_BYTES_MAX} bytes")));
-    }
+    let text = text_file::read_at_most(path, FILE_BYTES_MAX).map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidData => KeyError::Malformed(error.to_string()),
+        _ => KeyError::Unreadable(error),
+    })?;
     if text.contains("PRIVATE KEY") || text.contains("Token:") {
         warn_if_public(path);
     }

@@ -57,6 +57,7 @@ mod scripted;
 pub mod sender;
 pub mod session;
 pub mod shell;
+pub mod text_file;
 pub mod troubles;
 
 pub use credentials::{Credentials, KeyError, KeySource, read_key_file, warn_if_public};

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use client::{Client, ClientError, find_link, warn_if_public};
+use client::{Client, ClientError, find_link, text_file, warn_if_public};
 use proto::client::RelayStatus;
 use proto::error::Refusal;
 use proto::ids::ClusterId;
@@ -118,7 +118,7 @@ fn add(arguments: &LinkAddArguments, action: LinkAction) -> Result<(), Failure> 
     let LinkAddArguments { name, address, access, nodes, json } = arguments;
     let unreadable = |error| Failure::new(Cause::File, format!("--access: {error}"));
     access.iter().for_each(|path| warn_if_public(path));
-    let access = access.as_ref().map(std::fs::read_to_string).transpose().map_err(unreadable)?.unwrap_or_default();
+    let access = access.as_deref().map(text_file::read).transpose().map_err(unreadable)?.unwrap_or_default();
     let (_watch, mut client) = connect::watched(nodes)?;
     let link = find_link(name, address, &access, Duration::from_secs(nodes.timeout.max(1))).map_err(|error| match error {
         ClientError::Refused { refusal: Refusal::NotPermitted, .. } if access.is_empty() => {

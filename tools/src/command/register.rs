@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use client::{Client, ClientError, warn_if_public};
+use client::{Client, ClientError, text_file, warn_if_public};
 use proto::name::{check_name, check_receiver};
 use seal::Keys;
 use serde_json::json;
@@ -92,7 +92,7 @@ fn register_sealed(client: &mut Client, arguments: &RegisterArguments, name: &st
 /// The keys in the file. If there is none, it gets a new one, which only this user can read.
 fn load_or_make(path: &Path) -> Result<Keys, Failure> {
     let failed = |error: io::Error| Failure::new(Cause::File, format!("{}: {error}", path.display()));
-    match fs::read_to_string(path) {
+    match text_file::read(path) {
         Ok(text) => {
             warn_if_public(path);
             Keys::parse(&text).map_err(|error| Failure::new(Cause::File, format!("{}: {error}", path.display())))

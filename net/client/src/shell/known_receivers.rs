@@ -1,16 +1,18 @@
 //! Who vouches for a receiver's key? The cluster says which one a receiver has, and could lie. So this machine remembers the first one that it
 //! saw, as ssh does, and refuses another one until the user confirms it.
 //!
-//! Each line of the file is a name and a key, and the last line of a name counts. Lines are only appended, so programs that run at the same
+//! Each line of the file is a name and a key, or a comment after `#`. The last line of a name counts. Lines are only appended, so programs that run at the same
 //! time lose none. The cluster's id is no part of a line: a cluster that lies about a key would lie about its id, too.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
-use std::path::Path;
+use std::fs;
+use std::io::{self, ErrorKind};
+
+use proto::name::check_receiver;
 
 use crate::error::{ClientError, SendError};
 use crate::shell::options::SealOptions;
+use crate::text_file;
 
 /// Whether these receivers have the keys that the user expects. New ones are remembered.
 pub(super) fn check(options: &SealOptions, receivers: &[String], seals: &[String]) -> Result<(), SendError> {
@@ -22,7 +24,7 @@ pub(super) fn check(options: &SealOptions, receivers: &[String], seals: &[String
     }
     let Some(path) = known else { return Ok(()) };
     let failed = |error| ClientError::File { path: path.clone(), error };
-    let text = match fs::read_to_string(path) {
+    let text = match text_file::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read.map_err(failed)?,
     };
@@ -44,7 +46,8 @@ pub(super) fn check(options: &SealOptions, receivers: &[String], seals: &[String
     }
     // An editor may have left the last line open.
     let line_end = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
-    Ok(append(path, &format!("{line_end}{}", lines.concat())).map_err(failed)?)
+    path.parent().map_or(Ok(()), fs::create_dir_all).map_err(failed)?;
+    Ok(text_file::append(path, &format!("{line_end}{}", lines.concat())).map_err(failed)?)
 }
 
 fn parse(text: &str) -> io::Result<BTreeMap<&str, &str>> {
@@ -52,7 +55,9 @@ fn parse(text: &str) -> io::Result<BTreeMap<&str, &str>> {
     for (number, line) in (1..).zip(text.lines()) {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             [] => {}
-            [name, seal] => _ = known.insert(name, seal),
+            [first, ..] if first.starts_with('#') => {}
+            // A name with a quote or an invisible character would match no receiver, and leave the one that was meant without a key.
+            [name, seal] if check_receiver(name).is_ok() => _ = known.insert(name, seal),
             _ => {
                 let text = format!("line {number} is not NAME KEY: correct or remove it");
                 return Err(io::Error::new(ErrorKind::InvalidData, text));
@@ -60,13 +65,6 @@ fn parse(text: &str) -> io::Result<BTreeMap<&str, &str>> {
         }
     }
     Ok(known)
-}
-
-fn append(path: &Path, lines: &str) -> io::Result<()> {
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let mut file = File::options().create(true).append(true).open(path)?;
-    file.write_all(lines.as_bytes())?;
-    file.sync_all()
 }
 
 #[cfg(test)]
@@ -95,5 +93,15 @@ mod tests {
         assert!(check(&["age1a"], &[("gallery", "age1b")]).contains("age1b"));
         assert_eq!(check(&["age1b"], &[("gallery", "age1b")]), "ok");
         assert_eq!(check(&[], &[("gallery", "age1b")]), "ok");
+        for (saved, expected) in [
+            ("\u{feff}gallery age1a\r\n", "was age1a"),
+            ("# from the phone call\r\n  gallery\tage1a", "was age1a"),
+            ("\u{200b}gallery age1a\n", "line 1 is not NAME KEY"),
+            ("\"gallery age1a\"\n", "line 1 is not NAME KEY"),
+        ] {
+            std::fs::write(known.as_ref().unwrap(), saved).unwrap();
+            let said = check(&[], &[("gallery", "age1b")]);
+            assert!(said.contains(expected), "{saved:?}: {said}");
+        }
     }
 }

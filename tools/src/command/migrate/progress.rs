@@ -12,8 +12,10 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use client::text_file;
 use proto::ids::InboxId;
 
+use crate::authority::write_secret;
 use crate::exit::{Cause, Failure};
 
 /// The folder of one migration. One process uses it at a time.
@@ -68,10 +70,15 @@ impl Progress {
 
     pub fn journal(&self, old: u64, new: InboxId) -> Result<Journal, Failure> {
         let path = self.path.join(format!("{old}-{}", new.0));
-        let bytes = match fs::read(&path) {
+        let mut bytes = match fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             read => read.map_err(failure(&path))?,
         };
+        // An editor may have saved it in its own way. What a crash left need not be text at all.
+        if let Some(text) = text_file::decode(&bytes).ok().filter(|text| text.as_bytes() != bytes) {
+            write_secret(&path, &text)?;
+            bytes = text.into_bytes();
+        }
         // A crash may have cut off the last line.
         let whole = &bytes[..bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1)];
         let (attempts, done) = (BTreeMap::new(), BTreeSet::new());
