@@ -34,8 +34,8 @@ pub struct Nodes {
     /// Connect only to the cluster with this id (32 hex digits, from `helio status`).
     #[arg(long, value_name = "ID")]
     pub cluster: Option<String>,
-    /// Give up after this long without progress.
-    #[arg(long, default_value_t = 30, value_name = "SECONDS")]
+    /// Give up after this long without progress. It is rounded up to whole seconds.
+    #[arg(long, default_value_t = 30, value_name = "SECONDS", value_parser = parse_timeout)]
     pub timeout: u64,
 }
 
@@ -128,6 +128,11 @@ pub fn options(nodes: &Nodes) -> Result<Options, Failure> {
         options.cluster = ClusterId(id);
     }
     Ok(options)
+}
+
+/// More than a century is as good as for ever, and still fits into the clock.
+fn parse_timeout(text: &str) -> Result<u64, String> {
+    node::units::seconds(text).map(|seconds| seconds.ceil().min(u32::MAX.into()) as u64)
 }
 
 /// The key file that the user named, or has where it belongs. An empty name means none.

@@ -52,6 +52,9 @@ Examples (run the node in one terminal, and the rest in another):
   helio send cat.png --to gallery
   helio inbox gallery --out pictures
 `helio node --help` has an example for three nodes.
+
+Sizes take units (512K, 64M, 1.5G; powers of 1024), and so do durations (30s, 15m, 1h30m, 7d). A plain number counts bytes, \
+or what the flag's help names: seconds or days.
 ";
 
 /// Heliograph sends images: give one to any node, and the named receiver gets it, even if any single machine fails.

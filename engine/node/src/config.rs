@@ -23,7 +23,7 @@ use proto::ids::{ClusterId, NodeId};
 use proto::limits::{CORES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, IMAGE_BYTES_MAX_DEFAULT, NODES_MAX};
 use proto::name::is_address;
 
-use crate::units::parse_size;
+use crate::units::{self, SECONDS};
 
 /// Default address for clients. Without keys, only programs on this machine may connect.
 pub const CLIENT_ADDRESS_DEFAULT: &str = "127.0.0.1:7400";
@@ -109,28 +109,35 @@ pub struct NodeConfig {
     #[arg(long, value_name = "N")]
     pub copies: u8,
     /// Largest image, in bytes or with K, M, G [default: 64M]
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    #[serde(deserialize_with = "units::size_key")]
     pub image_bytes_max: u64,
     /// Size of a log segment [default: 64M]
-    #[arg(long, value_name = "SIZE", value_parser = parse_segment_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = units::size::<u32>)]
+    #[serde(deserialize_with = "units::size_key")]
     pub segment_bytes: u32,
     /// Recent image bytes each core keeps in memory [default: 64M]
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    #[serde(deserialize_with = "units::size_key")]
     pub cache_bytes: u64,
     /// Disk space that images never take [default: 256M]
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    #[serde(deserialize_with = "units::size_key")]
     pub reserve_bytes: u64,
     /// How the log becomes durable [default: auto]
     #[arg(long)]
     pub flush: FlushChoice,
     /// Drop incomplete uploads after this long without progress [default: 3600]
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
+    #[serde(deserialize_with = "units::seconds_key")]
     pub upload_idle_seconds: u64,
     /// End a sender's session after this long without use [default: 604800]
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
+    #[serde(deserialize_with = "units::seconds_key")]
     pub session_idle_seconds: u64,
     /// Shortest time between two checks of all stored data; 0 for never [default: 86400]
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
+    #[serde(deserialize_with = "units::seconds_key")]
     pub scrub_seconds: u64,
     /// Maximum client connections at a time [default: 4096]
     #[arg(long, value_name = "N")]
@@ -297,10 +304,11 @@ impl NodeConfig {
     /// Reads TOML; `origin` names it in errors.
     pub fn parse(text: &str, origin: &str) -> Result<NodeConfig, ConfigError> {
         let config = toml::from_str(text).and_then(|config| toml::from_str(text).map(|_: Required| config));
-        config.map_err(|error| ConfigError::Syntax {
-            origin: origin.to_owned(),
-            line: error.span().map_or(1, |span| line_of(text, span.start)),
-            message: error.message().split_whitespace().collect::<Vec<_>>().join(" "),
+        config.map_err(|error| {
+            let line = error.span().map_or(1, |span| line_of(text, span.start));
+            let message = text.lines().nth(line - 1).and_then(missing_quotes);
+            let message = message.unwrap_or_else(|| error.message().split_whitespace().collect::<Vec<_>>().join(" "));
+            ConfigError::Syntax { origin: origin.to_owned(), line, message }
         })
     }
 
@@ -435,14 +443,18 @@ fn parse_member(text: &str) -> Result<MemberConfig, String> {
     Ok(MemberConfig { node, client: client.trim().to_owned(), peer: peer.trim().to_owned() })
 }
 
-/// A value that does not fit is too large anyway, and `check` refuses it.
-fn parse_segment_bytes(text: &str) -> Result<u32, String> {
-    parse_size(text).map(|bytes| u32::try_from(bytes).unwrap_or(u32::MAX))
-}
-
 /// The socket addresses of "host:port".
 pub(crate) fn resolve(address: &str) -> std::io::Result<Vec<SocketAddr>> {
     address.to_socket_addrs().map(Iterator::collect)
+}
+
+/// The remedy for a line like `cache_bytes = 64M`, which is not TOML.
+fn missing_quotes(line: &str) -> Option<String> {
+    let (key, value) = line.split('#').next()?.split_once('=')?;
+    let (key, value) = (key.trim(), value.trim());
+    let has_unit =
+        value.parse::<f64>().is_err() && (units::size::<u64>(value).is_ok() || units::seconds(value).is_ok());
+    has_unit.then(|| format!("a value with a unit needs quotes: {key} = \"{value}\""))
 }
 
 fn line_of(text: &str, position: usize) -> usize {

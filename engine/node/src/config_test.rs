@@ -72,6 +72,20 @@ fn values_have_bounds_and_a_remedy() {
 }
 
 #[test]
+fn sizes_and_durations_take_units() {
+    let typed = "image_bytes_max = \"64M\"\nsegment_bytes = \"64 MiB\"\ncache_bytes = \"65536K\"\nreserve_bytes = \"0.25G\"\n\
+        upload_idle_seconds = \"1h\"\nsession_idle_seconds = \"7d\"\nscrub_seconds = \"86400\"";
+    assert_eq!(NodeConfig::parse(&with(typed), "node.toml"), NodeConfig::parse(SMALLEST, "node.toml"));
+    check(&with("cache_bytes = 1G # much"), "node.toml line 3: a value with a unit needs quotes: cache_bytes = \"1G\"");
+    check(&with("scrub_seconds = 2d"), "node.toml line 3: a value with a unit needs quotes: scrub_seconds = \"2d\"");
+    check(&with("cache_bytes = \"1h\""), "node.toml line 3: \"1h\" is not a size");
+    check(&with("cache_bytes = -1"), "node.toml line 3: invalid value: integer `-1`, expected a size");
+    check(&with("segment_bytes = \"4G\""), "node.toml line 3: 4G is too large");
+    check(&with("scrub_seconds = \"500ms\""), "node.toml line 3: 500ms is not a whole number of seconds");
+    check(&with("image_bytes_max = \"2G\""), "image_bytes_max = 2147483648: must be 1 to 1073741824");
+}
+
+#[test]
 fn members_are_distinct_and_name_this_node() {
     let member = |node: u64, client: &str, peer: &str| {
         format!("[[members]]\nnode = {node}\nclient = \"{client}\"\npeer = \"{peer}\"\n")

@@ -2,7 +2,8 @@
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use node::units::parse_size;
+use node::units::{self, SECONDS};
+use proto::limits::IMAGE_BYTES_MAX;
 use proto::members::Settings;
 
 /// Declares each setting: its flag, which is also its name in the output, and its field in `Settings`.
@@ -34,16 +35,21 @@ settings! {
     /// How many nodes vote, if there are as many. With 3, the cluster goes on when one of them is lost; with 5, two.
     #[arg(long, value_name = "N", value_parser = PossibleValuesParser::new(["3", "5", "7"]).map(|text| text.as_bytes()[0] - b'0'))]
     voters: u8 => voters,
-    /// Largest image that is accepted.
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    /// Largest image that is accepted, at most 1G.
+    #[arg(long, value_name = "SIZE", value_parser = parse_image_size)]
     image_bytes_max: u64 => image_bytes_max,
     /// After how long a node that is down counts as gone: other nodes then copy its images.
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u32>(SECONDS, 1..=u32::MAX.into()))]
     gone_seconds: u32 => gone_s,
     /// Images that may wait for one receiver; more are refused.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     inbox_images_max: u64 => inbox_images_max,
     /// The same in bytes.
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
     inbox_bytes_max: u64 => inbox_bytes_max,
+}
+
+fn parse_image_size(text: &str) -> Result<u64, String> {
+    let bytes = Some(units::size(text)?).filter(|bytes| *bytes > 0);
+    bytes.ok_or_else(|| format!("must be 1 to {IMAGE_BYTES_MAX} bytes"))
 }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use node::units::{self, DAYS};
 
 use crate::authority::parse_host;
 use crate::connect::Nodes;
@@ -28,7 +29,7 @@ Examples, for three nodes:
         #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
         dir: PathBuf,
         /// How long the keys are valid.
-        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = units::whole::<u32>(DAYS, 1..=3650))]
         days: u32,
     },
     /// Make keys for further nodes
@@ -49,7 +50,7 @@ Examples:
         #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
         dir: PathBuf,
         /// How long the keys are valid.
-        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = units::whole::<u32>(DAYS, 1..=3650))]
         days: u32,
     },
     /// Make a certificate with which `helio gateway` serves HTTPS
@@ -66,7 +67,7 @@ Example:
         #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
         dir: PathBuf,
         /// How long the certificate is valid.
-        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = units::whole::<u32>(DAYS, 1..=3650))]
         days: u32,
     },
     /// Make a key for a client, and tell the cluster what it allows
@@ -119,7 +120,7 @@ To replace the authority, too, because somebody else may have its file, take thr
         #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
         dir: PathBuf,
         /// How long the keys are valid.
-        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3650))]
+        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = units::whole::<u32>(DAYS, 1..=3650))]
         days: u32,
     },
 }
@@ -154,7 +155,7 @@ pub struct KeysClientArguments {
     #[arg(long)]
     pub admin: bool,
     /// How long the key is valid [default: until it is revoked]
-    #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=36500))]
+    #[arg(long, value_name = "DAYS", value_parser = units::whole::<u32>(DAYS, 1..=36500))]
     pub days: Option<u32>,
     /// The file for the key [default: NAME.pem]
     #[arg(long, value_name = "FILE")]
