@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use ::node::units;
 use clap::Args;
 use client::{Client, Inbox, MemorySource, Options, PendingImage, ProbeLoad, ProbePlan, Routing, Sender};
 use cluster::Cluster;
@@ -43,7 +44,7 @@ pub struct BacklogArguments {
     #[arg(long, default_value_t = 100_000, value_name = "N")]
     images: u64,
     /// Size of each image.
-    #[arg(long, default_value_t = 100, value_name = "BYTES")]
+    #[arg(long, default_value_t = 100, value_name = "SIZE", value_parser = units::size::<usize>)]
     size: usize,
     /// Receivers; each image goes to one of them, in turn.
     #[arg(long, default_value_t = 50, value_name = "N")]
@@ -52,7 +53,7 @@ pub struct BacklogArguments {
     #[arg(long, default_value_t = 4, value_name = "N")]
     senders: u64,
     /// How long to measure commits.
-    #[arg(long, default_value_t = 20.0, value_name = "SECONDS")]
+    #[arg(long, default_value_t = 20.0, value_name = "SECONDS", value_parser = units::seconds)]
     seconds: f64,
     /// Receive all images instead, and show what is left on disk.
     #[arg(long)]

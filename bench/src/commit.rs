@@ -7,6 +7,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ::node::units;
 use clap::{Args, ValueEnum};
 use client::{Client, Options, ProbeLoad, ProbePlan, Routing};
 use cluster::Cluster;
@@ -42,13 +43,13 @@ pub struct CommitArguments {
     #[arg(long, default_value = "leader")]
     via: Via,
     /// Size of each record, at most 1024.
-    #[arg(long, default_value_t = 150, value_name = "BYTES")]
+    #[arg(long, default_value_t = 150, value_name = "SIZE", value_parser = units::size::<usize>)]
     size: usize,
     /// Requests in flight; each number is measured by itself.
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_name = "N,...")]
     in_flight: Vec<usize>,
     /// How long to measure each number, after a warm-up of a quarter of that time.
-    #[arg(long, default_value_t = 4.0, value_name = "SECONDS")]
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = units::seconds)]
     seconds: f64,
     /// Directory for the data of started nodes, and for measuring the speed of disk flushes.
     #[arg(long, default_value = ".", value_name = "DIR")]
@@ -76,7 +77,7 @@ pub enum Via {
 /// How started nodes flush their log.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flush {
-    /// The node's default.
+    /// The same as direct.
     Auto,
     /// Through a memory map, then fdatasync.
     Mmap,

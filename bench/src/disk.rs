@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use ::disk::FlushMethod;
 use ::disk::baseline::{self, Bandwidth, FlushRun, Samples};
+use ::node::units;
 use clap::Args;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
@@ -33,7 +34,7 @@ pub struct DiskArguments {
     #[arg(long, default_value = ".", value_name = "DIR")]
     dir: PathBuf,
     /// Length of each measurement.
-    #[arg(long, default_value_t = 2.0, value_name = "SECONDS")]
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = units::seconds)]
     seconds: f64,
     /// Print JSON.
     #[arg(long)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use ::node::units;
 use clap::Args;
 use client::{Client, Routing};
 use cluster::Cluster;
@@ -28,7 +29,7 @@ pub struct FailoverArguments {
     #[arg(long, default_value_t = 20, value_name = "N")]
     kills: usize,
     /// Size of each image.
-    #[arg(long, default_value_t = 65_536, value_name = "BYTES")]
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = units::size::<usize>)]
     size: usize,
     /// Images in flight.
     #[arg(long, default_value_t = 16, value_name = "N")]

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use ::node::units;
 use clap::Args;
 use client::{Client, MemorySource, Options, Routing, Sender};
 use cluster::Cluster;
@@ -30,7 +31,7 @@ const BAR: f64 = 0.5;
 #[derive(Args, Debug)]
 pub struct HttpArguments {
     /// Size of each image.
-    #[arg(long, default_value_t = 256 << 10, value_name = "BYTES")]
+    #[arg(long, default_value_t = 256 << 10, value_name = "SIZE", value_parser = units::size::<usize>)]
     size: usize,
     /// Images in flight.
     #[arg(long, default_value_t = 64, value_name = "N")]
@@ -39,7 +40,7 @@ pub struct HttpArguments {
     #[arg(long, default_value_t = 3, value_name = "N")]
     rounds: usize,
     /// Length of each turn.
-    #[arg(long, default_value_t = 3.0, value_name = "SECONDS")]
+    #[arg(long, default_value_t = 3.0, value_name = "SECONDS", value_parser = units::seconds)]
     seconds: f64,
     /// Directory for the nodes' data, which is removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR")]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ::disk::baseline::flush_floor;
+use ::node::units;
 use clap::Args;
 use client::{Client, Options};
 use cluster::Cluster;
@@ -40,7 +41,7 @@ pub struct ImagesArguments {
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,...")]
     nodes: Vec<String>,
     /// Size of each image.
-    #[arg(long, default_value_t = 65_536, value_name = "BYTES")]
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = units::size::<usize>)]
     size: usize,
     /// Send the photographs of this directory instead, in turn.
     #[arg(long, value_name = "DIR")]
@@ -64,7 +65,7 @@ pub struct ImagesArguments {
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
     /// How long to measure each number, after a warm-up of a quarter of that time.
-    #[arg(long, default_value_t = 4.0, value_name = "SECONDS")]
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = units::seconds)]
     seconds: f64,
     /// Directory for the data of started nodes, and for measuring the speed of the disk.
     #[arg(long, default_value = ".", value_name = "DIR")]

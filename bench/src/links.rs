@@ -14,6 +14,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use ::node::units;
 use clap::Args;
 use client::{Client, Options, Routing, find_link};
 use cluster::Cluster;
@@ -40,16 +41,16 @@ const PIECE_BYTES: usize = 256 << 10;
 #[derive(Args, Debug)]
 pub struct LinksArguments {
     /// Size of each image.
-    #[arg(long, default_value_t = 1 << 20, value_name = "BYTES")]
+    #[arg(long, default_value_t = 1 << 20, value_name = "SIZE", value_parser = units::size::<usize>)]
     size: usize,
     /// Sessions that send at the same time. One alone is measured, too.
     #[arg(long, default_value_t = 32, value_name = "N")]
     senders: usize,
     /// Round trip between the clusters in the second measurement.
-    #[arg(long, default_value_t = 40, value_name = "MS")]
+    #[arg(long, default_value_t = 40, value_name = "MS", value_parser = units::whole::<u64>(units::MILLISECONDS, 0..=u64::MAX))]
     round_trip_ms: u64,
     /// How long to send in each measurement.
-    #[arg(long, default_value_t = 4.0, value_name = "SECONDS")]
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = units::seconds)]
     seconds: f64,
     /// Directory for the nodes' data, which is removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR")]

@@ -39,7 +39,9 @@ Examples:
   bench backlog --images 1000000              how a million undelivered images affect commits, recovery and starts
   bench backlog --images 2000000 --receive    what is left on disk after all images were received
   bench state --images 10000000 --clients 1000000
-  bench placement                             10 million clients on 1,000 nodes";
+  bench placement                             10 million clients on 1,000 nodes
+
+Sizes and durations take units: --size 256K, --seconds 2m.";
 
 /// Measures Heliograph and the physical limits of the machine it runs on.
 #[derive(Parser, Debug)]
@@ -110,4 +112,21 @@ fn manual(out: &Path) -> Result<(), String> {
     let name = out.display().to_string();
     fs::create_dir_all(out).map_err(failed(&name))?;
     clap_mangen::generate_to(Arguments::command().name("helio-bench"), out).map_err(failed(&name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_and_durations_take_units() {
+        let parsed = |line: &str| format!("{:?}", Arguments::try_parse_from(line.split(' ')).expect(line));
+        let (size, seconds) = (["--size 1K", "--size 1024"], ["--seconds 1.5m", "--seconds 90"]);
+        let sizes = ["commit", "images", "failover", "links", "http", "backlog"].map(|command| (command, size));
+        let times = ["disk", "commit", "images", "links", "http", "backlog"].map(|command| (command, seconds));
+        let delay = ("links", ["--round-trip-ms 0.2s", "--round-trip-ms 200"]);
+        for (command, [typed, plain]) in sizes.into_iter().chain(times).chain([delay]) {
+            assert_eq!(parsed(&format!("bench {command} {typed}")), parsed(&format!("bench {command} {plain}")));
+        }
+    }
 }
