@@ -78,7 +78,7 @@ fn register_sealed(client: &mut Client, arguments: &RegisterArguments, name: &st
     let before = client.seals(&[name.to_owned()])?;
     let inbox = client.register_sealed(name, &public)?;
     if arguments.json {
-        say!("{}", json!({ "name": name, "inbox": inbox.0, "key": public, "key_file": path }));
+        say!("{}", json!({ "name": name, "inbox": inbox.0, "key": public, "key_file": path.to_string_lossy() }));
         return Ok(());
     }
     say!("{name}: inbox {inbox}, sealed for {public}");
