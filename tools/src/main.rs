@@ -172,15 +172,36 @@ mod tests {
         assert!(include_str!("../../net/client/examples/first_picture.rs").ends_with(shown));
     }
 
+    /// `helio` and all its subcommands.
+    fn commands() -> Vec<clap::Command> {
+        let (mut all, mut left) = (Vec::new(), vec![Arguments::command()]);
+        while let Some(command) = left.pop() {
+            left.extend(command.get_subcommands().cloned());
+            all.push(command);
+        }
+        all
+    }
+
+    #[test]
+    fn every_example_in_the_help_is_accepted() {
+        let help: String =
+            commands().iter().filter_map(|command| Some(format!("{}\n", command.get_after_help()?))).collect();
+        let help = help.replace("\\\n    ", "");
+        let lines = help.lines().filter_map(|line| line.strip_prefix("  "));
+        // A remark follows after two spaces.
+        let calls = lines.flat_map(|line| line.split("  ").next().unwrap().split(['|', '>']));
+        let examples: Vec<&str> = calls.map(str::trim).filter(|call| call.starts_with("helio ")).collect();
+        assert!(examples.len() > 70, "only {} examples", examples.len());
+        for example in examples {
+            let parsed = Arguments::try_parse_from(example.split(' ').map(|word| word.trim_matches(['\'', '"'])));
+            assert!(parsed.is_ok(), "{example}: {}", parsed.unwrap_err());
+        }
+    }
+
     #[test]
     fn the_command_line_is_consistent_and_every_command_has_an_example() {
-        let mut command = Arguments::command();
-        command.clone().debug_assert();
-        command.build();
-        let mut left = vec![command];
-        while let Some(mut command) = left.pop() {
-            let commands = command.get_subcommands().filter(|command| command.get_name() != "help").cloned();
-            left.extend(commands);
+        Arguments::command().debug_assert();
+        for mut command in commands() {
             let help = command.render_long_help().to_string();
             let is_group = command.has_subcommands() && command.get_name() != "helio";
             assert!(is_group || help.contains("Example"), "{}: no example:\n{help}", command.get_name());

@@ -51,7 +51,7 @@ const _: () = assert!(SEGMENT_BYTES_DEFAULT >= SEGMENT_BYTES_MIN);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum FlushChoice {
-    /// The method that measured faster.
+    /// The same as direct.
     #[default]
     Auto,
     /// Writes through a memory map, then fdatasync.
@@ -76,7 +76,7 @@ pub struct MemberConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Args)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeConfig {
-    /// This node's id, at least 1.
+    /// This node's id, at least 1. It can never change.
     #[arg(long = "id", value_name = "N", required_unless_present = "config")]
     pub node: u64,
     /// The data directory.
@@ -102,17 +102,17 @@ pub struct NodeConfig {
     /// in the command for later starts.
     #[arg(long, value_name = "HOST:PORT")]
     pub join: String,
-    /// Cores to use [default: half of the CPUs, at most 4]
+    /// Cores to use; a data directory keeps its number [default: for a new one half of the CPUs, at most 4]
     #[arg(long, value_name = "N")]
     pub cores: u16,
-    /// Nodes that must store an image before it is accepted [default: one more than the nodes that may fail]
+    /// Nodes that must store an image before it is accepted [default: one more than the voters that may fail]
     #[arg(long, value_name = "N")]
     pub copies: u8,
-    /// Largest image, in bytes or with K, M, G [default: 64M]
+    /// Largest image, at most 1G [default: 64M]
     #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
     #[serde(deserialize_with = "units::size_key")]
     pub image_bytes_max: u64,
-    /// Size of a log segment [default: 64M]
+    /// Size of a log segment: a multiple of 1M, at most 1G [default: 64M]
     #[arg(long, value_name = "SIZE", value_parser = units::size::<u32>)]
     #[serde(deserialize_with = "units::size_key")]
     pub segment_bytes: u32,
@@ -127,15 +127,15 @@ pub struct NodeConfig {
     /// How the log becomes durable [default: auto]
     #[arg(long)]
     pub flush: FlushChoice,
-    /// Drop incomplete uploads after this long without progress [default: 3600]
+    /// Drop incomplete uploads after this long without progress [default: 1h]
     #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
     #[serde(deserialize_with = "units::seconds_key")]
     pub upload_idle_seconds: u64,
-    /// End a sender's session after this long without use [default: 604800]
+    /// End a sender's session after this long without use [default: 7d]
     #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
     #[serde(deserialize_with = "units::seconds_key")]
     pub session_idle_seconds: u64,
-    /// Shortest time between two checks of all stored data; 0 for never [default: 86400]
+    /// Shortest time between two checks of all stored data; 0 for never [default: 1d]
     #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
     #[serde(deserialize_with = "units::seconds_key")]
     pub scrub_seconds: u64,

@@ -25,8 +25,8 @@ const PACKAGE_STATE: &str = "/var/lib/heliograph";
 #[command(after_help = "\
 Exit code 0 if a node can run, 7 if not.
 
-Example:
-  helio doctor --data /var/lib/heliograph
+Examples:
+  helio doctor --data /var/lib/heliograph/node
   helio doctor --config /etc/heliograph/node.toml")]
 pub struct DoctorArguments {
     /// The node's configuration file: its data directory, key file, addresses and cores are checked [default:
@@ -36,7 +36,7 @@ pub struct DoctorArguments {
     /// The data directory that a node would use. Without it, only the machine is checked, and the disk of this folder.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Cores that a node would use [default: half of the CPUs, at most 4]
+    /// Cores that a node would use [default: as many as the data directory has, else half of the CPUs, at most 4]
     #[arg(long, value_name = "N")]
     pub cores: Option<u16>,
     /// Print JSON.

@@ -13,47 +13,24 @@ use super::{gateway, service};
 use crate::exit::{Cause, Failure};
 use crate::signals::{Second, on_stop};
 
-const NODE_KEYS: &str = "\
+const NODE_HELP: &str = "\
 Examples:
   helio node --id 1 --data d1
-  helio node --config /etc/heliograph.toml
+  helio node --config /etc/heliograph/node.toml
   helio node --id 1 --data d1 --member 1=127.0.0.1:7401,127.0.0.1:7501 \\
     --member 2=127.0.0.1:7402,127.0.0.1:7502 --member 3=127.0.0.1:7403,127.0.0.1:7503
   helio node --id 4 --data d4 --join 127.0.0.1:7401
 The third example starts node 1 of 3. Start nodes 2 and 3 in the same way, each with the whole list. The last one adds a node to them.
 
 Configuration file (--config), in TOML. Each flag is also a key, with _ instead of -, except that --id is `node`, and each \
---member is one [[members]] with `node`, `client` and `peer`. Flags override the file. Sizes in the file are in bytes; flags \
-also accept K, M and G. An unknown key is an error.
+--member is one [[members]] with `node`, `client` and `peer`. Flags override the file. Only --new and --rejoin cannot be in it. An \
+unknown key is an error. A value with a unit needs quotes:
 
-  key                   default           unit     what
-  node                  required                   this node's id, at least 1; can never change
-  data                  required                   the data directory
-  client                \"127.0.0.1:7400\"           where to listen for clients
-  peer                  \"127.0.0.1:7500\"           where to listen for other nodes
-  advertise_client      \"\"                         where clients reach it; see below
-  advertise_peer        \"\"                         where other nodes reach it; see below
-  members               []                         the initial nodes, the same list on each node
-  join                  \"\"                         any node of the cluster that a new node joins
-  cores                 0                          0: half of the CPUs, at most 4; can never change
-  copies                0                          0: one more than nodes that may fail; see below
-  image_bytes_max       67108864          bytes    largest image, at most 1 GiB; see below
-  segment_bytes         67108864          bytes    of a log file
-  cache_bytes           67108864          bytes    of recent images in memory, for each core
-  reserve_bytes         268435456         bytes    of the filesystem, never taken by images
-  flush                 \"auto\"                     how the log is synced: auto, direct, mmap
-  upload_idle_seconds   3600              seconds  until an upload without progress is dropped
-  session_idle_seconds  604800            seconds  until an unused session of a sender ends
-  scrub_seconds         86400             seconds  between two checks of all stored data; 0: never
-  connections_max       4096                       client connections at a time
-  client_percent        25                         of the connections and uploads for one client
-  key                   \"\"                         this node's key file, from `helio keys`
-  http                  \"\"                         where to serve HTTP and HTTPS, or \"off\"
-  http_names            []                         host names under which browsers may use it
-  https_cert            \"\"                         certificate for HTTPS, if not the one in `key`
-  https_key             \"\"                         its private key, if not in the same file
-  https_only            false                      refuse plain HTTP from this machine, too
-  insecure              false                      let other machines connect without keys
+  node = 1
+  data = \"/srv/heliograph\"
+  image_bytes_max = \"256M\"
+  upload_idle_seconds = \"2h\"
+  http_names = [\"pictures.example\"]
 
 `copies` (nodes that must store an image before it is accepted) and `image_bytes_max` are read only when the cluster forms. \
 `helio cluster set` changes them later.
@@ -63,7 +40,7 @@ Without `advertise_client` and `advertise_peer`, a node is reached as its entry 
 By default a node listens on loopback only. To listen elsewhere, it needs a key: see `helio keys init --help`.";
 
 #[derive(Args, Debug)]
-#[command(after_help = NODE_KEYS)]
+#[command(after_help = NODE_HELP)]
 pub struct NodeArguments {
     /// Configuration file, in TOML.
     #[arg(long, value_name = "FILE")]
@@ -134,58 +111,40 @@ mod tests {
 
     use std::collections::BTreeMap;
 
-    use serde_json::{Value, json};
+    use clap::FromArgMatches;
+    use serde_json::Value;
 
     use super::*;
 
-    /// Every key of the configuration file with its default.
-    fn keys() -> BTreeMap<String, Value> {
-        let config = serde_json::to_value(NodeConfig::new(1, "/srv/heliograph")).unwrap();
-        config.as_object().unwrap().clone().into_iter().collect()
-    }
-
     #[test]
-    fn every_key_is_a_flag_and_is_in_the_help_with_its_default() {
-        let mut told = BTreeMap::new();
-        let table = NODE_KEYS.lines().skip_while(|line| !line.starts_with("  key ")).skip(1);
-        for line in table.take_while(|line| line.starts_with("  ")).filter(|line| !line.starts_with("    ")) {
-            let words: Vec<&str> = line.split_whitespace().collect();
-            let default = if words[1] == "required" { Value::Null } else { serde_json::from_str(words[1]).unwrap() };
-            let unit = [("_bytes", "bytes"), ("_seconds", "seconds")].iter().find(|(part, _)| words[0].contains(part));
-            assert!(unit.is_none_or(|(_, unit)| words[2] == *unit), "no unit: {line}");
-            told.insert(words[0].to_owned(), default);
+    fn defaults_and_the_file_in_the_help_are_right() {
+        let command = NodeArguments::augment_args(clap::Command::new("node"));
+        let mut told = vec!["node --id 1 --data d".to_owned()];
+        for flag in command.get_arguments() {
+            let help = flag.get_help().unwrap().to_string();
+            let default = help.split_once("[default: ").map(|(_, rest)| rest.trim_end_matches(']'));
+            let default = default.filter(|default| !default.contains(' '));
+            told.extend(default.map(|default| format!("--{} {default}", flag.get_long().unwrap())));
         }
-        let mut expected = keys();
-        for required in ["node", "data"] {
-            expected.insert(required.to_owned(), Value::Null);
-        }
-        assert_eq!(told, expected);
-        let node = NodeArguments::augment_args(clap::Command::new("node"));
-        let flags: Vec<&str> = node.get_arguments().filter_map(|argument| argument.get_long()).collect();
-        for key in keys().keys() {
-            let flag = match key.as_str() {
-                "node" => "id".to_owned(),
-                "members" => "member".to_owned(),
-                other => other.replace('_', "-"),
-            };
-            assert!(flags.contains(&flag.as_str()), "--{flag} is not among {flags:?}");
-        }
-    }
+        assert!(told.len() > 10, "{told:?}");
+        let matches = command.try_get_matches_from(told.join(" ").split(' ')).unwrap();
+        let mut config = NodeConfig::default();
+        config.apply(&NodeArguments::from_arg_matches(&matches).unwrap().settings);
+        assert_eq!(config, NodeConfig::new(1, "d"));
 
-    #[test]
-    fn table_of_keys_is_not_wrapped_where_the_width_is_unknown() {
-        for line in NODE_KEYS.lines().filter(|line| line.starts_with("  ")) {
-            assert!(line.len() <= 100, "{} characters: {line}", line.len());
-        }
+        let file: Vec<&str> = NODE_HELP.lines().filter(|line| line.contains(" = ")).collect();
+        NodeConfig::parse(&file.join("\n"), "help").unwrap().check().unwrap();
     }
 
     #[test]
     fn configuration_of_the_guide_has_every_key_with_its_default() {
         let guide = include_str!("../../../GUIDE.md");
         let block = guide.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
-        let mut told: BTreeMap<String, Value> = toml::from_str(block).unwrap();
-        let members = told.insert("members".to_owned(), json!([])).unwrap();
-        assert_eq!(members.as_array().unwrap().len(), 1);
-        assert_eq!(told, keys());
+        let told = NodeConfig::parse(block, "guide").unwrap();
+        assert_eq!(told.members.len(), 1);
+        assert_eq!(NodeConfig { members: Vec::new(), ..told }, NodeConfig::new(1, "/srv/heliograph"));
+        let keys: BTreeMap<String, Value> = toml::from_str(block).unwrap();
+        let all = serde_json::to_value(NodeConfig::default()).unwrap();
+        assert_eq!(Vec::from_iter(keys.keys()), Vec::from_iter(all.as_object().unwrap().keys()));
     }
 }

@@ -15,25 +15,25 @@ use serde_json::{Value, json};
 use crate::command::cluster::settings::named;
 use crate::command::keys::{self, rights};
 
-/// The kind of an entry, for `--kind`. The aliases are the names in the output.
+/// The kind of an entry, with its name in the output and for `--kind`.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A client got an inbox.
     Register,
     /// A sender's session began.
-    #[value(alias = "session")]
+    #[value(name = "session", alias = "open-session")]
     OpenSession,
     /// An image was accepted.
     Ready,
     /// Receivers acknowledged.
     Acked,
     /// A node was marked as up or down.
-    #[value(alias = "ring")]
+    #[value(name = "ring", alias = "ring-change")]
     RingChange,
     /// The cluster was founded.
     Genesis,
     /// Unused sessions ended.
-    #[value(alias = "expire")]
+    #[value(name = "expire", alias = "expire-sessions")]
     ExpireSessions,
     /// A commit was measured.
     Probe,
@@ -44,9 +44,10 @@ pub enum Kind {
     /// An image was refused for good.
     Refused,
     /// A sender ended its session.
-    #[value(alias = "end")]
+    #[value(name = "end", alias = "end-session")]
     EndSession,
     /// A change of a link to another cluster.
+    #[value(name = "link", alias = "change-link")]
     ChangeLink,
     /// A node gets copies of images that too few nodes store.
     Copying,
@@ -75,7 +76,7 @@ pub enum Kind {
     /// The records of a newer version may be used from then on.
     Enable,
     /// The first entry of a term: no record.
-    #[value(alias = "term")]
+    #[value(name = "term", alias = "empty")]
     Empty,
     /// The last entry of a segment.
     Seal,
@@ -137,14 +138,10 @@ impl<'a> Entry<'a> {
     /// The name of the kind in the output.
     pub fn kind_name(&self) -> &'static str {
         static NAMES: LazyLock<Vec<String>> = LazyLock::new(|| {
-            let name = |kind: &Kind| Some(kind.to_possible_value()?.get_name_and_aliases().last()?.to_owned());
+            let name = |kind: &Kind| Some(kind.to_possible_value()?.get_name().to_owned());
             Kind::value_variants().iter().map(|kind| name(kind).expect("no kind is skipped")).collect()
         });
-        match self.kind() {
-            Some(Kind::ChangeLink) => "link",
-            Some(kind) => &NAMES[kind as usize],
-            None => "unknown",
-        }
+        self.kind().map_or("unknown", |kind| &NAMES[kind as usize])
     }
 
     /// The record, if there is one and it can be decoded.

@@ -20,9 +20,8 @@ pub struct FilterArguments {
     /// Only entries of this term.
     #[arg(long, value_name = "T")]
     pub term: Option<u64>,
-    /// Only these kinds, as they are printed: register, session, ready, refused, acked, dropped, ring, genesis, expire, probe,
-    /// lost, term (the first entry of a term), seal (the last of a segment).
-    #[arg(long, value_name = "KIND,...", value_delimiter = ',', hide_possible_values = true)]
+    /// Only these kinds, as they are printed.
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
     pub kind: Vec<Kind>,
     /// Only the ready and refused records of this image: its id as `helio send` prints it, e.g. s4.1. `helio trace`
     /// shows its whole history.
