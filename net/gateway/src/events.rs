@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
+use client::Details;
 use futures_lite::{StreamExt, stream};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
@@ -21,10 +22,11 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use crate::description::filter_of;
 use crate::door::{Door, Shared};
 use crate::guard;
 use crate::limits::WATCH_EVERY;
-use crate::openapi::Name;
+use crate::openapi::{Filter, Name};
 use crate::problem::{Notes, Path, Problem, Query, quoted};
 use crate::viewer::{Meant, Viewer};
 
@@ -49,6 +51,7 @@ struct Start {
 /// What somebody who watches an inbox has seen.
 struct Watch {
     viewer: Viewer,
+    wanted: Details,
     after: InboxSeq,
     images: VecDeque<WaitingImage>,
     door: Arc<Door>,
@@ -58,8 +61,11 @@ impl Watch {
     /// Waits for the next image. `None` if the inbox is gone, or the right to see it: the client hears which when it asks again.
     async fn next(&mut self) -> Option<Event> {
         loop {
-            if let Some(image) = self.images.pop_front() {
+            while let Some(image) = self.images.pop_front() {
                 self.after = image.seq;
+                if !image.details.has_labels_of(&self.wanted) {
+                    continue;
+                }
                 let event = Event::default().event("image").id(image.seq.to_string());
                 return Some(event.data(json!(self.viewer.describe(&image)).to_string()));
             }
@@ -83,7 +89,7 @@ impl Drop for Watch {
 #[utoipa::path(
     get, path = "/v1/inboxes/{name}/events", tag = "images",
     params(
-        ("name" = Name, Path, description = "The receiver."), Start, Meant,
+        ("name" = Name, Path, description = "The receiver."), Start, Filter, Meant,
         ("Last-Event-ID" = Option<u64>, Header, nullable = false, description = "The place of the last image seen."),
     ),
     responses((
@@ -96,11 +102,12 @@ async fn events(
     Path(name): Path<String>,
     Query(start): Query<Start>,
     Query(meant): Query<Meant>,
+    uri: Uri,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let caller = door.callers.of(guard::token(&headers)?)?;
-    let last = last_seen(&headers)?;
+    let (last, wanted) = (last_seen(&headers)?, filter_of(&uri)?);
     let mut after = InboxSeq(last.unwrap_or(start.after));
     let mut viewer = Viewer { caller, name, meant };
     let mut page = viewer.page(after, true).await?;
@@ -117,7 +124,7 @@ async fn events(
             return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
         }
     }
-    let watch = Watch { viewer, after, images: page.images.into(), door };
+    let watch = Watch { viewer, wanted, after, images: page.images.into(), door };
     let images = stream::unfold(watch, |mut watch| async move { Some((watch.next().await?, watch)) });
     // Some proxies pass the head of an answer on only with its first bytes.
     let events = stream::once(Event::default().retry(RECONNECT_AFTER)).chain(images).map(Ok::<Event, Infallible>);

@@ -2,12 +2,13 @@
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::body::{Body, HttpBody};
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use client::Client;
 use headers::{HeaderMapExt, IfMatch, IfNoneMatch};
 use proto::ids::InboxSeq;
@@ -20,13 +21,14 @@ use utoipa_axum::routes;
 
 use crate::blocking::blocking;
 use crate::callers::Caller;
+use crate::description::{filter_of, labels_of};
 use crate::door::{Door, Shared};
 use crate::guard;
 use crate::limits::{JSON_BYTES_MAX, LIST_MAX};
-use crate::openapi::{Name, Receivers};
+use crate::openapi::{Filter, Name, Receivers};
 use crate::problem::{Notes, Path, Problem, Query};
 use crate::send::{Content, receivers_of};
-use crate::viewer::{Image, Meant, Viewer};
+use crate::viewer::{Image, List, Meant, Viewer};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -236,8 +238,10 @@ struct Waiting {
     waiting: u64,
     bytes: u64,
     key: Key,
+    /// The labels that the request asked for. A gateway that cannot filter leaves this out.
+    filter: BTreeMap<String, String>,
     images: Vec<Image>,
-    /// The `after` of the next page; null on the last one.
+    /// The `after` of the next page; null on the last one. With a filter, more may follow an empty page.
     #[schema(required = true)]
     next_after: Option<u64>,
     /// What was ignored, if anything.
@@ -248,7 +252,7 @@ struct Waiting {
 /// List images that wait; they stay
 #[utoipa::path(
     get, path = "/v1/inboxes/{name}", tag = "images",
-    params(("name" = Name, Path, description = "The receiver."), Listing, Meant),
+    params(("name" = Name, Path, description = "The receiver."), Listing, Filter, Meant),
     responses((status = 200, description = "Images in the order in which they arrive.", body = Waiting)),
 )]
 async fn list(
@@ -256,6 +260,7 @@ async fn list(
     Path(name): Path<String>,
     Query(query): Query<Listing>,
     Query(meant): Query<Meant>,
+    uri: Uri,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Waiting>, Problem> {
@@ -264,18 +269,21 @@ async fn list(
     if limit == 0 || limit > LIST_MAX {
         return Err(Problem::bad(format!("limit is 1 to {LIST_MAX}")));
     }
+    let wanted = filter_of(&uri)?;
     let mut viewer = Viewer { caller, name, meant };
-    let page = viewer.page(InboxSeq(query.after), true).await?;
-    let images: Vec<Image> = page.images.iter().take(limit).map(|image| viewer.describe(image)).collect();
-    let has_more = page.has_more() || page.images.len() > limit;
+    let List { inbox, images, next_after } = viewer.list(InboxSeq(query.after), &wanted, limit).await?;
+    if !wanted.is_empty() && !inbox.seal.is_empty() {
+        notes.add("sealed images are not listed: only their receiver can read their labels");
+    }
     Ok(Json(Waiting {
         name: viewer.name,
         inbox: viewer.meant.inbox.expect("a page was read"),
-        received_upto: page.inbox.acked.0,
-        waiting: page.inbox.images,
-        bytes: page.inbox.bytes,
-        key: Key::of(&page.inbox.seal),
-        next_after: images.last().filter(|_| has_more).map(|image| image.place),
+        received_upto: inbox.acked.0,
+        waiting: inbox.images,
+        bytes: inbox.bytes,
+        key: Key::of(&inbox.seal),
+        filter: labels_of(&wanted),
+        next_after: next_after.map(|place| place.0),
         images,
         notes: notes.texts(),
     }))

@@ -15,6 +15,15 @@ pub fn picture(head: &[u8]) -> Option<&'static str> {
     })
 }
 
+/// The sender's content type without its parameters, if no browser runs a file of that type.
+pub fn harmless(content_type: &str) -> Option<String> {
+    let kind = content_type.split(';').next()?.trim().to_ascii_lowercase();
+    let subtype = kind.strip_prefix("image/")?;
+    // That leaves out `+xml`, and lists of types, of which a browser takes the last.
+    let is_plain = subtype.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
+    (is_plain && !subtype.contains("svg")).then_some(kind)
+}
+
 #[cfg(test)]
 mod tests {
     use super::picture;

@@ -14,6 +14,7 @@ mod claims;
 mod cluster;
 mod connections;
 mod console;
+mod description;
 mod door;
 mod events;
 mod guard;

@@ -70,6 +70,10 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 pub const LIMIT_KEPT: Duration = Duration::from_secs(1);
 /// Images in one answer, unless the request says otherwise. Also the most.
 pub const LIST_MAX: usize = 256;
+/// Bytes of names and details after which a list ends. JSON may need six times as many, and the modules read 4 MiB.
+pub const LIST_TEXT_BYTES_MAX: usize = 512 << 10;
+/// Pages of an inbox that one request searches for labels. The next request continues.
+pub const LIST_PAGES_MAX: usize = 16;
 /// How often an inbox that somebody watches is looked at.
 pub const WATCH_EVERY: Duration = Duration::from_millis(300);
 /// Inboxes that are watched at the same time.

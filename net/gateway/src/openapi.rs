@@ -1,6 +1,8 @@
 //! `/openapi.json`, made from the `#[utoipa::path]` of the handlers. It also tells which query parameters a route reads, so every other
 //! one is reported as ignored.
 
+#![allow(unused_qualifications)] // In what `IntoParams` makes.
+
 use std::sync::Arc;
 
 use axum::body::Bytes;
@@ -11,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 use serde_json::{Value, json};
 use utoipa::openapi::{RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
+use utoipa::{IntoParams, PartialSchema, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -77,6 +79,35 @@ schemas! {
             "idempotency_key": { "type": "string", "description": "With this key, that form may be sent again." },
         },
     };
+}
+
+/// The query that `description::Asked` reads.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[allow(dead_code)] // Only its declaration is used.
+pub struct Describing {
+    /// A relative path that ends with the file name, such as `DCIM/100CANON/IMG_0001.JPG`; up to 1,024 bytes.
+    #[param(nullable = false)]
+    path: Option<String>,
+    /// When the file was last changed, by RFC 3339.
+    #[param(nullable = false)]
+    modified: Option<String>,
+    /// Its media type, such as `image/tiff`.
+    #[param(nullable = false)]
+    content_type: Option<String>,
+    /// `KEY=VALUE`, once for each label; up to 32, and 2 KiB in all. A key has letters, digits, `.`, `_` and `-`.
+    #[param(nullable = false)]
+    label: Option<Vec<String>>,
+}
+
+/// The query that `description::filter_of` reads.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[allow(dead_code)] // Only its declaration is used.
+pub struct Filter {
+    /// Only images with this label, as `KEY=VALUE`. If it is repeated, they must have all.
+    #[param(nullable = false)]
+    label: Option<Vec<String>>,
 }
 
 /// The document as it is served.

@@ -20,10 +20,10 @@ use utoipa_axum::routes;
 
 use self::reader::Reader;
 use crate::door::{Door, Shared};
-use crate::guard;
 use crate::openapi::{Binary, Name};
-use crate::problem::{Path, Problem, Query};
+use crate::problem::{Notes, Path, Problem, Query};
 use crate::viewer::{Meant, Viewer};
+use crate::{description, guard, kinds};
 
 /// Bytes of a file name that a header has as %XX.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
@@ -46,7 +46,12 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
         ("If-None-Match" = Option<String>, Header, nullable = false, description = "ETags of images that you have."),
     ),
     responses(
-        (status = 200, description = "The whole image.", body = Binary, content_type = "*/*"),
+        (status = 200, description = "The whole image.", body = Binary, content_type = "*/*", headers(
+            ("Heliograph-Path" = String, description = "Its path, percent-encoded."),
+            ("Heliograph-Modified" = String, description = "Its time, by RFC 3339."),
+            ("Heliograph-Content-Type" = String, description = "The content type that its sender gave."),
+            ("Heliograph-Labels" = String, description = "Its labels, written as a query: `line=3&verdict=ok`."),
+        )),
         (status = 206, description = "A part of it.", body = Binary, content_type = "*/*"),
         (status = 304, description = "It is the one that you have."),
     ),
@@ -56,6 +61,7 @@ async fn read(
     Path((name, place)): Path<(String, u64)>,
     Query(meant): Query<Meant>,
     method: Method,
+    notes: Notes,
     asked: HeaderMap,
 ) -> Result<Response, Problem> {
     let mut viewer = Viewer { caller: door.callers.of(guard::token(&asked)?)?, name, meant };
@@ -91,11 +97,13 @@ async fn read(
     };
     headers.typed_insert(AcceptRanges::bytes());
     headers.typed_insert(ContentLength(end - start));
+    description::write_headers(&image.details, &mut headers, &notes);
+    let given = image.details.content_type().and_then(kinds::harmless);
     let name = utf8_percent_encode(&image.name, ESCAPED).to_string();
     let (kind, pieces) = Reader::new(viewer, image, (start, end)).begin().await?;
     let shown = if kind.is_some() { "inline" } else { "attachment" };
     let described = [
-        (header::CONTENT_TYPE, kind.unwrap_or("application/octet-stream").to_owned()),
+        (header::CONTENT_TYPE, kind.or(given.as_deref()).unwrap_or("application/octet-stream").to_owned()),
         (header::CONTENT_DISPOSITION, format!("{shown}; filename*=UTF-8''{name}")),
         (header::CONTENT_SECURITY_POLICY, "default-src 'none'; sandbox".to_owned()),
     ];

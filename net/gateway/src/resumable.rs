@@ -36,9 +36,10 @@ use self::upload::{Turn, Upload, too_long};
 use self::wish::{Endpoint, Wish, number, single};
 use crate::blocking::blocking;
 use crate::callers::Caller;
+use crate::description::Asked;
 use crate::door::{Door, Shared};
 use crate::limits::RESUMABLE_IDLE;
-use crate::openapi::{Binary, Name, Receivers};
+use crate::openapi::{Binary, Describing, Name, Receivers};
 use crate::problem::{Notes, Path, Problem, Query};
 use crate::send::{Sending, Way, check_plain, receivers_of};
 use crate::{guard, relay, spool};
@@ -80,10 +81,15 @@ async fn on_endpoint(State(door): Shared, notes: Notes, request: Request) -> Res
     })
 }
 
-async fn on_upload(State(door): Shared, name: Result<Path<String>, Problem>, request: Request) -> Response {
+async fn on_upload(
+    State(door): Shared,
+    name: Result<Path<String>, Problem>,
+    notes: Notes,
+    request: Request,
+) -> Response {
     stamped(match (method_of(&request, "DELETE, HEAD, OPTIONS, PATCH"), name) {
         (Ok(Method::OPTIONS), _) => abilities(),
-        (Ok(method), Ok(Path(name))) => go_on(door, method, name, request).await.into_response(),
+        (Ok(method), Ok(Path(name))) => go_on(door, method, name, notes, request).await.into_response(),
         (Ok(_), Err(problem)) => problem.into_response(),
         (Err(refusal), _) => *refusal,
     })
@@ -131,9 +137,10 @@ fn abilities() -> Response {
         ("Tus-Resumable" = String, Header, pattern = r"^1\.0\.0$"),
         ("Upload-Length" = u64, Header, minimum = 1, description = "Bytes of the whole image."),
         ("Upload-Metadata" = Option<String>, Header, nullable = false,
-            description = "Pairs of a key and a value in base64, with commas between them: `from`, `to`, `filename`, the idempotency `key`, and the `checksum` of the whole image as in a receipt."),
+            description = "Pairs of a key and a value in base64, with commas between them: `from`, `to`, `filename`, the idempotency `key`, the `checksum` of the whole image as in a receipt, `relativePath` or `path`, `filetype`, `modified` or `lastModified`, and `label.KEY`."),
         ("from" = Option<Name>, Query, nullable = false, description = "The sender."),
         ("to" = Option<Receivers>, Query, nullable = false, description = "The receivers, with commas between them."),
+        Describing,
     ),
     request_body(content = Option<Binary>, content_type = "application/offset+octet-stream"),
     responses((status = 201, description = "The upload exists. The image is accepted once the offset equals the length.", headers(
@@ -148,7 +155,7 @@ async fn create(door: Arc<Door>, notes: &Notes, request: Request) -> Result<Resp
     let caller = door.callers.of(token.clone())?;
     let sum = checked(&mut head.headers)?;
     let Query(endpoint) = Query::<Endpoint>::from_request_parts(&mut head, &()).await?;
-    let wish = Wish::read(&head.headers, endpoint, notes)?;
+    let wish = Wish::read(&head.headers, endpoint, Asked::of(&head.uri, notes)?, notes)?;
     let name = door.resumables.new_name()?;
     check_wish(&caller, &wish, &name).await?;
     if number(&head.headers, "upload-offset")?.is_some_and(|offset| offset > 0) {
@@ -162,7 +169,7 @@ async fn create(door: Arc<Door>, notes: &Notes, request: Request) -> Result<Resp
     let upload = Arc::new(Upload::new(token, wish, file));
     let turn = upload.take_over().await?;
     door.resumables.add(&name, client, upload.clone(), disk.f_bavail.saturating_mul(disk.f_frsize))?;
-    let visit = Visit { door, caller, name, upload };
+    let visit = Visit { door, caller, name, upload, notes: notes.clone() };
     let (turn, outcome) = visit.add(turn, body, sum).await?;
     // After a failure of the cluster the image may still arrive. The client finds out with this upload's last byte.
     if let Some(problem) = outcome.err().filter(|problem| problem.status.is_client_error()) {
@@ -181,6 +188,7 @@ async fn check_wish(caller: &Arc<Caller>, wish: &Wish, name: &str) -> Result<(),
         way.check_sender().await?;
     }
     way.check_receivers().await?;
+    way.check_details().await?;
     let (caller, to) = (caller.clone(), receivers_of(&wish.to)?);
     let check_registered = move |receiver: &String| match caller.ask(|client| client.inbox(receiver)) {
         // A key that may only send is told no more than that the inbox is there.
@@ -192,7 +200,7 @@ async fn check_wish(caller: &Arc<Caller>, wish: &Wish, name: &str) -> Result<(),
 
 /// Without a key of its own, the upload has its name as one: so at least this gateway sends it once.
 async fn way(caller: Arc<Caller>, wish: &Wish, name: &str) -> Result<Way, Problem> {
-    let sending = Sending { from: wish.from.clone(), to: wish.to.clone(), name: wish.name.clone() };
+    let sending = Sending { from: wish.from.clone(), to: wish.to.clone(), described: wish.described.clone() };
     Way::open(caller, sending, Some(wish.key.as_deref().unwrap_or(name).to_owned())).await
 }
 
@@ -217,7 +225,13 @@ fn location(head: &Parts, name: &str) -> String {
 }
 
 /// Serves a request for an upload, here or at the gateway where it lives.
-async fn go_on(door: Arc<Door>, method: Method, name: String, request: Request) -> Result<Response, Problem> {
+async fn go_on(
+    door: Arc<Door>,
+    method: Method,
+    name: String,
+    notes: Notes,
+    request: Request,
+) -> Result<Response, Problem> {
     let token = guard::token(request.headers())?;
     let caller = door.callers.of(token.clone())?;
     match door.resumables.home_of(&name) {
@@ -235,7 +249,7 @@ async fn go_on(door: Arc<Door>, method: Method, name: String, request: Request) 
         let caller = caller.clone();
         blocking(move || caller.ask(Client::status)).await??;
     }
-    let visit = Visit { door, caller, name, upload };
+    let visit = Visit { door, caller, name, upload, notes };
     match method {
         Method::DELETE => end(&visit).await,
         Method::HEAD => tell(&visit).await,
@@ -319,6 +333,7 @@ struct Visit {
     caller: Arc<Caller>,
     name: String,
     upload: Arc<Upload>,
+    notes: Notes,
 }
 
 impl Visit {
@@ -355,13 +370,16 @@ impl Visit {
             self.door.resumables.remove(&self.name);
             return Err(Problem::bad("the image does not match the checksum in its metadata: begin a new upload"));
         }
-        turn.on_accepted(way(self.caller.clone(), wish, &self.name).await?.send(image).await?);
+        let mut way = way(self.caller.clone(), wish, &self.name).await?;
+        way.hide_details(&image, &wish.notes).await?;
+        turn.on_accepted(way.send(image, wish.notes.clone()).await?);
         Ok(())
     }
 
     /// The headers that tell the client how far the upload is.
     fn report(&self, turn: &Turn) -> [(&'static str, String); 3] {
         let wish = &self.upload.wish;
+        wish.notes.texts().into_iter().for_each(|text| self.notes.add(text));
         // If a later request waits, nobody reads this answer.
         if wish.is_told_once && turn.offset() == wish.length && turn.is_newest() {
             self.door.resumables.remove(&self.name);

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -34,23 +34,32 @@ use self::form::{Address, Form};
 use self::parameters::Parameters;
 use self::parts::Parts;
 use crate::callers::Caller;
+use crate::description::{Asked, Described, Offered};
 use crate::door::{Door, Shared};
 use crate::guard;
-use crate::openapi::{Binary, FormOfFiles, IdempotencyKey, Name, Receivers};
+use crate::openapi::{Binary, Describing, FormOfFiles, IdempotencyKey, Name, Receivers};
 use crate::problem::{Notes, Problem, Query, quoted};
 use crate::spool::{self, Spool, Spooled};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
-    OpenApiRouter::new().routes(routes!(send))
+    let (schemas, mut paths, handler) = routes!(send);
+    let mut same = paths.paths["/v1/images"].clone();
+    if let Some(post) = &mut same.post {
+        post.operation_id = Some("send_described".to_owned());
+        post.summary =
+            Some("The same as POST /v1/images, but a gateway that would drop a path or labels answers 404".to_owned());
+    }
+    paths.paths.insert("/v1/images/described".to_owned(), same);
+    OpenApiRouter::new().routes((schemas, paths, handler))
 }
 
 impl Address {
-    fn sending(&self, name: &str) -> Result<Sending, Problem> {
+    fn sending(&self, described: Described) -> Result<Sending, Problem> {
         let missing =
             |field| Problem::bad(format!("missing field `{field}`: expected /v1/images?from=SENDER&to=RECEIVER"));
         let from = self.from.clone().ok_or_else(|| missing("from"))?;
-        Ok(Sending { from, to: self.to.clone().ok_or_else(|| missing("to"))?, name: name.to_owned() })
+        Ok(Sending { from, to: self.to.clone().ok_or_else(|| missing("to"))?, described })
     }
 }
 
@@ -91,12 +100,14 @@ struct Receipt {
         ("from" = Name, Query, description = "Who sends. A form may have it as a field instead."),
         ("to" = Receivers, Query, description = "Who receives. A form may have it as a field instead."),
         ("name" = Option<String>, Query, nullable = false,
-            description = "A file name for the receiver. Otherwise `Content-Disposition` gives it."),
+            description = "A file name for the receiver. Otherwise `path` or `Content-Disposition` gives it."),
+        Describing,
         ("Idempotency-Key" = Option<IdempotencyKey>, Header, nullable = false,
             description = "The image is sent once, however often and wherever the request is repeated."),
     ),
     request_body(
-        description = "Any type but a form is the picture itself. `Content-Encoding` may be gzip or deflate. `Content-Digest`, \
+        description = "Any type but a form is the picture itself, which keeps that type and its `Last-Modified`. \
+                       `Content-Encoding` may be gzip or deflate. `Content-Digest`, \
                        `Repr-Digest`, `Digest` and `Content-MD5` are checked. A `Content-Range` must cover all bytes.",
         content((Binary = "application/octet-stream"), (FormOfFiles = "multipart/form-data")),
     ),
@@ -105,6 +116,7 @@ struct Receipt {
 async fn send(
     State(door): Shared,
     Query(mut address): Query<Address>,
+    uri: Uri,
     notes: Notes,
     headers: HeaderMap,
     body: Body,
@@ -113,36 +125,45 @@ async fn send(
     head::check_unconditional(&headers)?;
     let key = key_of(&headers)?;
     let kind = Parameters::of(&headers, "content-type")?;
-    let is_form = kind.kind == "multipart/form-data";
-    let name = match address.name.take().filter(|name| !name.is_empty()) {
-        Some(name) => Some(name),
-        None => Parameters::of(&headers, "content-disposition")?.file_name()?,
-    };
-    let name = name.map(|name| notes.file_name(&name));
+    let claims_form = kind.kind == "multipart/form-data";
+    let boundary = if claims_form { kind.get("boundary")? } else { None };
+    let mut asked = Asked::of(&uri, &notes)?;
+    let in_query = address.name.take().filter(|name| !name.is_empty());
+    let is_named_by_header = in_query.is_none() && asked.name().is_none();
+    let name =
+        if is_named_by_header { Parameters::of(&headers, "content-disposition")?.file_name()? } else { in_query };
+    let named = name.map(|name| Offered::named(&name, &notes));
     // What is wrong with the address is said before the body is sent.
-    if !is_form || address.from.is_some() && address.to.is_some() {
-        Way::open(caller.clone(), address.sending(name.as_deref().unwrap_or_default())?, None).await?;
+    if boundary.is_none() || address.from.is_some() && address.to.is_some() {
+        let described = asked.describe(&named.clone().unwrap_or_default(), &notes)?;
+        Way::open(caller.clone(), address.sending(described)?, None).await?;
     }
     let image_bytes_max = caller.image_bytes_max().await?;
-    let (spool, names) = if is_form {
+    let mut receipt = if let Some(boundary) = boundary {
         let limit = form::bytes_max(&headers, image_bytes_max);
         let content = Content::open((&headers, body), (limit, form::too_large), &notes)?;
         let mut spool = Spool::new(&door.spool, content.expected());
-        let parts = Parts::new(content, &kind.get("boundary")?.unwrap_or_default())?;
-        let form = Form { parts, spool: &mut spool, address: &mut address, image_bytes_max, notes: &notes };
-        let names = form.read().await?;
-        (spool, renamed(names, name, &notes))
+        let parts = Parts::new(content, &boundary)?;
+        let form =
+            Form { parts, spool: &mut spool, address: &mut address, asked: &mut asked, image_bytes_max, notes: &notes };
+        let described = describe_files(form.read().await?, named, &asked, &notes)?;
+        let files = described.into_iter().zip(spool.finish().await?).collect();
+        let images = send_all(caller, &address, files, key, &notes).await?;
+        Receipt { first: images[0].clone(), images, notes: Vec::new() }
     } else {
-        if kind.kind.starts_with("multipart/") {
-            notes.add("the body was stored whole, as one image: only multipart/form-data is split into files");
-        }
         let content = Content::open((&headers, body), (image_bytes_max, spool::too_large), &notes)?;
-        (read_picture(&door, content, image_bytes_max).await?, vec![name.unwrap_or_default()])
+        let image = read_picture(&door, content, image_bytes_max).await?;
+        if claims_form && (image.begins_with(b"--").await? || image.begins_with(b"\r\n--").await?) {
+            return Err(parts::no_boundary());
+        }
+        if kind.kind.starts_with("multipart/") {
+            notes.add("the body was stored whole, as one image: only multipart/form-data with a boundary is split");
+        }
+        let described = asked.describe(&named.unwrap_or_default().with_headers(&headers, &notes), &notes)?;
+        let first = send_one(caller, &address, (described, image), (key, is_named_by_header), &notes).await?;
+        Receipt { first, images: Vec::new(), notes: Vec::new() }
     };
-    let files = names.into_iter().zip(spool.finish().await?).collect();
-    let stored = send_all(caller, &address, files, key).await?;
-    let receipt =
-        Receipt { first: stored[0].clone(), images: if is_form { stored } else { Vec::new() }, notes: notes.texts() };
+    receipt.notes = notes.texts();
     Ok((StatusCode::CREATED, Json(receipt)))
 }
 
@@ -152,46 +173,82 @@ fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     Ok(key)
 }
 
-async fn read_picture(door: &Door, mut content: Content, bytes_max: u64) -> Result<Spool, Problem> {
+async fn read_picture(door: &Door, mut content: Content, bytes_max: u64) -> Result<Spooled, Problem> {
     let mut spool = Spool::new(&door.spool, content.expected());
     while let Some(piece) = content.next().await? {
         spool.push(piece, bytes_max).await?;
     }
-    if spool.end_image() { Ok(spool) } else { Err(Problem::bad("the body is empty: an image has at least one byte")) }
+    spool.end_image();
+    spool.finish().await?.pop().ok_or_else(|| Problem::bad("the body is empty: an image has at least one byte"))
 }
 
-/// The name in the request replaces that of a form's only file.
-fn renamed(mut names: Vec<String>, name: Option<String>, notes: &Notes) -> Vec<String> {
-    match (&mut names[..], name) {
-        (_, None) => {}
-        ([only], Some(name)) => {
-            if !only.is_empty() && *only != name {
-                notes.add(format!("the name {} was changed to {}, as the request says", quoted(only), quoted(&name)));
-            }
-            *only = name;
-        }
-        (_, Some(name)) => notes.add(format!("the name {} was ignored: each file keeps its own", quoted(&name))),
+/// Describes the files of a form. A name or a path in the request replaces that of its only file.
+fn describe_files(
+    mut files: Vec<Offered>,
+    named: Option<Offered>,
+    asked: &Asked,
+    notes: &Notes,
+) -> Result<Vec<Described>, Problem> {
+    if files.len() > 1 && asked.name().is_some() {
+        return Err(Problem::bad("one path cannot be that of several files: put each file's path into its filename"));
     }
-    names
+    let named = named.map(|named| (named.name, named.path)).or_else(|| Some((asked.name()?.to_owned(), None)));
+    match (&mut files[..], named) {
+        (_, None) => {}
+        ([only], Some((name, path))) => {
+            if !only.name.is_empty() && only.name != name {
+                let (old, new) = (quoted(&only.name), quoted(&name));
+                notes.add(format!("the name {old} was changed to {new}, as the request says"));
+            }
+            (only.name, only.path) = (name, path.or(only.path.take()));
+        }
+        (_, Some((name, _))) => notes.add(format!("the name {} was ignored: each file keeps its own", quoted(&name))),
+    }
+    files.iter().map(|file| asked.describe(file, notes)).collect()
+}
+
+/// Sends the body of a request.
+///
+/// Gateways of the first release took no name from a header. If one of them has accepted this request, the key belongs to an image
+/// without a name, and the answer is that image's.
+async fn send_one(
+    caller: Arc<Caller>,
+    address: &Address,
+    (described, image): (Described, Spooled),
+    (key, is_named_by_header): (Option<String>, bool),
+    notes: &Notes,
+) -> Result<Stored, Problem> {
+    let may_be_nameless = is_named_by_header && !described.is_demanded && !described.description.name().is_empty();
+    let send = |described| send_all(caller.clone(), address, vec![(described, image.clone())], key.clone(), notes);
+    let mut sent = send(described).await;
+    if may_be_nameless && sent.as_ref().is_err_and(|problem| problem.status == StatusCode::UNPROCESSABLE_ENTITY) {
+        sent = send(Described::default()).await;
+        notes.add("the name was ignored: the key was used before");
+    }
+    Ok(sent?.remove(0))
 }
 
 /// Sends the files in their order, and stops at the first that fails.
 async fn send_all(
     caller: Arc<Caller>,
     address: &Address,
-    files: Vec<(String, Spooled)>,
+    files: Vec<(Described, Spooled)>,
     key: Option<String>,
+    notes: &Notes,
 ) -> Result<Vec<Stored>, Problem> {
     let (count, has_key) = (files.len(), key.is_some());
     // Several files always get a key: without one, a form that fails halfway could not be completed safely.
     let key = if has_key || count == 1 { key } else { Some(random_key()?) };
     let mut ways = Vec::new();
-    for (index, (name, _)) in files.iter().enumerate() {
-        ways.push(Way::open(caller.clone(), address.sending(name)?, key.clone()).await?.of_file(index));
+    for (index, (described, image)) in files.iter().enumerate() {
+        let mut way = Way::open(caller.clone(), address.sending(described.clone())?, key.clone()).await?;
+        way.hide_details(image, notes).await?;
+        ways.push(way.of_file(index));
     }
     let mut stored = Vec::new();
-    for (way, (name, image)) in ways.into_iter().zip(files) {
-        let receipt = match way.send(image).await {
+    for (way, (described, image)) in ways.into_iter().zip(files) {
+        let name = described.description.name().to_owned();
+        let receipt = match way.send(image, notes.clone()).await {
             Ok(receipt) => receipt,
             Err(problem) if count == 1 => return Err(problem),
             Err(problem) => return Err(halfway(problem, (&stored, &name), (&key.unwrap_or_default(), has_key))),

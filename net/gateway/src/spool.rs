@@ -38,6 +38,7 @@ static WRITES: Semaphore = Semaphore::const_new(WRITES_MAX);
 static DISK_BYTES: AtomicU64 = AtomicU64::new(0);
 
 /// An image that waits.
+#[derive(Clone)]
 pub struct Spooled {
     /// Its length and checksum.
     pub fingerprint: Fingerprint,
@@ -49,6 +50,15 @@ impl Spooled {
     /// An image that is whole in a file.
     pub fn of_file(file: File, fingerprint: Fingerprint) -> Result<Spooled, Problem> {
         Ok(Spooled { fingerprint, source: Arc::new(FileSource::of(file).map_err(no_room)?) })
+    }
+
+    /// Whether its first bytes are these.
+    pub async fn begins_with(&self, mark: &'static [u8]) -> Result<bool, Problem> {
+        if let Some(bytes) = self.source.in_memory() {
+            return Ok(bytes.starts_with(mark));
+        }
+        let (source, mut start) = (self.source.clone(), vec![0; mark.len().min(self.fingerprint.length as usize)]);
+        blocking(move || source.read_at(0, &mut start).map(|()| start == mark)).await?.map_err(no_room)
     }
 }
 

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use client::Client;
+use client::{Client, Details};
 use proto::ids::{ClusterId, InboxSeq};
 use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::callers::Caller;
+use crate::description::Shown;
+use crate::limits::{LIST_PAGES_MAX, LIST_TEXT_BYTES_MAX};
 use crate::problem::Problem;
 
 /// The inbox that a request means, if it says so. A name that is registered anew, or in another cluster, has other images at the
@@ -40,9 +42,11 @@ impl Meant {
 /// An image that waits.
 #[derive(Serialize, ToSchema)]
 pub struct Image {
-    pub place: u64,
+    place: u64,
     from: String,
     name: String,
+    #[serde(flatten)]
+    details: Shown,
     bytes: u64,
     /// Its CRC-64, in hex.
     checksum: String,
@@ -50,6 +54,14 @@ pub struct Image {
     is_damaged: bool,
     /// Where its bytes are, from the root of the gateway: put the path prefix of a proxy in front.
     href: String,
+}
+
+/// A part of the images that wait.
+pub struct List {
+    pub inbox: InboxStatus,
+    pub images: Vec<Image>,
+    /// The last place that was looked at, if more follow.
+    pub next_after: Option<InboxSeq>,
 }
 
 /// Somebody who looks at the images in one inbox.
@@ -67,6 +79,31 @@ impl Viewer {
         let (page, cluster) = self.caller.ask_in_turn(ask).await?;
         self.meant.inbox = Some(self.meant.check(cluster, &page.inbox)?);
         Ok(page)
+    }
+
+    /// At most `limit` images after a place that have the `wanted` labels. The search is bounded, so it may end before it finds any.
+    pub async fn list(&mut self, mut after: InboxSeq, wanted: &Details, limit: usize) -> Result<List, Problem> {
+        let (mut images, mut bytes, mut pages) = (Vec::new(), 0, 0);
+        loop {
+            let page = self.page(after, true).await?;
+            pages += 1;
+            let mut is_full = false;
+            for image in &page.images {
+                after = image.seq;
+                if image.details.has_labels_of(wanted) {
+                    images.push(self.describe(image));
+                    bytes += text_bytes(image);
+                }
+                is_full = images.len() == limit || bytes >= LIST_TEXT_BYTES_MAX;
+                if is_full {
+                    break;
+                }
+            }
+            let has_more = page.has_more() || page.images.last().is_some_and(|last| last.seq > after);
+            if is_full || !has_more || pages == LIST_PAGES_MAX {
+                return Ok(List { inbox: page.inbox, images, next_after: has_more.then_some(after) });
+            }
+        }
     }
 
     /// The image at a place. A node that does not know it yet asks the leader.
@@ -87,6 +124,7 @@ impl Viewer {
             place: image.seq.0,
             from: image.sender.clone(),
             name: image.name.clone(),
+            details: Shown::of(&image.details),
             bytes: image.fingerprint.length,
             checksum: format!("{:016x}", image.fingerprint.checksum),
             accepted_ms: image.accepted_ms,
@@ -94,4 +132,11 @@ impl Viewer {
             href: format!("/v1/inboxes/{}/{}?inbox={inbox}", self.name, image.seq),
         }
     }
+}
+
+/// Bytes of all that the sender wrote about an image.
+fn text_bytes(image: &WaitingImage) -> usize {
+    let labels = image.details.labels().flat_map(|(key, value)| [key, value]);
+    let others = [Some(&*image.name), image.details.path(), image.details.content_type()];
+    labels.chain(others.into_iter().flatten()).map(str::len).sum()
 }

@@ -14,7 +14,7 @@ use ring::digest::{SHA256, SHA512, digest};
 use serde_json::json;
 
 use crate::ground::{Judge, ask, gateway};
-use crate::setup::{HELIO, PATIENCE};
+use crate::setup::{HELIO, PATIENCE, wait_enabled};
 
 pub const SEND: &str = "POST /v1/images?from=camera&to=gallery";
 pub const LIMIT: usize = 3 << 20;
@@ -33,7 +33,8 @@ impl Gallery {
     pub fn with(settings: &[&str]) -> Gallery {
         let mut setup = Setup { nodes: 1, ..Setup::new(HELIO) };
         setup.settings.extend(settings.iter().map(|line| (*line).to_owned()));
-        let cluster = Cluster::start(setup).unwrap();
+        let mut cluster = Cluster::start(setup).unwrap();
+        wait_enabled(&mut cluster, 1);
         let door = gateway(&cluster, 1);
         assert_eq!(ask(&door, "PUT /v1/inboxes/gallery", &[], b"").status, 200);
         Gallery { door, cluster }
@@ -64,6 +65,17 @@ impl Gallery {
         let head = format!("{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n");
         stream.write_all(&[head.as_bytes(), body].concat()).unwrap();
         stream
+    }
+
+    /// Reads an answer without an end, until it has that text.
+    pub fn hear(&self, line: &str, headers: &str, until: &str) -> String {
+        let (mut stream, mut heard, mut piece) = (self.begin(line, headers, b""), Vec::new(), [0; 4096]);
+        while !String::from_utf8_lossy(&heard).contains(until) {
+            let read = stream.read(&mut piece).unwrap();
+            assert!(read > 0, "it ended after {}", heard.escape_ascii());
+            heard.extend(&piece[..read]);
+        }
+        String::from_utf8_lossy(&heard).into_owned()
     }
 
     /// Sends a body in chunks of that size.

@@ -5,18 +5,18 @@ use serde_json::json;
 use crate::bodies::{Gallery, LIMIT, SEND, answer_of, chunk, gzip, picture, sha256};
 use crate::ground::Judge;
 
-const FORM: (&str, &str) = ("Content-Type", "Multipart/Form-Data; charset=utf-8; boundary=\"a=b\"");
+pub const FORM: (&str, &str) = ("Content-Type", "Multipart/Form-Data; charset=utf-8; boundary=\"a=b\"");
 const END: &[u8] = b"--a=b--\r\n";
 
-fn part(headers: &str, bytes: &[u8]) -> Vec<u8> {
+pub fn part(headers: &str, bytes: &[u8]) -> Vec<u8> {
     [format!("--a=b\r\nContent-Disposition: form-data; {headers}\r\n\r\n").as_bytes(), bytes, b"\r\n"].concat()
 }
 
-fn file(name: &str, bytes: &[u8]) -> Vec<u8> {
+pub fn file(name: &str, bytes: &[u8]) -> Vec<u8> {
     part(&format!("name=\"file\"; filename=\"{name}\""), bytes)
 }
 
-fn form(parts: &[Vec<u8>]) -> Vec<u8> {
+pub fn form(parts: &[Vec<u8>]) -> Vec<u8> {
     [&parts.concat(), END].concat()
 }
 

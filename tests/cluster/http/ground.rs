@@ -30,6 +30,11 @@ impl Judge for Answer {
     }
 }
 
+/// All values of a header; empty if it is missing.
+pub fn header(answer: &Answer, name: &str) -> String {
+    answer.head.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).collect::<Vec<_>>().join(", ")
+}
+
 pub fn ask(gateway: &Running, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
     cluster::http::ask(gateway.address(), line, headers, body).unwrap()
 }

@@ -5,6 +5,7 @@
 mod bodies;
 mod claims;
 mod description;
+mod details;
 mod forms;
 mod ground;
 mod images;

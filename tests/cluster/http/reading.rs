@@ -90,15 +90,7 @@ fn readers_that_stall_do_not_stop_others() {
 fn events_begin_at_once_and_go_on_after_the_last_id() {
     let gallery = Gallery::new();
     let watch = |last: &str, until: &str| {
-        let mut stream =
-            gallery.begin("GET /v1/inboxes/gallery/events?after=0", &format!("Last-Event-ID: {last}\r\n"), b"");
-        let (mut heard, mut piece) = (String::new(), [0; 4096]);
-        while !heard.contains(until) {
-            let read = stream.read(&mut piece).unwrap();
-            assert!(read > 0, "it ended after {heard}");
-            heard.push_str(&String::from_utf8_lossy(&piece[..read]));
-        }
-        heard
+        gallery.hear("GET /v1/inboxes/gallery/events?after=0", &format!("Last-Event-ID: {last}\r\n"), until)
     };
     let heard = watch("", "retry: 1000\n\n");
     assert!(heard.contains("x-accel-buffering: no") && heard.contains("no-transform"), "{heard}");

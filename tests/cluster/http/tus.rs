@@ -10,10 +10,11 @@ use cluster::ledger::bytes_of;
 use cluster::{Cluster, Setup};
 use gateway::Running;
 use proto::checksum::crc64;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::ground::{Judge, gateway};
-use crate::setup::{HELIO, PATIENCE, register};
+use crate::details::told;
+use crate::ground::{Judge, gateway, header};
+use crate::setup::{HELIO, PATIENCE, register, wait_enabled};
 
 const BYTES: (&str, &str) = ("Content-Type", "application/offset+octet-stream");
 const ROUTE: [(&str, &str); 2] = [("from", "camera"), ("to", "gallery")];
@@ -80,6 +81,21 @@ impl Tus {
         get(&format!("/v1/inboxes/{name}")).json()["images"].as_array().unwrap().iter().map(read).collect()
     }
 
+    /// Uploads an image, and returns all notes and what the list tells of it.
+    #[track_caller]
+    fn described(self, pairs: &[(&str, &str)], bytes: &[u8]) -> (String, Value) {
+        let created = self.post(bytes.len(), &with(pairs), &[], b"");
+        assert_eq!(created.status, 201, "{}", created.json());
+        let ended = self.patch(&header(&created, "location"), 0, &[], bytes);
+        assert_eq!(offset(&ended), bytes.len());
+        ([created, ended].map(|answer| header(&answer, "heliograph-note")).concat(), self.newest())
+    }
+
+    fn newest(self) -> Value {
+        let list = cluster::http::ask(self.0, "GET /v1/inboxes/gallery", &[], b"").unwrap().json();
+        told(list["images"].as_array().unwrap().last().unwrap())
+    }
+
     fn assert_only(self, bytes: &[u8]) {
         let images = self.inbox("gallery");
         assert!(images.len() == 1 && images[0].1 == bytes, "{} images, or other bytes", images.len());
@@ -92,11 +108,6 @@ fn metadata(pairs: &[(&str, &str)]) -> String {
 
 fn with<'a>(more: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
     [&ROUTE, more].concat()
-}
-
-/// All its values; empty if it is missing.
-fn header(answer: &Answer, name: &str) -> String {
-    answer.head.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).collect::<Vec<_>>().join(", ")
 }
 
 #[track_caller]
@@ -113,7 +124,8 @@ fn rest_of(mut stream: TcpStream) -> String {
 
 /// One node with the receiver `gallery`, and a gateway without a node.
 fn lone() -> (Cluster, Running, Tus) {
-    let cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
+    let mut cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
+    wait_enabled(&mut cluster, 1);
     register(&cluster, &["gallery"]);
     let door = gateway(&cluster, 1);
     let tus = Tus(door.address());
@@ -185,7 +197,7 @@ fn creation_refuses_what_could_never_be_sent() {
     tus.post(3, &[("from", "camera"), ("to", "no name")], &[], b"").fails(400, "no name");
     tus.post(3, &ROUTE[..1], &[], b"").fails(400, "\"to\"");
     tus.post(3, &with(&[("to", "other")]), &[], b"").fails(400, "twice");
-    tus.post(3, &with(&[("checksum", "md5")]), &[], b"").fails(400, "16 hex digits");
+    tus.post(3, &with(&[("label.a/b", "c")]), &[], b"").fails(400, "label.a/b");
     tus.post(usize::MAX, &ROUTE, &[], b"").fails(413, "bytes");
     tus.post(0, &ROUTE, &[], b"").fails(400, "at least 1");
     tus.post(3, &ROUTE, &[("Upload-Concat", "partial")], b"").fails(400, "Upload-Concat");
@@ -257,6 +269,60 @@ fn finished_upload_of_uppy_does_not_stand_for_the_next_one() {
     assert_eq!(offset(&tus.patch(&place, 0, &[], b"abc")), 3);
     assert_eq!(tus.head(&place).status, 404);
     tus.assert_only(b"abc");
+}
+
+#[test]
+fn usual_metadata_describes_the_image_and_never_fails_an_upload() {
+    let (_cluster, _door, tus) = lone();
+    let uppy = [("name", "a.png"), ("type", "image/png"), ("filename", "a.png"), ("filetype", "image/png")];
+    for (given, kept) in [("null", json!(null)), ("trip/a.png", json!("trip/a.png")), ("/b/a.png", json!("b/a.png"))] {
+        let more = [("relativePath", given), ("lastModified", "1000000000500"), ("label.line", "3")];
+        let expected = json!(["a.png", kept, "2001-09-09T01:46:40.5Z", "image/png", { "line": "3" }]);
+        assert_eq!(tus.described(&[&uppy[..], &more].concat(), b"abc"), (String::new(), expected));
+    }
+    for pair in [
+        ("relativePath", "../a.png"),
+        ("path", "uploads/2026"),
+        ("filetype", "png"),
+        ("type", "avatar"),
+        ("modified", "yesterday"),
+        ("lastModified", "99999999999999999"),
+        ("checksum", "900150983cd24fb0d6963f7d28e17f72"),
+        ("label", "holiday"),
+        ("filename", "b.png"),
+    ] {
+        let (notes, image) = tus.described(&[pair, ("filename", "a.png")], b"abc");
+        assert!(notes.contains("was ignored") && image == json!(["a.png", null, null, null, {}]), "{notes} {image}");
+    }
+    // The first release gave this upload no name, and a retry under its key must not either.
+    assert_eq!(tus.described(&[("path", "trip/a.png")], b"abc").1, json!(["", null, null, null, {}]));
+    let headers = [("Upload-Length", "3"), ("Upload-Metadata", "filename TfxsbGVy"), BYTES];
+    let created = tus.ask("POST /v1/uploads?from=a&to=gallery", &headers, b"abc");
+    assert!(header(&created, "heliograph-note").contains("not UTF-8") && tus.newest()[0] == "M\u{fffd}ller");
+}
+
+#[test]
+fn metadata_of_a_sealed_upload_does_not_reach_the_cluster() {
+    let (_cluster, _door, tus) = lone();
+    let (public, mut bytes) = (seal::Keys::generate().public(), Vec::new());
+    seal::seal(std::slice::from_ref(&public), "a", (&b"abc"[..], 3), &mut bytes).unwrap();
+    cluster::http::ask(tus.0, &format!("PUT /v1/inboxes/gallery?key={public}"), &[], b"").unwrap();
+    tus.post(bytes.len(), &with(&[("label.a", "b")]), &[], b"").fails(400, "leave them out");
+    let (notes, image) = tus.described(&[("filename", "a"), ("relativePath", "b/a"), ("filetype", "a/b")], &bytes);
+    assert!(notes.contains("sealed") && image == json!(["a", null, null, null, {}]), "{notes} {image}");
+}
+
+#[test]
+fn details_stay_with_an_upload_that_continues_at_another_node() {
+    let (mut cluster, [first, second]) = members(Setup::new(HELIO));
+    (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
+    let metadata = metadata(&[("filetype", "image/png"), ("label.verdict", "ok")]);
+    let line = "POST /v1/uploads?from=a&to=gallery&path=trip/a.png&modified=2026-03-01T10:30:00Z&label=line=3";
+    let created = first.ask(line, &[("Upload-Length", "6"), ("Upload-Metadata", &metadata), BYTES], b"abc");
+    assert_eq!(header(&created, "heliograph-note"), "");
+    assert_eq!(offset(&second.patch(&header(&created, "location"), 3, &[], b"def")), 6);
+    let labels = json!({ "line": "3", "verdict": "ok" });
+    assert_eq!(second.newest(), json!(["a.png", "trip/a.png", "2026-03-01T10:30:00Z", "image/png", labels]));
 }
 
 #[test]

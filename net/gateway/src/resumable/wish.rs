@@ -8,7 +8,11 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
 
+use crate::description::{Asked, Described, LABEL_PREFIX, Offered};
 use crate::problem::{Notes, Problem, quoted};
+
+/// The metadata that nobody has taken yet.
+type Pairs = BTreeMap<String, Vec<u8>>;
 
 /// The query of a creation. Clients that remember uploads by their endpoint say it here.
 #[derive(Deserialize)]
@@ -23,7 +27,9 @@ pub struct Wish {
     pub length: u64,
     pub from: String,
     pub to: String,
-    pub name: String,
+    pub described: Described,
+    /// What was left out when the image was sent. Every later answer repeats it, since the first one may be lost.
+    pub notes: Notes,
     /// Its idempotency key.
     pub key: Option<String>,
     /// The CRC-64 that the whole image must have.
@@ -39,24 +45,24 @@ pub struct Wish {
 
 impl Wish {
     /// Reads the request. `notes` is told what is changed or ignored.
-    pub fn read(headers: &HeaderMap, endpoint: Endpoint, notes: &Notes) -> Result<Wish, Problem> {
+    pub fn read(headers: &HeaderMap, endpoint: Endpoint, asked: Asked, notes: &Notes) -> Result<Wish, Problem> {
         let Some(length) = number(headers, "upload-length")?.filter(|length| *length > 0) else {
             return Err(Problem::bad("expected the header Upload-Length, at least 1"));
         };
         let lines: Vec<&[u8]> = headers.get_all("upload-metadata").iter().map(HeaderValue::as_bytes).collect();
         let metadata = lines.join(&b',');
-        let mut pairs = pairs(&metadata)?;
+        let mut pairs = pairs(&metadata, notes)?;
         let is_of_uppy = ["name", "type", "filename", "filetype"].iter().all(|key| pairs.contains_key(*key));
         let is_told_once = is_of_uppy && endpoint.to.is_none();
         // Before the notes on other metadata, which may crowd it out.
-        let name = notes.file_name(&name_of(&mut pairs)?);
+        let described = describe(&mut pairs, asked, notes)?;
         let from = either("from", take(&mut pairs, "from")?, endpoint.from)?;
         let to = either("to", take(&mut pairs, "to")?, endpoint.to)?;
         let (key, in_header) = (take(&mut pairs, "key")?, single(headers, "idempotency-key")?);
         if key.as_deref().zip(in_header).is_some_and(|(key, in_header)| key != in_header) {
             notes.add("Idempotency-Key was ignored: the metadata has a key");
         }
-        let checksum = take(&mut pairs, "checksum")?.as_deref().map(checksum).transpose()?;
+        let checksum = take_any(&mut pairs, &["checksum"]).and_then(|text| checksum(&text, notes));
         pairs.keys().for_each(|key| notes.add(format!("the metadata {} was ignored", quoted(key))));
         if headers.contains_key(CONTENT_DISPOSITION) {
             notes.add("Content-Disposition was ignored: the name is \"filename\" in the metadata");
@@ -66,7 +72,7 @@ impl Wish {
         }
         let key = key.or(in_header.map(str::to_owned));
         let metadata = HeaderValue::from_bytes(&metadata).ok().filter(|metadata| !metadata.is_empty());
-        Ok(Wish { length, from, to, name, key, checksum, metadata, is_told_once })
+        Ok(Wish { length, from, to, described, notes: Notes::default(), key, checksum, metadata, is_told_once })
     }
 }
 
@@ -90,7 +96,7 @@ pub fn number(headers: &HeaderMap, name: &str) -> Result<Option<u64>, Problem> {
 }
 
 /// Pairs of a key and a value in base64, separated by commas. Values may be any bytes.
-fn pairs(metadata: &[u8]) -> Result<BTreeMap<String, Vec<u8>>, Problem> {
+fn pairs(metadata: &[u8], notes: &Notes) -> Result<Pairs, Problem> {
     let mut pairs = BTreeMap::new();
     for pair in String::from_utf8_lossy(metadata).split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
         let (key, value) = pair.split_once(' ').unwrap_or((pair, ""));
@@ -98,34 +104,61 @@ fn pairs(metadata: &[u8]) -> Result<BTreeMap<String, Vec<u8>>, Problem> {
             let text = "the header Upload-Metadata has pairs of a name and a value in base64, and commas between them";
             return Err(Problem::bad(text));
         };
-        if pairs.insert(key.to_owned(), value).is_some() {
+        if pairs.insert(key.to_owned(), value.clone()).is_none_or(|earlier| earlier == value) {
+            continue;
+        }
+        if matches!(key, "from" | "to") || key.starts_with(LABEL_PREFIX) {
             return Err(Problem::bad(format!("the header Upload-Metadata has {key:?} twice: give it once")));
         }
+        notes.add(format!("the metadata {} is there twice: the first was ignored", quoted(key)));
     }
     Ok(pairs)
 }
 
-fn take(pairs: &mut BTreeMap<String, Vec<u8>>, key: &str) -> Result<Option<String>, Problem> {
+fn take(pairs: &mut Pairs, key: &str) -> Result<Option<String>, Problem> {
     let malformed = |_| Problem::bad(format!("{key:?} in the header Upload-Metadata must be UTF-8, in base64"));
     pairs.remove(key).map(String::from_utf8).transpose().map_err(malformed)
 }
 
-/// Clients call it `filename` or `name`, or give both.
-fn name_of(pairs: &mut BTreeMap<String, Vec<u8>>) -> Result<String, Problem> {
-    if pairs.get("name") == pairs.get("filename") {
-        pairs.remove("name");
-    }
-    match take(pairs, "filename")? {
-        Some(name) => Ok(name),
-        None => Ok(take(pairs, "name")?.unwrap_or_default()),
-    }
+/// Takes the first of several keys that clients use for one thing, and those that repeat it. Bytes that are not UTF-8 are replaced.
+fn take_any(pairs: &mut Pairs, keys: &[&str]) -> Option<String> {
+    let value = keys.iter().find_map(|key| pairs.get(*key))?.clone();
+    pairs.retain(|key, other| !keys.contains(&key.as_str()) || *other != value);
+    Some(String::from_utf8_lossy(&value).into_owned())
 }
 
-fn checksum(text: &str) -> Result<u64, Problem> {
+/// Takes all that describes the image.
+fn describe(pairs: &mut Pairs, mut asked: Asked, notes: &Notes) -> Result<Described, Problem> {
+    let mut file = Offered::named(&take_any(pairs, &["filename", "name"]).unwrap_or_default(), notes);
+    // Uppy writes out that a file has no path or type.
+    let mut given = |keys| take_any(pairs, keys).filter(|text| !matches!(&**text, "" | "null" | "undefined"));
+    if let Some(path) = given(&["relativePath"]) {
+        // For a folder that was dropped, browsers begin it with a slash.
+        file.path = Some(path.strip_prefix('/').unwrap_or(&path).to_owned());
+    } else if let Some(path) = given(&["path"]) {
+        file.path = Some(path);
+    }
+    if let Some(kind) = given(&["content_type", "filetype", "contentType", "type"]) {
+        file.offer_type(&kind);
+    }
+    if let Some(time) = given(&["modified"]) {
+        file.offer_time(&time, notes);
+    } else if let Some(time) = given(&["lastModified"]) {
+        file.offer_time_ms(&time, notes);
+    }
+    for (key, value) in pairs.extract_if(.., |key, _| key.starts_with(LABEL_PREFIX)) {
+        asked.add(&key, &value, notes)?;
+    }
+    asked.describe(&file, notes)
+}
+
+/// Many programs send a checksum of another kind under this name.
+fn checksum(text: &str, notes: &Notes) -> Option<u64> {
     let is_hex = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let malformed =
-        || Problem::bad("\"checksum\" in the header Upload-Metadata is the image's CRC-64/NVME, in 16 hex digits");
-    u64::from_str_radix(text, 16).ok().filter(|_| is_hex).ok_or_else(malformed)
+    if !is_hex {
+        notes.add("the metadata \"checksum\" was ignored: only a CRC-64/NVME in 16 hex digits is checked");
+    }
+    u64::from_str_radix(text, 16).ok().filter(|_| is_hex)
 }
 
 /// What stands in the metadata, in the query, or in both.

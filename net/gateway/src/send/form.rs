@@ -1,14 +1,15 @@
-//! What the parts of a form (RFC 7578) mean: each file is an image, and the fields `from` and `to` may stand in for the query.
+//! What the parts of a form (RFC 7578) mean: each file is an image, and fields may stand in for the query.
 
 use axum::http::{HeaderMap, StatusCode};
 use proto::limits::IMAGE_BYTES_MAX;
 use serde::Deserialize;
 
+use crate::description::{Asked, LABEL_PREFIX, Offered};
 use crate::problem::{Notes, Problem, quoted};
 use crate::send::digests::{self, Claims};
 use crate::send::head;
 use crate::send::parameters::Parameters;
-use crate::send::parts::Parts;
+use crate::send::parts::{Parts, with_controls};
 use crate::spool::Spool;
 
 /// Files of one form.
@@ -48,24 +49,25 @@ pub struct Form<'a> {
     pub parts: Parts,
     pub spool: &'a mut Spool,
     pub address: &'a mut Address,
+    pub asked: &'a mut Asked,
     pub image_bytes_max: u64,
     pub notes: &'a Notes,
 }
 
 impl Form<'_> {
-    /// Puts all files into the spool, and returns their names.
-    pub async fn read(mut self) -> Result<Vec<String>, Problem> {
+    /// Puts all files into the spool, and returns what came with each.
+    pub async fn read(mut self) -> Result<Vec<Offered>, Problem> {
         if !self.read_text(&HeaderMap::new(), "the start of the form", false).await?.is_empty() {
             self.notes.add("the text before the first boundary of the form was ignored");
         }
-        let mut names = Vec::new();
+        let mut files = Vec::new();
         for _ in 0..=PARTS_MAX {
             let Some(headers) = self.parts.next_head().await? else {
                 let text = "the form has no file: give the picture's part a filename, as `curl -F file=@cat.jpg` does";
-                return if names.is_empty() { Err(Problem::bad(text)) } else { Ok(names) };
+                return if files.is_empty() { Err(Problem::bad(text)) } else { Ok(files) };
             };
-            names.extend(self.read_part(&headers).await?);
-            if names.len() > FILES_MAX {
+            files.extend(self.read_part(&headers).await?);
+            if files.len() > FILES_MAX {
                 break;
             }
         }
@@ -73,8 +75,8 @@ impl Form<'_> {
         Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text))
     }
 
-    /// Returns the name of the image, if the part is one.
-    async fn read_part(&mut self, headers: &HeaderMap) -> Result<Option<String>, Problem> {
+    /// Returns what came with the image, if the part is one.
+    async fn read_part(&mut self, headers: &HeaderMap) -> Result<Option<Offered>, Problem> {
         head::check_transfer_encoding(headers)?;
         head::check_not_encoded(headers)?;
         if headers.contains_key("transfer-encoding") {
@@ -88,7 +90,7 @@ impl Form<'_> {
         match disposition.file_name()? {
             // Browsers escape these three in `filename`.
             Some(name) if disposition.get("filename*")?.is_none() => {
-                let name = name.replace("%22", "\"").replace("%0D", "\r").replace("%0A", "\n");
+                let name = with_controls(&name).replace("%22", "\"").replace("%0D", "\r").replace("%0A", "\n");
                 self.read_file(headers, &field, &name).await
             }
             Some(name) => self.read_file(headers, &field, &name).await,
@@ -103,7 +105,7 @@ impl Form<'_> {
         }
     }
 
-    async fn read_file(&mut self, headers: &HeaderMap, field: &str, name: &str) -> Result<Option<String>, Problem> {
+    async fn read_file(&mut self, headers: &HeaderMap, field: &str, name: &str) -> Result<Option<Offered>, Problem> {
         let mut claims = Claims::of(headers, self.notes)?;
         while let Some(piece) = self.parts.next_piece().await? {
             claims.update(&piece);
@@ -111,7 +113,7 @@ impl Form<'_> {
         }
         claims.verify()?;
         if self.spool.end_image() {
-            return Ok(Some(self.notes.file_name(name)));
+            return Ok(Some(Offered::named(name, self.notes).with_headers(headers, self.notes)));
         }
         if !name.is_empty() {
             return Err(Problem::bad(format!("the file {} is empty: an image has at least one byte", quoted(name))));
@@ -123,8 +125,13 @@ impl Form<'_> {
 
     async fn read_field(&mut self, headers: &HeaderMap, field: &str) -> Result<(), Problem> {
         let is_count = PIECE_COUNTS.contains(&field);
-        let is_kept = is_count || matches!(field, "from" | "to");
+        let is_kept = is_count || matches!(field, "from" | "to") || Asked::knows(field);
         let text = self.read_text(headers, &format!("the field {}", quoted(field)), is_kept).await?;
+        if Asked::knows(field) {
+            // So a browser sends a field that was not filled in. Only a label's value may be empty.
+            let is_blank = text.is_empty() && !field.starts_with(LABEL_PREFIX);
+            return if is_blank { Ok(()) } else { self.asked.add(field, &text, self.notes) };
+        }
         let text = String::from_utf8_lossy(&text);
         if is_count && text.parse().is_ok_and(|count: u64| count > 1) {
             return Err(digests::only_a_part(field, &text));

@@ -20,6 +20,10 @@ const HEADERS_MAX: usize = 32;
 /// RFC 2046 allows 70, and some clients take more.
 const BOUNDARY_BYTES_MAX: usize = 256;
 
+/// No header can have a control character, but a file name can, and clients write it as it is. So the headers of a part get the
+/// noncharacters from this one on in their place, which Unicode keeps for such inner uses.
+const STAND_INS: u32 = 0xfdd0;
+
 /// A multipart body that is being read. It begins in the preamble: call `next_piece` until it returns `None`, then `next_head`, and so on.
 pub struct Parts {
     content: Content,
@@ -31,9 +35,7 @@ impl Parts {
     /// `boundary` is that of the `Content-Type`.
     pub fn new(content: Content, boundary: &str) -> Result<Parts, Problem> {
         if boundary.is_empty() || boundary.len() > BOUNDARY_BYTES_MAX {
-            return Err(Problem::bad(format!(
-                "the Content-Type of a form needs a boundary of 1 to {BOUNDARY_BYTES_MAX} characters: let your HTTP library set this header"
-            )));
+            return Err(no_boundary());
         }
         let delimiter = Finder::new(&format!("\r\n--{boundary}")).into_owned();
         // The first boundary needs no line break before it.
@@ -115,6 +117,7 @@ fn headers_of(head: &[u8]) -> Result<HeaderMap, Problem> {
     let Some(lines) = head[padding..].strip_prefix(b"\r\n") else {
         return Err(malformed("no line break (CR LF) follows a boundary; perhaps a file contains the boundary"));
     };
+    let lines = &without_controls(lines);
     let mut room = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let header = |line: &httparse::Header<'_>| {
         Some((HeaderName::try_from(line.name).ok()?, HeaderValue::from_bytes(line.value).ok()?))
@@ -124,6 +127,36 @@ fn headers_of(head: &[u8]) -> Result<HeaderMap, Problem> {
         _ => None,
     };
     headers.ok_or_else(|| malformed("the headers of a part cannot be read"))
+}
+
+fn without_controls(lines: &[u8]) -> Vec<u8> {
+    let mut changed = Vec::with_capacity(lines.len());
+    for &byte in lines {
+        // DEL takes the place of NUL, which no name has.
+        let is_replaced = byte.is_ascii_control() && !b"\0\t\r\n".contains(&byte);
+        match char::from_u32(STAND_INS + u32::from(byte % 0x7f)).filter(|_| is_replaced) {
+            Some(stand_in) => changed.extend(stand_in.encode_utf8(&mut [0; 4]).bytes()),
+            None => changed.push(byte),
+        }
+    }
+    changed
+}
+
+/// A text from the headers of a part, as it was sent.
+pub fn with_controls(text: &str) -> String {
+    let original = |character: char| match u32::from(character).checked_sub(STAND_INS) {
+        Some(0) => '\x7f',
+        Some(code @ ..0x20) => char::from(code as u8),
+        _ => character,
+    };
+    text.chars().map(original).collect()
+}
+
+/// The parts of a form cannot be found.
+pub fn no_boundary() -> Problem {
+    Problem::bad(format!(
+        "the Content-Type of a form needs a boundary of 1 to {BOUNDARY_BYTES_MAX} characters: let your HTTP library set this header"
+    ))
 }
 
 fn malformed(fault: &str) -> Problem {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use client::{Receipt, SendError, Sender};
+use proto::error::Refusal;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_name, check_receiver};
 use tokio::sync::Semaphore;
@@ -11,6 +12,7 @@ use tokio::time::timeout;
 
 use crate::blocking::blocking;
 use crate::callers::Caller;
+use crate::description::Described;
 use crate::limits::{KEY_BYTES_MAX, PATIENCE, UPLOADS_MAX};
 use crate::problem::{Notes, Problem, quoted};
 use crate::spool;
@@ -19,16 +21,19 @@ use crate::spool::Spooled;
 /// Images that are sent from a file at the same time, each in a session of its own. Such a session needs memory for a chunk.
 const BUFFERS_MAX: usize = 48;
 
+/// Why a cluster keeps no details.
+const NOT_UPGRADED: &str = "not all nodes of the cluster are upgraded yet";
+
 /// Images that this process is handing to the cluster. No permit is held while a client is waited for.
 static PERMITS: Semaphore = Semaphore::const_new(UPLOADS_MAX);
 static BUFFERS: Semaphore = Semaphore::const_new(BUFFERS_MAX);
 
-/// Who sends an image to whom, under which file name.
+/// Who sends an image to whom, and what it says about it.
 pub struct Sending {
     pub from: String,
     /// Names, separated by commas.
     pub to: String,
-    pub name: String,
+    pub described: Described,
 }
 
 /// The way of one image to the cluster. It has no session until the image is sent.
@@ -37,7 +42,7 @@ pub struct Way {
     caller: Arc<Caller>,
     from: String,
     receivers: Vec<String>,
-    name: String,
+    described: Described,
     key: Option<String>,
     bytes_max: u64,
 }
@@ -46,12 +51,12 @@ impl Way {
     /// Checks the names, and that the cluster admits the caller. With a key, the image is sent once, however often this is repeated.
     pub async fn open(caller: Arc<Caller>, sending: Sending, key: Option<String>) -> Result<Way, Problem> {
         key.as_deref().map(check_key).transpose()?;
-        let Sending { from, to, name } = sending;
+        let Sending { from, to, described } = sending;
         check_name(&from).map_err(|error| Problem::bad(format!("from: {}: {error}", quoted(&from))))?;
         let receivers = receivers_of(&to)?;
-        let name = Notes::default().file_name(&name);
-        check_file_name(&name).map_err(|error| Problem::bad(format!("file name {}: {error}", quoted(&name))))?;
-        Ok(Way { bytes_max: caller.image_bytes_max().await?, caller, from, receivers, name, key })
+        let name = described.description.name();
+        check_file_name(name).map_err(|error| Problem::bad(format!("file name {}: {error}", quoted(name))))?;
+        Ok(Way { bytes_max: caller.image_bytes_max().await?, caller, from, receivers, described, key })
     }
 
     /// The way of the file with that index in a form. Each file has a key of its own; the first one has that of the request.
@@ -76,13 +81,52 @@ impl Way {
         blocking(move || caller.ask(|client| client.seals(&names))).await?.map(drop)
     }
 
+    /// Refuses now a path or labels that would be refused once the bytes are here.
+    pub async fn check_details(&self) -> Result<(), Problem> {
+        if !self.described.is_demanded {
+            return Ok(());
+        }
+        self.check_not_sealed().await?;
+        let Way { caller, from, receivers, .. } = self.clone();
+        if blocking(move || Ok::<_, Problem>(caller.sender(&from)?.keeps_details(&receivers)?)).await?? {
+            return Ok(());
+        }
+        let text = format!("the image cannot have a path or labels: {NOT_UPGRADED}. See `helio status`");
+        Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
+    }
+
+    /// Ensures that no details lie open beside bytes that their sender has sealed. A gateway never seals, so it cannot put them inside.
+    pub async fn hide_details(&mut self, image: &Spooled, notes: &Notes) -> Result<(), Problem> {
+        if self.described.description.details().is_empty() || !image.begins_with(seal::MAGIC).await? {
+            return Ok(());
+        }
+        if self.described.is_demanded {
+            self.check_not_sealed().await?;
+            notes.add("the bytes are encrypted, but the cluster can read their path, time, content type and labels");
+        } else {
+            self.described.strip("it is sealed, and the cluster could read what is not inside", notes);
+        }
+        Ok(())
+    }
+
+    async fn check_not_sealed(&self) -> Result<(), Problem> {
+        let names = self.receivers.clone();
+        if self.caller.ask_in_turn(move |client| client.seals(&names)).await?.iter().all(String::is_empty) {
+            return Ok(());
+        }
+        Err(Problem::bad(
+            "the receivers take only sealed images, and the cluster could read a path or labels in the request: leave them out, \
+             or seal them with the picture, as `helio send` and the console do",
+        ))
+    }
+
     /// Whether the cluster accepts an image of that length.
     pub fn check_length(&self, length: u64) -> Result<(), Problem> {
         if length > self.bytes_max { Err(spool::too_large(self.bytes_max)) } else { Ok(()) }
     }
 
     /// Waits for its turn, and then until the image is accepted.
-    pub async fn send(self, image: Spooled) -> Result<Receipt, Problem> {
+    pub async fn send(self, image: Spooled, notes: Notes) -> Result<Receipt, Problem> {
         let buffers = u32::from(self.key.is_some() && image.source.in_memory().is_none());
         let turn = async { (BUFFERS.acquire_many(buffers).await, PERMITS.acquire().await) };
         let Ok(permits) = timeout(PATIENCE, turn).await else {
@@ -92,20 +136,25 @@ impl Way {
         // The image goes on if its client leaves, so the permits must outlive the request.
         let sent = tokio::spawn(async move {
             let _permits = permits;
-            self.hand_over(image).await
+            self.hand_over(image, notes).await
         });
         sent.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error))?
     }
 
-    async fn hand_over(self, image: Spooled) -> Result<Receipt, Problem> {
-        let Way { caller, from, receivers, name, key, .. } = self;
+    async fn hand_over(self, image: Spooled, notes: Notes) -> Result<Receipt, Problem> {
+        let Way { caller, from, receivers, mut described, key, .. } = self;
         let connecting = caller.clone();
         let submit = move || {
             let sender: Arc<Sender> = match key {
                 Some(key) => connecting.sender_once(&from, key)?,
                 None => connecting.sender(&from)?,
             };
-            let pending = sender.submit_known(image.source, image.fingerprint, &name, &receivers);
+            let is_optional = !described.is_demanded && !described.description.details().is_empty();
+            if is_optional && !sender.keeps_details(&receivers)? {
+                described.strip(NOT_UPGRADED, &notes);
+            }
+            let pending =
+                sender.submit_known_described(image.source, image.fingerprint, &described.description, &receivers);
             Ok::<_, Problem>((sender, pending))
         };
         let (sender, pending) = blocking(submit).await??;
@@ -113,7 +162,8 @@ impl Way {
             Ok(pending) => pending.await,
             Err(error) => Err(error),
         };
-        if let Err(SendError::Client(_)) = outcome {
+        // A session remembers the receivers' keys. If one has changed, it would have every sealed image refused.
+        if let Err(SendError::Client(_) | SendError::Refused { refusal: Refusal::WrongSeal, .. }) = outcome {
             caller.forget(&sender);
         }
         // Nobody else uses the session. Ending it waits for its thread.
