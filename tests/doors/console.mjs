@@ -6,7 +6,8 @@
 
 import { X509Certificate, createHash } from "node:crypto";
 import { once } from "node:events";
-import { readFile } from "node:fs/promises";
+import { copyFile, mkdir, mkdtemp, readFile, rm, utimes } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { connect } from "node:tls";
 import { chromium } from "playwright-core";
@@ -16,6 +17,8 @@ const address = given.replace(/\/$/, "");
 const browser = await chromium.launch({ executablePath, args: await trust(new URL(address)) });
 const faults = [];
 let isLarge = false;
+const LABEL = "verdict=<img src=x>&ok";
+const folder = await mkdtemp(join(tmpdir(), "console-"));
 
 /** The browser accepts exactly the certificate that this process has verified. */
 async function trust({ protocol, hostname, port }) {
@@ -61,15 +64,19 @@ try {
     const picture = await page.waitForSelector(".pictures img");
     await page.waitForFunction((picture) => picture.complete && picture.naturalWidth > 0, picture);
   };
+  await sender.fill("textarea[name=labels]", `line=3\n${LABEL}`);
   await drop("console-gallery");
   await appears(inboxes);
+  await inboxes.getByText(LABEL).waitFor();
   console.log("an image dropped on one page appears on the other");
 
   const receiver = await open(await context.newPage(), "inboxes/console-sealed");
   await drop("console-sealed");
   await receiver.waitForSelector(".pictures .file");
   await receiver.screenshot({ path: join(out, "sealed-without-key.png") });
-  await receiver.setInputFiles(".key input", key);
+  // As Notepad saves it.
+  const saved = Buffer.from(`\ufeff${(await readFile(key, "utf8")).replaceAll("\n", "\r\n")}`, "utf16le");
+  await receiver.setInputFiles(".key input", { name: "key", mimeType: "text/plain", buffer: saved });
   await appears(receiver);
   await receiver.getByText(basename(image)).waitFor();
   await receiver.screenshot({ path: join(out, "sealed-with-key.png") });
@@ -87,6 +94,36 @@ try {
   if (!large.equals(Buffer.from(await stored.arrayBuffer()))) faults.push("the large image has other bytes");
   console.log("an image of 3 MiB arrives whole");
 
+  const path = "card/<b>写真/a\\ =&.png";
+  await mkdir(join(folder, path, ".."), { recursive: true });
+  await copyFile(image, join(folder, path));
+  await utimes(join(folder, path), 0, 1_000_000_000.5);
+  const [devtools, files] = [await context.newCDPSession(sender), [join(folder, "card")]];
+  const chooseFolder = async () => {
+    const { result } = await devtools.send("Runtime.evaluate", { expression: "document.querySelector('input[name=folder]')" });
+    await devtools.send("DOM.setFileInputFiles", { objectId: result.objectId, files });
+  };
+  const dropFolder = async () => {
+    const { x, y } = await sender.locator(".drop").boundingBox();
+    for (const type of ["dragEnter", "dragOver", "drop"]) {
+      await devtools.send("Input.dispatchDragEvent", { type, x: x + 9, y: y + 9, data: { items: [], files, dragOperationsMask: 1 } });
+    }
+  };
+  for (const [to, page, give] of [["console-gallery", inboxes, chooseFolder], ["console-sealed", receiver, dropFolder]]) {
+    await sender.fill("input[name=to]", to);
+    await sender.bringToFront();
+    await give();
+    const outcome = await sender.waitForSelector(".sent li:first-child:has-text('card/') :is(.good, .bad)");
+    if (await outcome.textContent() !== "accepted") throw new Error(await outcome.textContent());
+    await page.getByText("card/<b>写真/").click();
+    for (const text of [path, "2001", "image/png", LABEL]) await page.locator(".details").getByText(text).waitFor();
+  }
+  const listed = async (name) => (await (await fetch(`${address}/v1/inboxes/${name}`, { headers })).json()).images;
+  const [, inPieces, ofFolder] = await listed("console-gallery");
+  if (inPieces.labels.line !== "3" || ofFolder.modified !== "2001-09-09T01:46:40.5Z") faults.push("labels or times are lost");
+  if (/card|2001-|png|verdict/.test(JSON.stringify(await listed("console-sealed")))) faults.push("a sealed image shows its details");
+  console.log("a folder keeps its paths, times and labels, and sealing hides them");
+
   const pages = ["", "inboxes", "inboxes/console-gallery", "inboxes/console-gallery/1", "send"];
   for (const [width, colorScheme] of [[1280, "light"], [390, "dark"]]) {
     const context = await browser.newContext({ viewport: { width, height: 800 }, colorScheme });
@@ -101,6 +138,7 @@ try {
   }
 } finally {
   await browser.close();
+  await rm(folder, { recursive: true });
 }
 if (faults.length) throw new Error(faults.join("\n"));
 console.log(`pictures of every page are in ${out}`);

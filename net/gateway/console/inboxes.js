@@ -5,6 +5,7 @@ import { hasKey, isSealed, keyForm, unseal } from "./seals.js";
 
 const SHOWN_MAX = 200;
 const SHOWN_IN_BROWSERS = /\.(jpe?g|png|gif|webp|avif|bmp)$/i;
+const SHOWN_TYPES = /^image\/(jpeg|png|gif|webp|avif|bmp)\b/i;
 
 export async function inboxes(_, draw, signal) {
   const list = await json("v1/inboxes", { signal });
@@ -83,8 +84,14 @@ async function* events(body) {
 
 function card(name, image) {
   const title = el("p", {}, image.name || `image ${image.place}`);
+  const [folder, labels] = [el("p", { class: "quiet" }), el("p", { class: "quiet" })];
+  const describe = ({ path, labels: all }) => {
+    folder.textContent = folder.title = path?.replace(/[^/]*$/, "") ?? "";
+    labels.textContent = labels.title = Object.entries(all ?? {}).map((label) => label.join("=")).join(", ");
+  };
+  describe(image);
   return el("li", {}, el("a", { href: `#/inboxes/${encodeURIComponent(name)}/${image.place}` },
-    shown(name, image, title), title,
+    shown(name, image, title, describe), title, folder, labels,
     el("p", { class: "quiet" }, `${image.from}, ${bytes(image.bytes)}`)));
 }
 
@@ -92,21 +99,22 @@ function card(name, image) {
 async function read(receiver, image) {
   const blob = await (await ask(`.${image.href}`)).blob();
   if (isSealed(image) && hasKey(receiver)) return unseal(receiver, image, blob);
-  return { name: image.name, blob };
+  return { ...image, blob };
 }
 
-/** The picture itself if a browser can show it. It decodes it; the nodes never look into an image. */
-function shown(receiver, image, title, whole) {
+/** The picture itself if a browser can show it. It decodes it; the nodes never look into an image. `describe` gets its details. */
+function shown(receiver, image, title, describe, whole) {
   if (image.is_damaged) return el("span", { class: "file bad" }, "lost");
   const name = image.name;
   const isOpened = isSealed(image) && hasKey(receiver);
   const file = el("span", { class: "file quiet" }, isSealed(image) ? "sealed" : name.includes(".") ? name.split(".").pop().slice(0, 8) : "file");
-  if (isSealed(image) && !isOpened || !whole && !isOpened && !SHOWN_IN_BROWSERS.test(name)) return file;
+  if (isSealed(image) && !isOpened || !whole && !isOpened && !SHOWN_IN_BROWSERS.test(name) && !SHOWN_TYPES.test(image.content_type)) return file;
   const picture = el("img", { class: whole ? "whole" : undefined, alt: title.textContent, loading: "lazy", decoding: "async" });
   picture.addEventListener("error", () => picture.replaceWith(file), { once: true });
   if (token() || isOpened) {
     // An <img> sends no token.
-    read(receiver, image).then(({ name, blob }) => {
+    read(receiver, image).then(({ name, blob, ...details }) => {
+      describe(details);
       title.textContent = picture.alt = name || title.textContent;
       picture.src = URL.createObjectURL(blob);
     }, (error) => (picture.replaceWith(file), isOpened && say(`image ${image.place}: ${error.message}`)));
@@ -125,13 +133,20 @@ export async function picture([name, place], draw, signal) {
   const title = el("h1", {}, image.name || `image ${image.place}`);
   const facts = [["From", image.from], ["Accepted", moment(image.accepted_ms)], ["Size", `${count(image.bytes)} bytes`],
     ["Place", image.place]];
+  const details = el("dl", { class: "details" });
+  const describe = ({ path, modified, content_type, labels }) => {
+    const known = [["Path", path], ["Modified", modified == null ? "" : moment(modified)], ["Content type", content_type],
+      ...Object.entries(labels ?? {}).map((label) => ["Label", label.join("=")])].filter(([, value]) => value);
+    details.replaceChildren(...known.flatMap(([name, value]) => [el("dt", {}, name), el("dd", {}, value)]));
+  };
+  describe(image);
   const save = async () => {
     const { name: own, blob } = await read(name, image);
     const link = el("a", { href: URL.createObjectURL(blob), download: own || title.textContent });
     link.click();
     URL.revokeObjectURL(link.href);
   };
-  draw(back, title, shown(name, image, title, true),
+  draw(back, title, shown(name, image, title, describe, true), details,
     el("dl", { class: "facts" }, ...facts.map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, String(value))))),
     el("p", {}, el("button", { type: "button", click: () => save().catch((error) => say(error.message)) }, "Save a copy")));
 }

@@ -1,10 +1,13 @@
 // Sends a file as a resumable upload, in requests that are small enough for the default limits of proxies.
 
+import { isDemanded, parameters } from "./details.js";
 import { token } from "./parts.js";
 
 const PIECE_BYTES = 512 << 10;
 /** Stands for an answer after which the whole file is sent again. */
 const AGAIN = 503;
+/** Behind a balancer, a gateway of the first release may answer. */
+export const TOO_OLD = "not sent: the gateway is too old to keep a path or labels; upgrade it";
 
 /** @param {string} text */
 const base64 = (text) => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
@@ -12,27 +15,31 @@ const base64 = (text) => btoa(String.fromCharCode(...new TextEncoder().encode(te
 /**
  * The status is 201 once the image is accepted.
  * @param {File} file
+ * @param {import("./details.js").Fields} fields
  * @param {string} from
  * @param {string} to
  * @param {string} key
  * @param {(part: number) => void} onProgress
  * @returns {Promise<{ status: number, text?: string, notes?: string | null }>}
  */
-export async function uploadInPieces(file, from, to, key, onProgress) {
+export async function uploadInPieces(file, fields, from, to, key, onProgress) {
   const always = { "Tus-Resumable": "1.0.0", ...(token() && { Authorization: `Bearer ${token()}` }) };
   const metadata = Object.entries({ from, to, key, filename: file.name }).map(([name, value]) => `${name} ${base64(value)}`);
   try {
     const headers = { ...always, "Upload-Length": `${file.size}`, "Upload-Metadata": metadata.join(",") };
-    const created = await fetch("v1/uploads/", { method: "POST", headers });
+    const created = await fetch(`v1/uploads/?${new URLSearchParams(parameters(fields))}`, { method: "POST", headers });
     if (!created.ok) return await refusal(created);
+    if (isDemanded(fields) && !created.headers.has("Heliograph-Receipt")) return { status: 404, text: TOO_OLD };
+    const notes = [created.headers.get("Heliograph-Note")];
     const place = new URL(created.headers.get("Location") ?? "", created.url);
     for (let offset = 0; offset < file.size; offset += PIECE_BYTES) {
       onProgress(offset / file.size);
       const headers = { ...always, "Upload-Offset": `${offset}`, "Content-Type": "application/offset+octet-stream" };
       const answer = await fetch(place, { method: "PATCH", headers, body: file.slice(offset, offset + PIECE_BYTES) });
       if (!answer.ok) return await refusal(answer);
+      notes.push(answer.headers.get("Heliograph-Note"));
     }
-    return { status: 201, notes: created.headers.get("Heliograph-Note") };
+    return { status: 201, notes: notes.filter(Boolean).join("; ") };
   } catch {
     return { status: 0, text: "The node does not answer. Is it running?" };
   }

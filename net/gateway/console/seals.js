@@ -1,6 +1,8 @@
 // Sealed images: they are encrypted and opened here, in the browser. The private key of a receiver stays in this tab.
 
-import init, { open, public_of, seal } from "./seal.js";
+import init, { open, public_of, seal_with } from "./seal.js";
+import { listed } from "./details.js";
+import { textOf } from "./files.js";
 import { el, json, say } from "./parts.js";
 
 const SEALED = /\.age$/i;
@@ -17,7 +19,7 @@ export const hasKey = (name) => sessionStorage.getItem(slot(name)) !== null;
 /** Asks for the key file of a receiver. */
 export function keyForm(name, onKey) {
   const take = async (event) => {
-    const text = await event.target.files[0].text();
+    const text = await textOf(event.target.files[0]);
     try {
       await load();
       public_of(text);
@@ -32,15 +34,16 @@ export function keyForm(name, onKey) {
       el("input", { type: "file", change: take })));
 }
 
-/** The picture in a sealed image, as `{ name, blob }`. */
+/** The picture in a sealed image, as `{ name, blob }` and its details. */
 export async function unseal(receiver, image, blob) {
   await load();
-  const { name, bytes } = open(sessionStorage.getItem(slot(receiver)), new Uint8Array(await blob.arrayBuffer()));
-  return { name: name ?? image.name.replace(SEALED, ""), blob: new Blob([bytes]) };
+  const { name, bytes, fields } = open(sessionStorage.getItem(slot(receiver)), new Uint8Array(await blob.arrayBuffer()));
+  // With the sender's type, or with none, a browser might take the bytes for a page of this site.
+  return { ...listed(fields), name: name ?? image.name.replace(SEALED, ""), blob: new Blob([bytes], { type: "application/octet-stream" }) };
 }
 
-/** The file as it is sent: sealed if its receivers have keys. A key that has changed must be confirmed. */
-export async function sealFor(to, file) {
+/** The file as it is sent: sealed, with its fields inside, if its receivers have keys. A key that has changed must be confirmed. */
+export async function sealFor(to, file, fields) {
   const { keys } = await json(`v1/keys?${new URLSearchParams({ to })}`);
   for (const { name, key } of keys) {
     const known = localStorage.getItem(`known-key:${name}`);
@@ -54,6 +57,6 @@ export async function sealFor(to, file) {
   const open = keys.find(({ key }) => key === null);
   if (open) throw new Error(`${open.name} has no key, and the others take only sealed images: send to each of them`);
   await load();
-  const sealed = seal(keys.map(({ key }) => key), file.name, new Uint8Array(await file.arrayBuffer()));
+  const sealed = seal_with(keys.map(({ key }) => key), file.name, fields.flat(), new Uint8Array(await file.arrayBuffer()));
   return new File([sealed], "sealed.tar.age");
 }

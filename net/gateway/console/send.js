@@ -1,7 +1,9 @@
 // Sending by drag and drop. Each image has a key of its own, so that trying again cannot send it twice.
 
+import { fieldsOfFile, isDemanded, parameters, typedLabels } from "./details.js";
+import { chosen, dropped } from "./files.js";
 import { bytes, el, say, token } from "./parts.js";
-import { uploadInPieces } from "./pieces.js";
+import { TOO_OLD, uploadInPieces } from "./pieces.js";
 import { sealFor } from "./seals.js";
 
 const TRIES = 5;
@@ -11,58 +13,74 @@ export async function send(_, draw) {
   const remembered = (name) => localStorage.getItem(name) ?? "";
   const from = el("input", { name: "from", required: true, value: remembered("from") || "browser", autocomplete: "off" });
   const to = el("input", { name: "to", required: true, value: remembered("to"), autocomplete: "off", placeholder: "gallery, archive" });
-  const files = el("input", { type: "file", multiple: true, accept: "image/*", change: () => (take(files.files), (files.value = "")) });
-  const drop = el("label", { class: "drop" }, "Drop images here, or choose them", files);
+  const labels = el("textarea", { name: "labels", rows: 2, autocomplete: "off", placeholder: "line=3" });
+  const change = ({ target }) => (take(chosen(target.files)), (target.value = ""));
+  const files = el("input", { type: "file", multiple: true, accept: "image/*", change });
+  const folder = el("input", { type: "file", name: "folder", webkitdirectory: true, change });
+  const drop = el("label", { class: "drop" }, "Drop images or folders here, or choose images", files);
   const over = (isOver) => (event) => (event.preventDefault(), drop.classList.toggle("over", isOver));
   drop.addEventListener("dragover", over(true));
   drop.addEventListener("dragleave", over(false));
-  drop.addEventListener("drop", (event) => (over(false)(event), take(event.dataTransfer.files)));
+  drop.addEventListener("drop", (event) => (over(false)(event), dropped(event.dataTransfer).then(take)));
   let last = Promise.resolve();
   const take = (list) => {
     if (!to.value.trim()) return (to.focus(), say("To whom? Name at least one receiver."));
+    let typed;
+    try {
+      typed = typedLabels(labels.value);
+    } catch (error) {
+      return (labels.focus(), say(error.message));
+    }
     localStorage.setItem("from", from.value);
     localStorage.setItem("to", to.value);
-    for (const file of list) {
-      const line = el("li", {}, `${file.name}, ${bytes(file.size)} `);
+    for (const { file, path, error } of list) {
+      if (error) {
+        sent.prepend(el("li", {}, el("bdi", {}, path), " ", el("span", { class: "bad" }, `cannot be read: ${error.message}`)));
+        continue;
+      }
+      const line = el("li", {}, el("bdi", {}, path || file.name), `, ${bytes(file.size)} `);
+      const { fields, notes } = fieldsOfFile(file, path);
       sent.prepend(line);
       const [sender, receivers] = [from.value, to.value];
       // One after the other: they arrive in this order.
-      last = last.then(() => deliver(file, sender, receivers, line));
+      last = last.then(() => deliver(file, [...fields, ...typed], notes, sender, receivers, line));
     }
   };
   draw(el("h1", {}, "Send"), el("form", { submit: (event) => event.preventDefault() },
-    el("label", {}, "From", from), el("label", {}, "To", to), drop), sent);
+    el("label", {}, "From", from), el("label", {}, "To", to), el("label", {}, "Labels, one in each line", labels), drop,
+    el("label", {}, "Or a whole folder, with its paths", folder)), sent);
 }
 
-async function deliver(file, from, to, line) {
+async function deliver(file, fields, leftOut, from, to, line) {
   const bar = el("progress", { max: 1, value: 0, "aria-label": `Sending ${file.name}` });
   line.append(bar);
   const key = crypto.getRandomValues(new Uint32Array(4)).join("-");
   let sent;
   try {
-    sent = await sealFor(to, file);
+    sent = await sealFor(to, file, fields);
   } catch (error) {
     return bar.replaceWith(el("span", { class: "bad" }, error.message));
   }
   for (let tried = 1; ; tried++) {
-    const sending = [sent, from, to, key, (part) => (bar.value = part)];
+    const sending = [sent, sent === file ? fields : [], from, to, key, (part) => (bar.value = part)];
     let { status, text, notes } = await upload(...sending);
     // A proxy may limit the size of requests, and refuse or break off a larger one.
     if (status === 413 || status === 0) ({ status, text, notes } = await uploadInPieces(...sending));
     const isOver = status === 201 || (status >= 400 && status < 500) || tried === TRIES;
     if (isOver) {
       const good = status === 201;
-      return bar.replaceWith(el("span", { class: good ? "good" : "bad" }, good ? ["accepted", notes].filter(Boolean).join("; ") : text));
+      return bar.replaceWith(el("span", { class: good ? "good" : "bad" }, good ? ["accepted", ...leftOut, notes].filter(Boolean).join("; ") : text));
     }
     await new Promise((again) => setTimeout(again, 500 * tried));
   }
 }
 
 /** `fetch` does not tell how much was sent. */
-function upload(file, from, to, key, onProgress) {
+function upload(file, fields, from, to, key, onProgress) {
   return new Promise((done) => {
     const request = new XMLHttpRequest();
-    request.open("POST", `v1/images?${new URLSearchParams({ from, to, name: file.name })}`);
+    const query = new URLSearchParams([...Object.entries({ from, to, name: file.name }), ...parameters(fields)]);
+    request.open("POST", `v1/images${isDemanded(fields) ? "/described" : ""}?${query}`);
     request.setRequestHeader("Idempotency-Key", key);
     request.setRequestHeader("X-Requested-With", "console");
     if (token()) request.setRequestHeader("Authorization", `Bearer ${token()}`);
@@ -75,8 +93,10 @@ function upload(file, from, to, key, onProgress) {
       } catch {
         // Not from the gateway.
       }
+      if (isDemanded(fields) && text.startsWith("there is nothing here")) text = TOO_OLD;
       done({ status: request.status, text, notes: request.getResponseHeader("Heliograph-Note") });
     };
-    request.send(file);
+    // A slice has no type: the query says all about the image.
+    request.send(file.slice());
   });
 }

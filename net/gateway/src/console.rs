@@ -21,7 +21,7 @@ const HTML: &str = "text/html; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
 
-const FILES: [(&str, &str, &[u8]); 10] = [
+const FILES: [(&str, &str, &[u8]); 12] = [
     ("style.css", STYLE, include_bytes!("../console/style.css")),
     ("main.js", SCRIPT, include_bytes!("../console/main.js")),
     ("parts.js", SCRIPT, include_bytes!("../console/parts.js")),
@@ -29,6 +29,8 @@ const FILES: [(&str, &str, &[u8]); 10] = [
     ("inboxes.js", SCRIPT, include_bytes!("../console/inboxes.js")),
     ("send.js", SCRIPT, include_bytes!("../console/send.js")),
     ("pieces.js", SCRIPT, include_bytes!("../console/pieces.js")),
+    ("details.js", SCRIPT, include_bytes!("../console/details.js")),
+    ("files.js", SCRIPT, include_bytes!("../console/files.js")),
     ("seals.js", SCRIPT, include_bytes!("../console/seals.js")),
     // Made by net/seal/browser/build.
     ("seal.js", SCRIPT, include_bytes!("../console/seal.js")),

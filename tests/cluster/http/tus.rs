@@ -441,7 +441,7 @@ fn key_that_may_only_send_hears_of_a_misspelt_receiver_and_alone_continues_its_u
 #[test]
 fn console_names_nothing_by_its_whole_path() {
     let (_cluster, _door, tus) = lone();
-    let scripts = ["main", "parts", "cluster", "inboxes", "send", "pieces", "seals"];
+    let scripts = ["main", "parts", "cluster", "inboxes", "send", "pieces", "seals", "details", "files"];
     for path in scripts.map(|name| format!("/console/{name}.js")).into_iter().chain(["/".to_owned()]) {
         let answer = cluster::http::ask(tus.0, &format!("GET {path}"), &[], b"").unwrap();
         let text = String::from_utf8(answer.body).unwrap();

@@ -1,0 +1,89 @@
+// The path, time, content type and labels of an image. They are kept as fields, the way a sealed image has them inside: `path`,
+// `modified_ns`, `content_type` and `label.KEY`. No gateway sees those of a sealed image, so their bounds are checked here.
+
+const PATH_BYTES_MAX = 1024;
+const NAME_BYTES_MAX = 255;
+const LABELS_MAX = 32;
+const LABELS_BYTES_MAX = 2048;
+/** Nanoseconds since 1970 must fit into 64 bits. */
+const MS_MAX = 9_223_372_036_854;
+const LABEL = "label.";
+
+/** @typedef {[string, string][]} Fields */
+
+/** @param {string} text */
+const bytesOf = (text) => new TextEncoder().encode(text).length;
+
+/**
+ * Labels that were typed, one in each line. Fails with the remedy.
+ * @param {string} text
+ * @returns {Fields}
+ */
+export function typedLabels(text) {
+  const labels = new Map();
+  for (const line of text.split("\n").filter((line) => line.trim())) {
+    const [, key, value] = /^\s*([\w.-]{1,128})=(.*)$/s.exec(line) ?? [];
+    if (!key || line.includes("\0")) throw new Error(`"${line}" is not a label: write key=value, with letters, digits, . _ or - in the key.`);
+    if (labels.has(key)) throw new Error(`The label ${key} is there twice: give it once.`);
+    labels.set(key, value);
+  }
+  if (labels.size > LABELS_MAX || bytesOf([...labels].flat().join("")) > LABELS_BYTES_MAX) {
+    throw new Error(`An image has at most ${LABELS_MAX} labels, with ${LABELS_BYTES_MAX} bytes in all: give fewer or shorter ones.`);
+  }
+  return [...labels].map(([key, value]) => [LABEL + key, value]);
+}
+
+/**
+ * What the browser knows of a file, and what of that cannot be sent.
+ * @param {File} file
+ * @param {string} path Empty unless the file is from a folder.
+ * @returns {{ fields: Fields, notes: string[] }}
+ */
+export function fieldsOfFile(file, path) {
+  /** @type {Fields} */
+  const fields = [];
+  const notes = [];
+  const isValid = path.split("/").every((part) => !/^\.{0,2}$/.test(part) && bytesOf(part) <= NAME_BYTES_MAX);
+  if (isValid && bytesOf(path) <= PATH_BYTES_MAX) fields.push(["path", path]);
+  else if (path) notes.push("its path is too long or has a part that is no name, and was left out");
+  if (Math.abs(file.lastModified) > MS_MAX) notes.push("its time is not between 1678 and 2261, and was left out");
+  else fields.push(["modified_ns", `${BigInt(Math.trunc(file.lastModified)) * 1_000_000n}`]);
+  if (/^[\w.+-]{1,127}\/[\w.+-]{1,127}$/.test(file.type)) fields.push(["content_type", file.type]);
+  return { fields, notes };
+}
+
+/**
+ * The fields as parameters of a query.
+ * @param {Fields} fields
+ * @returns {[string, string][]}
+ */
+export function parameters(fields) {
+  return fields.map(([key, value]) => {
+    if (key === "modified_ns") return ["modified", new Date(msOf(value)).toISOString()];
+    return key.startsWith(LABEL) ? ["label", `${key.slice(LABEL.length)}=${value}`] : [key, value];
+  });
+}
+
+/**
+ * Whether the image must not be sent without its fields.
+ * @param {Fields} fields
+ */
+export const isDemanded = (fields) => fields.some(([key]) => key === "path" || key.startsWith(LABEL));
+
+/**
+ * The fields of a sealed image, as a list of images has them.
+ * @param {string[]} flat Key, value, key, and so on.
+ * @returns {{ path?: string, modified?: number, content_type?: string, labels: Record<string, string> }}
+ */
+export function listed(flat) {
+  const fields = new Map(flat.flatMap((key, at) => (at % 2 ? [] : [[key, flat[at + 1] ?? ""]])));
+  const labels = [...fields].filter(([key]) => key.startsWith(LABEL)).map(([key, value]) => [key.slice(LABEL.length), value]);
+  const ns = fields.get("modified_ns") ?? "";
+  const modified = /^-?\d{1,19}$/.test(ns) ? msOf(ns) : undefined;
+  return { path: fields.get("path"), modified, content_type: fields.get("content_type"), labels: Object.fromEntries(labels) };
+}
+
+/** @param {string} ns */
+function msOf(ns) {
+  return Number(BigInt(ns) / 1_000_000n);
+}
