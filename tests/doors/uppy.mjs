@@ -29,7 +29,8 @@ async function register() {
 async function check(receiver, count) {
   const { images } = await (await ask(`/v1/inboxes/${receiver}`)).json();
   if (images.length !== count) throw new Error(`${receiver} has ${images.length} images, not ${count}`);
-  for (const { href } of images) {
+  for (const { href, name, path, content_type } of images) {
+    if (path !== `trip/${name}` || content_type !== "image/png") throw new Error(`${href} has ${path} and ${content_type}`);
     if (!bytes.equals(Buffer.from(await (await ask(href)).arrayBuffer()))) throw new Error(`${href} has other bytes`);
   }
 }
@@ -43,7 +44,7 @@ async function send({ content, name, meta, options, isLeft }) {
     uppy.use(Tus, { ...options, onChunkComplete });
   });
   const data = new File([Uint8Array.from(content)], name, { type: "image/png", lastModified: 1 });
-  uppy.addFile({ name, type: data.type, data });
+  uppy.addFile({ name, type: data.type, data, meta: { relativePath: `trip/${name}` } });
   const { failed } = await Promise.race([uppy.upload(), left]);
   if (failed.length) throw new Error(failed[0].error);
 }

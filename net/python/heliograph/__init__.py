@@ -14,14 +14,16 @@ import tempfile
 import time
 import uuid
 from dataclasses import dataclass
+from datetime import datetime
 from typing import IO, Any, BinaryIO, Callable, Iterable, Iterator, Mapping, Optional, Union
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 from ._claim import Claim
+from ._details import Details, label_pairs, ns_of, ns_of_moment, text_of, type_of
 from ._door import Door
 from ._download import download
 from ._errors import ForeignError, HeliographError, SupersededError
-from ._names import safe_name
+from ._names import safe_name, safe_path
 from ._source import MEMORY_BYTES_MAX, PIECE_BYTES, opened
 from ._upload import upload
 
@@ -61,6 +63,17 @@ class Image:
         self.sender: str = facts["from"]
         #: The sender's file name: a hint. Use `safe_name` for files.
         self.name: str = facts["name"]
+        #: The sender's relative path, which ends with the name. Use `safe_path` for files.
+        self.path: Optional[str] = facts.get("path")
+        #: When its file was last changed, in nanoseconds since 1970.
+        self.modified_ns: Optional[int] = ns_of_moment(facts["modified"]) if facts.get("modified") else None
+        #: As the sender gave it. Nobody has compared it with the bytes.
+        self.content_type: Optional[str] = facts.get("content_type")
+        #: The sender's labels.
+        self.labels: dict[str, str] = facts.get("labels", {})
+        #: False if the gateway is too old to tell path, time, content type and labels. The image may have them.
+        self.are_details_known: bool = "labels" in facts
+        self._is_filtered = bool(page.get("filter"))
         #: Its length in bytes.
         self.bytes: int = facts["bytes"]
         #: CRC-64 of its bytes.
@@ -80,6 +93,16 @@ class Image:
         """The name as `helio inbox` writes it: it cannot lead out of a folder, and has at most 200 bytes."""
         return safe_name(self.name)
 
+    @property
+    def safe_path(self) -> str:
+        """The path, or else the name, with safe names as its parts. Other images may have the same."""
+        return safe_path(self.path or self.name)
+
+    @property
+    def modified(self) -> Optional[float]:
+        """When its file was last changed, in seconds since 1970."""
+        return None if self.modified_ns is None else self.modified_ns / 10**9
+
     def pieces(self) -> Iterator[bytes]:
         """The bytes, a piece at a time, once all have arrived and are right. A large image waits in a temporary file."""
         with tempfile.SpooledTemporaryFile(MEMORY_BYTES_MAX) as file:
@@ -94,8 +117,8 @@ class Image:
         self._download(file)
         return file.getvalue()
 
-    def save(self, path: Union[str, "os.PathLike[str]"]) -> None:
-        """Writes the image to a file, which appears only when it is whole and on the disk."""
+    def save(self, path: Union[str, "os.PathLike[str]"], *, keep_time: bool = False) -> None:
+        """Writes the image to a file, which appears only when it is whole and on the disk. `keep_time` gives it the sender's time."""
         folder = os.path.dirname(os.path.abspath(path))
         _make(folder)
         partial = os.path.join(folder, f".heliograph-{uuid.uuid4().hex}")
@@ -103,6 +126,8 @@ class Image:
             with open(partial, "xb") as file:
                 self._download(file)
                 file.flush()
+                if keep_time and self.modified_ns is not None:
+                    os.utime(partial, ns=(time.time_ns(), self.modified_ns))
                 os.fsync(file.fileno())
             os.replace(partial, path)
         except BaseException:
@@ -156,25 +181,50 @@ class Heliograph:
         to: Union[str, Iterable[str]],
         name: Optional[str] = None,
         key: Optional[str] = None,
+        path: Union[str, "os.PathLike[str]", None] = None,
+        modified: Union[datetime, float, None] = None,
+        content_type: Optional[str] = None,
+        labels: Optional[Mapping[str, str]] = None,
     ) -> Receipt:
         """Sends a file, bytes or an open file, and returns once the image is accepted.
 
         A file that can seek is sent from its start. Repeated with the same `key`, also by another process, the image is sent once.
+        `path` is relative, and ends with the name. A file gives its own time, and its extension the content type.
         """
+        own_name = os.path.basename(os.fsdecode(image)) if isinstance(image, (str, os.PathLike)) else "image"
         if name is None:
-            name = os.path.basename(os.fspath(image)) if isinstance(image, (str, os.PathLike)) else "image"
+            name = own_name if path is None else ""
+        if isinstance(path, os.PathLike):
+            path = os.fsdecode(path).replace(os.sep, "/")
         receivers = to if isinstance(to, str) else ",".join(to)
         with opened(image) as picture:
-            answer = upload(self._door, picture, {"from": sender, "to": receivers, "name": name}, key or str(uuid.uuid4()))
+            modified_ns = picture.modified_ns if modified is None else ns_of(modified)
+            details = Details(path, modified_ns, content_type or type_of(own_name), labels)
+            query = {"from": sender, "to": receivers, "name": text_of(name)}
+            answer = upload(self._door, picture, query, details, key or str(uuid.uuid4()))
         return Receipt(answer["image"], answer["record"], answer["bytes"], answer["checksum"], tuple(answer.get("notes", ())))
 
-    def waiting(self, name: str, after: Optional[Image] = None) -> list[Image]:
-        """The first images that wait for a receiver, or those that follow an image. They stay."""
-        page = self._door.json("GET", f"{_inbox(name)}{_after(after)}")
-        return [Image(self, page, facts) for facts in page["images"]]
+    def waiting(self, name: str, after: Optional[Image] = None, *, labels: Optional[Mapping[str, str]] = None) -> list[Image]:
+        """The first images that wait for a receiver, or those that follow an image. They stay.
+
+        With `labels`, only images that have all of them. The list is empty only if no such image waits.
+        """
+        wanted, start = urlencode(label_pairs(labels)), _after(after)
+
+        def ask() -> Optional[dict[str, Any]]:
+            page = self._door.json("GET", _inbox(name) + (f"{start}{'&' if start else '?'}{wanted}" if wanted else start))
+            return page if "filter" in page or not wanted else None
+
+        while True:
+            page = self._door.json_of_newer(ask, "filter by label")
+            if page["images"] or page["next_after"] is None:
+                return [Image(self, page, facts) for facts in page["images"]]
+            start = f"?inbox={page['inbox']}&after={page['next_after']}"
 
     def acknowledge(self, image: Image) -> None:
         """Says that this image and all before it were received. The cluster deletes them."""
+        if image._is_filtered:
+            raise ValueError("this would also delete the images that the filter left out: list without `labels` to acknowledge")
         image._check_read()
         self._door.json(**_acknowledgement(image))
 

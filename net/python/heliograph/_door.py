@@ -157,6 +157,14 @@ class Door:
             except HeliographError as failure:
                 retries.after(failure)
 
+    def json_of_newer(self, ask: Callable[[], dict[str, Any] | None], what: str) -> dict[str, Any]:
+        """The answer of the first gateway that knows labels. `ask` returns none if the present one is older."""
+        for _ in self._gateways:
+            if (answer := ask()) is not None:
+                return answer
+            self.leave()
+        raise HeliographError(501, f"the gateway is too old to {what}: upgrade it")
+
     def once(
         self,
         method: str,

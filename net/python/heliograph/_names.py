@@ -22,3 +22,8 @@ def safe_name(name: str) -> str:
         extension = whole[whole.rindex(b".") :] if dot >= 0 else b""
         name = whole[: _NAME_BYTES_MAX - len(extension)].decode(errors="ignore") + extension.decode()
     return name.rstrip(_TRIMMED) or "image"
+
+
+def safe_path(path: str) -> str:
+    """A relative path whose parts are all safe names."""
+    return "/".join(safe_name(part.replace("\\", "_")) for part in path.split("/"))

@@ -25,6 +25,8 @@ class Picture:
         """`path` is given if others can write to the file."""
         self._file, self._path = file, path
         self._version = self._present_version()
+        #: When its file was last changed, if it has one.
+        self.modified_ns = self._version[1] if self._version else None
         self.length = self.checksum = 0
         file.seek(0)
         while piece := file.read(PIECE_BYTES):
@@ -79,7 +81,17 @@ def _copied(file: Any) -> Iterator[Picture]:
             if isinstance(piece, str):
                 raise TypeError('the file is open as text: open it with "rb"')
             copy.write(piece)
-        yield Picture(copy)
+        picture = Picture(copy)
+        picture.modified_ns = _modified_ns(file)
+        yield picture
+
+
+def _modified_ns(file: Any) -> int | None:
+    """The time of a regular file that `open` has opened."""
+    raw = getattr(file, "raw", file)
+    if isinstance(raw, io.FileIO) and stat.S_ISREG((facts := os.fstat(raw.fileno())).st_mode):
+        return facts.st_mtime_ns
+    return None
 
 
 def _rewind(file: Any) -> None:

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlencode
 
+from ._details import Details
 from ._door import Answer, Door, Retries, document, is_final
 from ._errors import ForeignError, HeliographError
 from ._source import Picture
@@ -20,9 +21,12 @@ _OUT_OF_STEP = (404, 409, 410, 423)
 #: After so many of them without getting further, the refusal is the answer.
 _OUT_OF_STEP_MAX = 6
 _TUS = {"Tus-Resumable": "1.0.0"}
+#: How a gateway of the first release answers a route that it does not have.
+_NO_ROUTE = "there is nothing here"
+_NOT_KEPT = "the image is sent without its time and content type: the gateway is too old to keep them"
 
 
-def upload(door: Door, picture: Picture, query: Mapping[str, str], key: str) -> dict[str, Any]:
+def upload(door: Door, picture: Picture, query: Mapping[str, str], details: Details, key: str) -> dict[str, Any]:
     """The receipt, once it is known to be for exactly these bytes."""
     checksum = f"{picture.checksum:016x}"
     headers = {
@@ -31,13 +35,26 @@ def upload(door: Door, picture: Picture, query: Mapping[str, str], key: str) -> 
         "x-amz-checksum-crc64nvme": b64encode(picture.checksum.to_bytes(8, "big")).decode(),
     }
     body = (picture.length, partial(picture.pieces, 0, picture.length))
+    route = "/v1/images/described" if details.is_demanded else "/v1/images"
+    path = f"{route}?{urlencode(query)}&{details.query}".rstrip("&")
+
+    def post() -> dict[str, Any] | None:
+        try:
+            receipt = door.json("POST", path, headers=headers, body=body)
+        except HeliographError as failure:
+            if details.is_demanded and failure.status == 404 and str(failure).startswith(_NO_ROUTE):
+                return None
+            raise
+        # Only receipts of the first release have no name.
+        return {**receipt, "notes": [_NOT_KEPT]} if details.query and "name" not in receipt else receipt
+
     try:
-        receipt = door.json("POST", f"/v1/images?{urlencode(query)}", headers=headers, body=body)
+        receipt = door.json_of_newer(post, "keep a path or labels, so it did not take the picture")
     except ForeignError as refusal:
         if refusal.status != 413 or picture.length <= _PIECE_BYTES:
             raise
         facts = {"from": query["from"], "to": query["to"], "filename": query["name"], "key": key, "checksum": checksum}
-        receipt = _Resumable(door, picture, facts, refusal).send()
+        receipt = _Resumable(door, picture, facts, details, refusal).send()
     found = (receipt.get("bytes"), receipt.get("checksum"))
     if found != (picture.length, checksum):
         raise HeliographError(
@@ -51,9 +68,12 @@ def upload(door: Door, picture: Picture, query: Mapping[str, str], key: str) -> 
 class _Resumable:
     """An upload by tus. It carries the image's key, so the image arrives once even if the upload has to begin again."""
 
-    def __init__(self, door: Door, picture: Picture, facts: Mapping[str, str], refusal: HeliographError) -> None:
+    def __init__(
+        self, door: Door, picture: Picture, facts: Mapping[str, str], details: Details, refusal: HeliographError
+    ) -> None:
         self._door, self._picture, self._refusal = door, picture, refusal
         self._metadata = ",".join(f"{name} {b64encode(text.encode()).decode()}" for name, text in facts.items() if text)
+        self._endpoint = f"/v1/uploads?{details.query}".rstrip("?")
         self._path: str | None = None
         self._notes: list[str] = []
         self._offset: int | None = None  # none: the gateway must be asked
@@ -96,7 +116,7 @@ class _Resumable:
         start, length = self._offset, self._picture.length
         if self._path is None:
             headers = {**_TUS, "Upload-Length": str(length), "Upload-Metadata": self._metadata}
-            return self._door.once("POST", "/v1/uploads", headers=headers)
+            return self._door.once("POST", self._endpoint, headers=headers)
         if start is None:
             return self._door.once("HEAD", self._path, headers=_TUS)
         end = min(start + _PIECE_BYTES, length)
@@ -111,9 +131,10 @@ class _Resumable:
             self._path, offset = "/v1/uploads/" + answer.headers.get("Location", "").rsplit("/", 1)[-1], "0"
             self._notes = answer.headers.get_all("Heliograph-Note", [])
             if receipt is None:
-                raise self._refusal  # This gateway gives no receipts for uploads.
+                raise self._refusal  # This gateway gives no receipts for uploads, and keeps no details.
         if receipt is not None and receipt != "pending":
-            return {"notes": self._notes, **document(receipt)}
+            notes = dict.fromkeys([*self._notes, *answer.headers.get_all("Heliograph-Note", [])])
+            return {"notes": list(notes), **document(receipt)}
         least = 0 if self._offset is None else self._offset + 1
         if not offset.isdecimal() or not least <= int(offset) <= self._picture.length:
             raise answer.fails("does not continue the upload")

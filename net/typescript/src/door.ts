@@ -112,6 +112,17 @@ export class Door {
     }
   }
 
+  /** The answer of the first gateway that knows labels. `ask` gives none if the present one is older. */
+  async jsonOfNewer<T>(ask: () => Promise<T | undefined>, what: string): Promise<T> {
+    for (let left = this.addresses.length; left > 0; left--) {
+      const address = this.addresses[0];
+      const answer = await ask();
+      if (answer) return answer;
+      this.leave(address);
+    }
+    throw new HeliographError(501, `the gateway is too old to ${what}: upgrade it`);
+  }
+
   /** One attempt, which fails unless the status is 2xx. */
   async once(method: string, path: string, { body, cache, ...asking }: Asking = {}): Promise<Answer> {
     const key = await this.#keyFile?.key();

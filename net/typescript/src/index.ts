@@ -4,21 +4,25 @@
 // several, for `patience` milliseconds after the first failure.
 
 import { Claim } from "./claim.js";
+import { type Details, type Labels, labelQuery } from "./details.js";
 import { Door } from "./door.js";
 import { type Wanted, download, downloadBlocks } from "./download.js";
 import { ForeignError, HeliographError } from "./errors.js";
-import { safeName } from "./names.js";
+import { safeName, safePath } from "./names.js";
 import { type Source, measure } from "./source.js";
 import { type Receipt, upload } from "./upload.js";
 
 export { HeliographError, SupersededError } from "./errors.js";
-export type { Receipt, Source };
+export type { Details, Labels, Receipt, Source };
 
 /** Images are acknowledged together, but none waits for longer than this. */
 const ACKNOWLEDGE_MS = 500;
 
 /** Why the last attempt to read an image failed. */
 const failures = new WeakMap<Image, HeliographError>();
+
+/** Images of a list that left others out. */
+const filtered = new WeakSet<Image>();
 
 export interface Options {
   /** The token of a key file, for clusters with keys. */
@@ -29,7 +33,7 @@ export interface Options {
   patience?: number;
 }
 
-export interface Sending {
+export interface Sending extends Details {
   /** Who sends, as receivers see it. */
   from: string;
   /** Who receives. */
@@ -38,6 +42,11 @@ export interface Sending {
   name?: string;
   /** Repeated with the same key, also by another process, the image is sent once. */
   key?: string;
+}
+
+export interface Listing {
+  /** Only images that have all these labels. */
+  labels?: Labels;
 }
 
 export interface Receiving {
@@ -52,6 +61,10 @@ interface Facts {
   place: number;
   from: string;
   name: string;
+  path?: string | null;
+  modified?: string | null;
+  content_type?: string | null;
+  labels?: Record<string, string>;
   bytes: number;
   checksum: string;
   accepted_ms: number;
@@ -63,7 +76,9 @@ interface Page {
   name: string;
   inbox: string;
   received_upto: number;
+  filter?: Record<string, string>;
   images: Facts[];
+  next_after: number | null;
 }
 
 /** An image that waits for its receiver. */
@@ -78,6 +93,16 @@ export class Image {
   readonly from: string;
   /** The sender's file name: a hint. Use `safeName` for files. */
   readonly name: string;
+  /** The sender's relative path, which ends with the name. Use `safePath` for files. */
+  readonly path: string | undefined;
+  /** When its file was last changed, to the millisecond. */
+  readonly modified: Date | undefined;
+  /** As the sender gave it. Nobody has compared it with the bytes. */
+  readonly contentType: string | undefined;
+  /** The sender's labels. */
+  readonly labels: Readonly<Record<string, string>>;
+  /** False if the gateway is too old to tell path, time, content type and labels. The image may have them. */
+  readonly areDetailsKnown: boolean;
   /** Its length. */
   readonly length: number;
   /** CRC-64 of its bytes. */
@@ -97,6 +122,12 @@ export class Image {
     this.place = facts.place;
     this.from = facts.from;
     this.name = facts.name;
+    this.path = facts.path ?? undefined;
+    this.modified = facts.modified ? new Date(facts.modified) : undefined;
+    this.contentType = facts.content_type ?? undefined;
+    this.labels = facts.labels ?? {};
+    this.areDetailsKnown = facts.labels !== undefined;
+    if (Object.keys(page.filter ?? {}).length) filtered.add(this);
     this.length = facts.bytes;
     this.checksum = facts.checksum;
     this.accepted = new Date(facts.accepted_ms);
@@ -111,6 +142,11 @@ export class Image {
   /** The name as `helio inbox` writes it: it cannot lead out of a folder, and has at most 200 bytes. */
   get safeName(): string {
     return safeName(this.name);
+  }
+
+  /** The path, or else the name, with safe names as its parts. Other images may have the same. */
+  get safePath(): string {
+    return safePath(this.path ?? this.name);
   }
 
   /** The bytes, a piece at a time, once all have arrived and are right. An image above 64 MiB is fetched twice for that. */
@@ -150,18 +186,32 @@ export class Heliograph {
   }
 
   /** Sends an image, and returns once it is accepted. */
-  async send(image: Source, { from, to, name = "image", key }: Sending): Promise<Receipt> {
-    return upload(this.#door, await measure(image), { from, to: [to].flat().join(), name }, key ?? crypto.randomUUID());
+  async send(image: Source, sending: Sending): Promise<Receipt> {
+    const { from, to, path, modified, contentType, labels, name = path === undefined ? "image" : "", key } = sending;
+    // The caller may change its objects while the picture is being read.
+    const details = { path, modified, contentType, labels: new Map(labels instanceof Map ? labels : Object.entries(labels ?? {})) };
+    return upload(this.#door, await measure(image), { from, to: [to].flat().join(), name }, details, key ?? crypto.randomUUID());
   }
 
-  /** The first images that wait for a receiver, or those that follow an image. They stay. */
-  async waiting(name: string, after?: Image): Promise<Image[]> {
-    const page = await this.#door.json<Page>("GET", inbox(name) + following(after));
-    return page.images.map((facts) => new Image(this.#door, page, facts));
+  /** The first images that wait for a receiver, or those that follow an image. They stay. The list is empty only at the end. */
+  async waiting(name: string, after?: Image, { labels }: Listing = {}): Promise<Image[]> {
+    const wanted = labelQuery(labels);
+    for (let start = following(after); ; ) {
+      const ask = async () => {
+        const page = await this.#door.json<Page>("GET", inbox(name) + (start + wanted).replace(/^&/, "?"));
+        return page.filter || !wanted ? page : undefined;
+      };
+      const page = await this.#door.jsonOfNewer(ask, "filter by label");
+      if (page.images.length || !page.next_after) return page.images.map((facts) => new Image(this.#door, page, facts));
+      start = `?inbox=${page.inbox}&after=${page.next_after}`;
+    }
   }
 
   /** Says that this image and all before it were received. The cluster deletes them. */
   async acknowledge(image: Image): Promise<void> {
+    if (filtered.has(image)) {
+      throw new TypeError("this would also delete the images that the filter left out: list without `labels` to acknowledge");
+    }
     checkRead(image);
     await this.#door.json(...acknowledgement(image));
   }

@@ -35,7 +35,7 @@ export class KeyFile {
 
   async #read(): Promise<Key> {
     const isText = /\n|Token:/.test(this.#source);
-    const text = isText ? this.#source : await readText(this.#source);
+    const text = (isText ? this.#source : await readText(this.#source)).replace(/^\ufeff|\r/g, "");
     const token = /^Token:[ \t]*([0-9a-fA-F]{64})\s*$/m.exec(text)?.[1];
     const authorities = text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g)?.join("\n");
     if (!token || !authorities) {

@@ -12,6 +12,11 @@ export function safeName(name: string): string {
   return trimmed(shortened(trimmed(last.replace(UNSAFE, "_")))) || "image";
 }
 
+/** A relative path whose parts are all safe names. */
+export function safePath(path: string): string {
+  return path.split("/").map((part) => safeName(part.replaceAll("\\", "_"))).join("/");
+}
+
 function trimmed(name: string): string {
   return name.replace(/^[.\p{White_Space}]+|[.\p{White_Space}]+$/gu, "");
 }

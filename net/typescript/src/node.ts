@@ -29,7 +29,10 @@ function load<T>(name: string): Promise<T> {
 
 export async function readText(path: string): Promise<string> {
   if (!isNode) throw new TypeError("a browser cannot open a path: pass the text of the key file as `keyFile`");
-  return (await load<typeof Files>("node:fs/promises")).readFile(path, "utf8");
+  const bytes = await (await load<typeof Files>("node:fs/promises")).readFile(path);
+  // Windows may have saved it as UTF-16, with or without a byte order mark. A key file begins with an ASCII character.
+  const encoding = bytes[0] === 0xff || bytes[1] === 0 ? "utf-16le" : bytes[0] === 0xfe || bytes[0] === 0 ? "utf-16be" : "utf-8";
+  return new TextDecoder(encoding).decode(bytes);
 }
 
 /** Connections that trust these authorities and no others. */

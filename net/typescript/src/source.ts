@@ -8,7 +8,7 @@ const PIECE_BYTES = 1 << 20;
 export interface OpenFile {
   fd: number;
   read(buffer: Uint8Array, offset: number, length: number, position: number | null): Promise<{ bytesRead: number }>;
-  stat(): Promise<{ isFile(): boolean }>;
+  stat(): Promise<{ isFile(): boolean; mtimeMs?: number }>;
 }
 
 /** What can be sent. A `Blob` is read as it is needed; everything else is first copied into memory. */
@@ -25,6 +25,9 @@ export interface Picture {
   body: Blob | Uint8Array;
   length: number;
   checksum: string;
+  /** What its source tells. */
+  modified: Date | undefined;
+  contentType: string | undefined;
 }
 
 /** The whole picture of a source. */
@@ -36,7 +39,19 @@ export async function measure(source: Source): Promise<Picture> {
     checksum.add(piece);
     length += piece.length;
   }
-  return { body, length, checksum: String(checksum) };
+  return { body, length, checksum: String(checksum), modified: await timeOf(Object(source)), contentType: typeOf(source) };
+}
+
+async function timeOf(source: object): Promise<Date | undefined> {
+  if ("lastModified" in source && typeof source.lastModified === "number") return new Date(source.lastModified);
+  const facts = "fd" in source && "stat" in source ? await (source as OpenFile).stat() : undefined;
+  return facts?.isFile() && facts.mtimeMs !== undefined ? new Date(facts.mtimeMs) : undefined;
+}
+
+/** A `Blob` may have any text as its type, which must not keep it from being sent. */
+function typeOf(source: Source): string | undefined {
+  const kind = source instanceof Blob ? /^[\w.+-]{1,127}\/[\w.+-]{1,127}(?=\s*(;|$))/.exec(source.type)?.[0] : undefined;
+  return kind === "application/octet-stream" ? undefined : kind;
 }
 
 /** What a stream has. Not every browser can iterate over one. */

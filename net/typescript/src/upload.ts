@@ -1,5 +1,6 @@
 // Sends one picture: in one request, or in pieces if a proxy refuses so large a body.
 
+import { type Details, described } from "./details.js";
 import { type Answer, type Door, Retries, isFinal, parsed } from "./door.js";
 import { ForeignError, HeliographError, ours } from "./errors.js";
 import type { Picture } from "./source.js";
@@ -11,6 +12,9 @@ const OUT_OF_STEP = [404, 409, 410, 423];
 /** After so many of them without getting further, the refusal is the answer. */
 const OUT_OF_STEP_MAX = 6;
 const TUS = { "Tus-Resumable": "1.0.0" };
+/** How a gateway of the first release answers a route that it does not have. */
+const NO_ROUTE = "there is nothing here";
+const NOT_KEPT = "the image is sent without its time and content type: the gateway is too old to keep them";
 
 /** An image that is safe: it arrives exactly once. */
 export interface Receipt {
@@ -27,6 +31,7 @@ export async function upload(
   door: Door,
   picture: Picture,
   query: { from: string; to: string; name: string },
+  details: Details,
   key: string,
 ): Promise<Receipt> {
   const { body, length, checksum } = picture;
@@ -35,13 +40,25 @@ export async function upload(
     "Idempotency-Key": key,
     "x-amz-checksum-crc64nvme": base64(checksum.match(/../g)!.map((digits) => parseInt(digits, 16))),
   };
+  const { query: more, isDemanded } = described(picture, details);
+  const path = `/v1/images${isDemanded ? "/described" : ""}?${new URLSearchParams(query)}${more}`;
+  const post = async (): Promise<Receipt | undefined> => {
+    try {
+      const receipt = await door.json<Receipt>("POST", path, { headers, body });
+      // Only receipts of the first release have no name.
+      return more && !Object.hasOwn(receipt, "name") ? { ...receipt, notes: [NOT_KEPT] } : receipt;
+    } catch (error) {
+      if (isDemanded && ours(error).status === 404 && ours(error).message.startsWith(NO_ROUTE)) return undefined;
+      throw error;
+    }
+  };
   let receipt: Receipt;
   try {
-    receipt = await door.json("POST", `/v1/images?${new URLSearchParams(query)}`, { headers, body });
+    receipt = await door.jsonOfNewer(post, "keep a path or labels, so it did not take the picture");
   } catch (error) {
     if (!(error instanceof ForeignError) || error.status !== 413 || length <= PIECE_BYTES) throw error;
     const facts = { from: query.from, to: query.to, filename: query.name, key, checksum };
-    receipt = await new Resumable(door, picture, facts, error).send();
+    receipt = await new Resumable(door, picture, `/v1/uploads${more.replace("&", "?")}`, facts, error).send();
   }
   if (receipt.bytes === length && receipt.checksum === checksum) return receipt;
   throw new HeliographError(
@@ -55,6 +72,7 @@ export async function upload(
 class Resumable {
   readonly #door: Door;
   readonly #picture: Picture;
+  readonly #endpoint: string;
   readonly #metadata: string;
   readonly #refusal: HeliographError;
   #path: string | undefined;
@@ -62,8 +80,8 @@ class Resumable {
   /** None: the gateway must be asked. */
   #offset: number | undefined;
 
-  constructor(door: Door, picture: Picture, facts: Record<string, string>, refusal: HeliographError) {
-    [this.#door, this.#picture, this.#refusal] = [door, picture, refusal];
+  constructor(door: Door, picture: Picture, endpoint: string, facts: Record<string, string>, refusal: HeliographError) {
+    [this.#door, this.#picture, this.#endpoint, this.#refusal] = [door, picture, endpoint, refusal];
     const given = Object.entries(facts).filter(([, text]) => text);
     this.#metadata = given.map(([name, text]) => `${name} ${base64(new TextEncoder().encode(text))}`).join();
   }
@@ -107,7 +125,7 @@ class Resumable {
     const [start, { body, length }] = [this.#offset, this.#picture];
     if (!this.#path) {
       const headers = { ...TUS, "Upload-Length": String(length), "Upload-Metadata": this.#metadata };
-      return this.#door.once("POST", "/v1/uploads", { headers });
+      return this.#door.once("POST", this.#endpoint, { headers });
     }
     if (start === undefined) return this.#door.once("HEAD", this.#path, { headers: TUS });
     const headers = { ...TUS, "Upload-Offset": String(start), "Content-Type": "application/offset+octet-stream" };
@@ -121,10 +139,11 @@ class Resumable {
     if (!this.#path) {
       [this.#path, offset] = [`/v1/uploads/${answer.headers.get("Location")?.split("/").pop()}`, 0];
       this.#notes = answer.headers.get("Heliograph-Note");
-      if (said === null) throw this.#refusal; // This gateway gives no receipts for uploads.
+      if (said === null) throw this.#refusal; // This gateway gives no receipts for uploads, and keeps no details.
     }
     const receipt = parsed<Receipt>(said ?? "");
-    if (receipt) return this.#notes ? { notes: [this.#notes], ...receipt } : receipt;
+    const notes = [this.#notes, answer.headers.get("Heliograph-Note")].flatMap((note) => note ?? []);
+    if (receipt) return notes.length ? { notes, ...receipt } : receipt;
     if (!(offset > (this.#offset ?? -1) && offset <= this.#picture.length)) throw answer.fails("does not continue the upload");
     this.#offset = offset;
     return undefined;

@@ -28,6 +28,12 @@ from proxy import Proxy
 
 PATIENCE = 60
 PAGE = b"<html>\r\n<head><title>%b</title></head>\r\n<body><hr><center>nginx</center></body></html>"
+DETAILS = {
+    "path": "写真/C:\\..\\x\n/a&b +%41.tif",
+    "modified": -86399.5,
+    "content_type": "image/tiff",
+    "labels": {"line": "3", "__proto__": "", "text": "a=b&c +%41\r\n😀"},
+}
 
 parser = argparse.ArgumentParser()
 for flag in "--helio", "--nodes", "--key-file", "--only":
@@ -165,6 +171,50 @@ def test_send_from_many_threads(ground):
     User(ground, "many", count=32).result()
 
 
+def test_send_and_receive_keep_the_details(ground):
+    # A proxy may refuse so large a body.
+    path = ground.picture(1_500_000)
+    os.utime(path, (0, 1_000_000_000.25))
+    User(ground, "send", path=path, details=DETAILS).result()
+    User(ground, "send", path=path, details={"name": "b.jpg", "labels": {"line": "4"}}).result()
+    User(ground, "send_open", path=path).result()
+    User(ground, "send", path=path, details={"labels": {"no key": ""}}).fails(400, "label")
+    whole = {**DETAILS, "name": "a&b +%41.tif", "safe_path": "写真/C__.._x_/a&b +%41.tif", "is_known": True}
+    assert User(ground, "waiting", labels={"line": "3", "text": DETAILS["labels"]["text"]}).result() == [whole]
+    helio.waiting(ground.name)[0].save(path, keep_time=True)
+    assert path.stat().st_mtime == DETAILS["modified"]
+    user = User(ground, "receive")
+    assert user.result() == 3
+    first, second, third = (image["details"] for image in user.images)
+    assert (first, second["content_type"], third["modified"]) == (whole, "image/jpeg", 1_000_000_000.25), user.images
+
+
+def test_name_in_another_encoding_is_sent_with_a_note(ground):
+    receipt = User(ground, "send", path=ground.picture(100), details={"name": os.fsdecode(b"M\xfcller.jpg")}).result()
+    assert "not UTF-8" in str(receipt["notes"]) and helio.waiting(ground.name)[0].name == "M\ufffdller.jpg", receipt
+
+
+def test_filter_goes_on_after_an_empty_page(ground):
+    for line in "3", "4", "3":
+        helio.send(b"picture", sender="camera", to=ground.name, name=line, labels={"line": line})
+
+    def lie(exchange):
+        if "after=" not in exchange.path:
+            page = json.loads(exchange.fetch()[2])
+            exchange.answer(200, {}, json.dumps({**page, "images": [], "next_after": 1}).encode())
+
+    assert [image["name"] for image in User(ground, "waiting", ground.proxy(lie), labels={"line": "3"}).result()] == ["3"]
+
+
+def test_key_file_may_have_been_saved_on_windows(ground):
+    text = Path(arguments.key_file).read_text()
+    for encoding in "utf-8", "utf-16-le", "utf-16-be":
+        for start in text, "\ufeff" + text, "\ufeff" + text[text.index("Token:") :]:
+            saved = ground.folder / "saved.pem"
+            saved.write_bytes(start.replace("\n", "\r\n").encode(encoding))
+            assert User(ground, "waiting", key_file=saved, patience=0).result() == [], encoding
+
+
 def test_names_and_permissions_are_those_of_helio_inbox(ground):
     codes = [*range(1, 0x3100), *range(0xFE00, 0x10000), *range(0x1F600, 0x1F640), 0x20000, 0xE0001, 0x10FFFF]
     letters = [chr(code) for code in codes if chr(code) not in "/\\"]
@@ -268,6 +318,23 @@ def test_proxy_breaks_the_claim_while_a_handler_runs(ground):
     slow.go_on()
     slow.is_superseded()
     assert slow.places() == [1] and newer.process.poll() is None
+
+
+def test_proxy_is_a_gateway_that_knows_no_labels(ground):
+    def older(exchange):
+        if exchange.route == "/v1/images/described":
+            return exchange.answer(404, {}, b'{"detail": "there is nothing here; see GUIDE.md, section HTTP"}')
+        status, headers, body = exchange.fetch()
+        facts = {key: value for key, value in json.loads(body).items() if key != ("name" if status == 201 else "filter")}
+        exchange.answer(status, headers, json.dumps(facts).encode())
+
+    path, proxy = ground.picture(100), ground.proxy(older)
+    User(ground, "send", proxy, path=path, details=DETAILS).fails(501, "too old")
+    User(ground, "waiting", proxy, labels={"line": "3"}).fails(501, "too old")
+    assert not ground.waiting()
+    assert "too old" in str(User(ground, "send", proxy, path=path).result()["notes"])
+    User(ground, "send", path=path, details=DETAILS, addresses=[proxy.address, *arguments.addresses]).result()
+    assert helio.waiting(ground.name)[1].labels == DETAILS["labels"]
 
 
 def test_proxy_knows_no_claims_or_holds_them_back(ground):
@@ -376,7 +443,8 @@ def test_proxy_limits_bodies_and_loses_pieces(ground):
         elif exchange.command == "HEAD" and len(pieces) == 2:
             exchange.answer(404, {}, b"")
 
-    assert User(ground, "send", ground.proxy(lie), path=path).result()["bytes"] == 2_500_000
+    assert User(ground, "send", ground.proxy(lie), path=path, details=DETAILS).result()["bytes"] == 2_500_000
+    assert [(image.path, image.labels) for image in helio.waiting(ground.name)] == [(DETAILS["path"], DETAILS["labels"])]
     assert [image.read() for image in helio.waiting(ground.name)] == [path.read_bytes()]
 
 

@@ -13,7 +13,26 @@ import { Heliograph, HeliographError, SupersededError } from "heliograph";
 const job = JSON.parse(process.argv[2]);
 const helio = new Heliograph(job.addresses, { keyFile: job.key_file ?? undefined, patience: job.patience * 1000 });
 const say = (facts) => process.stdout.write(`${JSON.stringify(facts)}\n`);
-const sent = (source) => helio.send(source, { from: "camera", to: job.name, key: job.key });
+const { content_type: contentType, modified: seconds, ...given } = job.details ?? {};
+const modified = seconds && new Date(seconds * 1000);
+const sent = (source) => helio.send(source, { from: "camera", to: job.name, key: job.key, contentType, modified, ...given });
+
+async function sendOpen() {
+  const file = await open(job.path);
+  return sent(file).finally(() => file.close());
+}
+
+async function waiting() {
+  const images = await helio.waiting(job.name, undefined, { labels: job.labels });
+  if (job.labels && images.length) await assert.rejects(helio.acknowledge(images.at(-1)), TypeError);
+  return images.map(details);
+}
+
+function details(image) {
+  const { name, path = null, safePath, modified, contentType = null, labels, areDetailsKnown } = image;
+  const seconds = modified ? modified / 1000 : null;
+  return { name, path, safe_path: safePath, modified: seconds, content_type: contentType, labels, is_known: areDetailsKnown };
+}
 
 async function sources() {
   const data = await readFile(job.path);
@@ -61,7 +80,7 @@ async function many() {
 }
 
 async function handle(image) {
-  say({ place: image.place, safe_name: image.safeName });
+  say({ place: image.place, safe_name: image.safeName, details: details(image) });
   if (image.place === job.holds) {
     await once(process.stdin, "data");
     process.stdin.destroy();
@@ -76,7 +95,9 @@ async function handle(image) {
 const jobs = {
   sources,
   many,
-  send: async () => sent(await openAsBlob(job.path)),
+  waiting,
+  send: async () => sent(await openAsBlob(job.path, { type: job.path.endsWith(".jpg") ? "image/jpeg" : "" })),
+  send_open: sendOpen,
   receive: () => helio.receive(job.name, handle, { forever: job.forever }),
 };
 try {

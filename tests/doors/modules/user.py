@@ -23,12 +23,34 @@ def say(**facts):
 
 
 def sent(source):
-    receipt = helio.send(source, sender="camera", to=job["name"], key=job.get("key"))
-    return {"image": receipt.image, "bytes": receipt.bytes, "checksum": receipt.checksum}
+    receipt = helio.send(source, sender="camera", to=job["name"], key=job.get("key"), **job.get("details", {}))
+    return {"image": receipt.image, "bytes": receipt.bytes, "checksum": receipt.checksum, "notes": receipt.notes}
 
 
 def send():
     return sent(job["path"])
+
+
+def send_open():
+    with open(job["path"], "rb") as file:
+        return sent(file)
+
+
+def waiting():
+    images = helio.waiting(job["name"], labels=job.get("labels"))
+    if "labels" in job and images:
+        try:
+            helio.acknowledge(images[-1])
+        except ValueError:
+            pass
+        else:
+            raise AssertionError("an image of a filtered list was acknowledged")
+    return [details(image) for image in images]
+
+
+def details(image):
+    facts = {name: getattr(image, name) for name in ("name", "path", "safe_path", "modified", "content_type", "labels")}
+    return {**facts, "is_known": image.are_details_known}
 
 
 def sources():
@@ -86,7 +108,7 @@ def many():
 
 
 def handle(image):
-    say(place=image.place, safe_name=image.safe_name)
+    say(place=image.place, safe_name=image.safe_name, details=details(image))
     if image.place == job.get("holds"):
         sys.stdin.readline()
     time.sleep(job.get("pause", 0))

@@ -1,0 +1,119 @@
+"""Upgrades a node of the first release, and checks that no request and no module loses a path or a label on the way.
+
+    released.py HELIO RELEASED FOLDER
+
+FOLDER has user.mjs, and the TypeScript module beside it. This program needs the Python module.
+"""
+
+import base64
+import contextlib
+import json
+import os
+import random
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+helio, released, folder = sys.argv[1:]
+ip = f"127.253.{random.randrange(2, 250)}.{random.randrange(2, 250)}"  # Of this run alone.
+NODE, GATEWAY = f"http://{ip}:7480", f"http://{ip}:7481"
+USERS = [[sys.executable, Path(__file__).with_name("user.py")], ["node", Path(folder, "user.mjs")]]
+LABELS = {"labels": {"line": "3"}}
+
+
+def ask(address, method, path, headers=None, body=None):
+    try:
+        answer = urllib.request.urlopen(urllib.request.Request(address + path, body, headers or {}, method=method), timeout=60)
+    except urllib.error.HTTPError as refusal:
+        answer = refusal
+    with answer:
+        return answer.status, answer.headers, answer.read()
+
+
+@contextlib.contextmanager
+def serving(address, *command):
+    with subprocess.Popen([*command, "--http", address.removeprefix("http://")], stderr=subprocess.DEVNULL) as process:
+        try:
+            for _ in range(600):
+                with contextlib.suppress(OSError):
+                    if ask(address, "GET", "/readyz")[0] == 200:
+                        break
+                time.sleep(0.1)
+            yield
+        finally:
+            process.terminate()
+
+
+def node(program):
+    return serving(NODE, program, "node", "--id=1", "--data=data", "--cores=1", f"--client={ip}:7400", f"--peer={ip}:7500")
+
+
+def gateway(program):
+    return serving(GATEWAY, program, "gateway", f"--nodes={ip}:7400")
+
+
+def use(user, addresses, do, **job):
+    job = {"do": do, "addresses": addresses, "name": "gallery", "path": "cat.png", "key_file": None, "patience": 0, **job}
+    return json.loads(subprocess.run([*user, json.dumps(job)], stdout=subprocess.PIPE, check=True).stdout)
+
+
+def send_as_ever(address, key):
+    """A body and an upload, as programs sent them to the first release. Returns the notes."""
+    headers = {"Content-Type": "image/png", "Idempotency-Key": key, "Content-Disposition": "attachment; filename=a.png"}
+    sent = ask(address, "POST", "/v1/images?from=a&to=gallery", headers, b"abc")
+    pairs = {"from": "a", "to": "gallery", "key": f"tus-{key}", "filename": "a.png", "relativePath": "b/a.png", "checksum": "md5"}
+    metadata = ",".join(f"{name} {base64.b64encode(text.encode()).decode()}" for name, text in pairs.items())
+    created = ask(address, "POST", "/v1/uploads", {"Tus-Resumable": "1.0.0", "Upload-Length": "3", "Upload-Metadata": metadata})
+    headers = {"Tus-Resumable": "1.0.0", "Upload-Offset": "0", "Content-Type": "application/offset+octet-stream"}
+    ended = ask(address, "PATCH", created[1]["Location"], headers, b"abc")
+    assert (sent[0], ended[0]) == (201, 204), (sent, ended)
+    return [" ".join(answer[1].get_all("Heliograph-Note", [])) for answer in (sent, ended)]
+
+
+def waiting():
+    return json.loads(ask(NODE, "GET", "/v1/inboxes/gallery")[2])["waiting"]
+
+
+def before_the_upgrade():
+    ask(NODE, "PUT", "/v1/inboxes/gallery")
+    send_as_ever(NODE, "old")
+    assert all("upgraded" in notes for notes in send_as_ever(GATEWAY, "mixed"))
+    headers = {"Tus-Resumable": "1.0.0", "Upload-Length": "3"}
+    assert ask(GATEWAY, "POST", "/v1/uploads?from=a&to=gallery&label=a=b", headers)[0] == 503
+    for number, user in enumerate(USERS):
+        for address, status, word in (NODE, 501, "too old"), (GATEWAY, 503, "upgrade"):
+            for details in LABELS, {"path": "a/cat.png"}:
+                facts = use(user, [address], "send", details=details)
+                assert facts.get("status") == status and word in facts["error"], facts
+            facts = use(user, [address], "send", details={"modified": 1}, key=f"{number} {status}")
+            assert word in str(facts["result"]["notes"]), facts
+        assert use(user, [NODE], "waiting", **LABELS).get("status") == 501
+    assert waiting() == 8
+
+
+def after_the_upgrade():
+    subprocess.run([helio, "cluster", "upgraded", f"--nodes={ip}:7400"], check=True, stdout=subprocess.DEVNULL)
+    for key in "old", "mixed":
+        send_as_ever(NODE, key)
+    for number, user in enumerate(USERS):
+        for status in 501, 503:
+            assert "result" in use(user, [NODE], "send", details={"modified": 1}, key=f"{number} {status}")
+    assert waiting() == 8
+    for count, user in enumerate(USERS, 1):
+        assert "result" in use(user, [GATEWAY, NODE], "send", details=LABELS)
+        assert len(use(user, [GATEWAY, NODE], "waiting", **LABELS)["result"]) == count
+        assert [image["is_known"] for image in use(user, [GATEWAY], "waiting")["result"]] == [False] * (8 + count)
+
+
+with tempfile.TemporaryDirectory() as work:
+    os.chdir(work)
+    os.environ["XDG_CONFIG_HOME"] = work
+    Path("cat.png").write_bytes(os.urandom(300_000))
+    with node(released), gateway(helio):
+        before_the_upgrade()
+    with node(helio), gateway(released):
+        after_the_upgrade()
