@@ -169,7 +169,7 @@ impl Source {
 
     fn load(&self) -> Result<Arc<CertifiedKey>, CertificateError> {
         let text = match self {
-            Source::Node(KeySource::Text(text)) => text.to_string(),
+            Source::Node(KeySource::Text(text)) => client::text_file::plain(text),
             Source::Node(KeySource::File(path)) | Source::Files { chain: path, .. } => read(path)?,
         };
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
@@ -225,7 +225,7 @@ fn read(path: &Path) -> Result<String, CertificateError> {
             KeyError::Unreadable(error) if error.kind() != std::io::ErrorKind::InvalidData => {
                 KeyError::Unreadable(error).to_string()
             }
-            _ => "it is not a PEM file: name one that has `-----BEGIN` lines".to_owned(),
+            _ => "it is not a PEM file: name one that has `-----BEGIN` lines, saved as UTF-8".to_owned(),
         };
         CertificateError { file: path.display().to_string(), why }
     })
