@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, linkat, openat, renameat_with, unlinkat};
+use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, linkat, openat, renameat, renameat_with, statat, unlinkat};
 use rustix::io::Errno;
 
 use crate::error::ClientError;
@@ -86,15 +86,7 @@ impl Directory {
 
     /// Renames the file, unless the new name is taken: then returns false.
     pub fn rename_new(&self, from: &str, to: &str) -> io::Result<bool> {
-        let here = &self.handle;
-        let renamed = match renameat_with(here, from, here, to, RenameFlags::NOREPLACE) {
-            // Filesystems without this flag, such as NFS, have links.
-            Err(Errno::INVAL) => {
-                linkat(here, from, here, to, AtFlags::empty()).and_then(|()| unlinkat(here, from, AtFlags::empty()))
-            }
-            other => other,
-        };
-        match renamed {
+        match rename_new((&self.handle, from), (&self.handle, to)) {
             Ok(()) => Ok(true),
             Err(Errno::EXIST) => Ok(false),
             Err(error) => Err(error.into()),
@@ -118,19 +110,61 @@ impl Directory {
             if above.metadata()?.dev() != device {
                 break;
             }
-            above.sync_all()?;
+            sync_folder(&above)?;
         }
         Ok(())
     }
 
     /// On return everything created, renamed or removed here so far is durable.
     pub fn sync(&self) -> io::Result<()> {
-        self.handle.sync_all()
+        sync_folder(&self.handle)
     }
 
     /// The error of a file here; of the directory itself if `name` is empty.
     pub fn at(&self, name: &str, error: io::Error) -> ClientError {
         at(&if name.is_empty() { self.path.clone() } else { self.path_of(name) }, error)
+    }
+}
+
+/// A name in a folder.
+type Name<'a> = (&'a File, &'a str);
+
+/// Renames a file in the safest way that the filesystem has. Fails with `EXIST` if the new name is taken.
+fn rename_new(source: Name<'_>, target: Name<'_>) -> Result<(), Errno> {
+    match renameat_with(source.0, source.1, target.0, target.1, RenameFlags::NOREPLACE) {
+        Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => rename_by_link(source, target),
+        renamed => renamed,
+    }
+}
+
+/// For filesystems that cannot refuse to replace a file, such as NFS.
+fn rename_by_link(source: Name<'_>, target: Name<'_>) -> Result<(), Errno> {
+    match linkat(source.0, source.1, target.0, target.1, AtFlags::empty()) {
+        Ok(()) => {
+            // The file has its name. If the old one stays, `Directory::create` removes it.
+            let _ = unlinkat(source.0, source.1, AtFlags::empty());
+            Ok(())
+        }
+        Err(Errno::PERM | Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => rename_after_look(source, target),
+        Err(error) => Err(error),
+    }
+}
+
+/// For filesystems that have no links either, such as exFAT through FUSE. The lock keeps other receivers out, but not another
+/// program that creates this very name between the two calls.
+fn rename_after_look(source: Name<'_>, target: Name<'_>) -> Result<(), Errno> {
+    match statat(target.0, target.1, AtFlags::SYMLINK_NOFOLLOW) {
+        Ok(_) => Err(Errno::EXIST),
+        Err(Errno::NOENT) => renameat(source.0, source.1, target.0, target.1),
+        Err(error) => Err(error),
+    }
+}
+
+/// Filesystems that cannot sync a folder, such as some network shares, offer nothing safer than going on.
+fn sync_folder(folder: &File) -> io::Result<()> {
+    match folder.sync_all() {
+        Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
+        synced => synced,
     }
 }
 
@@ -143,4 +177,34 @@ fn at(path: &Path, error: io::Error) -> ClientError {
         _ => error,
     };
     ClientError::File { path: path.to_owned(), error }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, File};
+    use std::os::unix::fs::symlink;
+
+    use rustix::io::Errno;
+
+    use super::{rename_after_look, rename_by_link, rename_new};
+
+    #[test]
+    fn no_way_to_rename_replaces_a_file_or_a_link() {
+        for rename in [rename_new, rename_by_link, rename_after_look] {
+            let directory = tempfile::tempdir().unwrap();
+            let (path, here) = (directory.path(), File::open(directory.path()).unwrap());
+            fs::write(path.join("partial"), "new").unwrap();
+            fs::write(path.join("file"), "old").unwrap();
+            symlink("gone", path.join("link")).unwrap();
+            for taken in ["file", "link"] {
+                assert_eq!(rename((&here, "partial"), (&here, taken)), Err(Errno::EXIST));
+            }
+            rename((&here, "partial"), (&here, "free")).unwrap();
+            let read = |name| fs::read_to_string(path.join(name)).ok();
+            assert_eq!(
+                ["partial", "file", "link", "free"].map(read),
+                [None, Some("old".into()), None, Some("new".into())]
+            );
+        }
+    }
 }
