@@ -1,5 +1,7 @@
-//! File names: as they are sent with an image, and as they are safe to use at the receiver.
+//! File names: as they are sent with an image, as they are safe to use at the receiver, and as they are shown.
 
+use std::borrow::Cow;
+use std::ffi::OsStr;
 use std::path::Path;
 
 use proto::limits::FILE_NAME_BYTES_MAX;
@@ -12,11 +14,44 @@ const EXTENSION_BYTES_MAX: usize = 16;
 
 const _: () = assert!(SAFE_NAME_BYTES_MAX + 21 <= FILE_NAME_BYTES_MAX);
 
-/// The file name to send with the file at `path`: without directories, cut to the permitted length.
+/// The file name to send with the file at `path`: without directories, cut to the permitted length. Bytes that are not UTF-8
+/// are lost; `name_as_text` keeps them.
 pub fn file_hint(path: &Path) -> String {
     let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
     // A file name has no separator; NUL cannot be in a path.
     shorten(&name, FILE_NAME_BYTES_MAX)
+}
+
+/// The name of a file or folder as text. One in UTF-8 is unchanged, unless it is too long. In any other, the bytes that are no
+/// text, '%' and the backslash are written as in a URL, so that different names stay different: `M%FCller.jpg`.
+pub fn name_as_text(name: &OsStr) -> String {
+    if let Some(text) = name.to_str() {
+        return shorten(text, FILE_NAME_BYTES_MAX);
+    }
+    let mut text = String::new();
+    for chunk in name.as_encoded_bytes().utf8_chunks() {
+        // In Shift-JIS the second byte of a character may be that of the backslash.
+        text += &chunk.valid().replace('%', "%25").replace('\\', "%5C");
+        text.extend(chunk.invalid().iter().map(|byte| format!("%{byte:02X}")));
+    }
+    shorten(&text, FILE_NAME_BYTES_MAX)
+}
+
+/// Text that a terminal shows instead of obeying it: control characters, and those that hide or reverse text, become escapes
+/// such as `\u001b`. JSON has the same escapes, so a line of JSON keeps its meaning.
+pub fn printable(text: &str) -> Cow<'_, str> {
+    // Persian, Indic scripts and emoji are spelled with the two joiners.
+    let is_obeyed = |c: char| c.is_control() || hides_or_turns(c) && !matches!(c, '\u{200c}' | '\u{200d}');
+    if !text.contains(is_obeyed) {
+        return Cow::Borrowed(text);
+    }
+    text.chars().map(|c| if is_obeyed(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
+}
+
+/// As `printable`, for a local path. Bytes that are not UTF-8 become escapes such as `\xfc`.
+pub fn printable_path(path: &Path) -> String {
+    let chunks = path.as_os_str().as_encoded_bytes().utf8_chunks();
+    chunks.map(|chunk| format!("{}{}", printable(chunk.valid()), chunk.invalid().escape_ascii())).collect()
 }
 
 /// A file name that is safe in any directory, made from the one that the sender proposed.
@@ -34,9 +69,13 @@ pub fn safe_name(name: &str) -> String {
 }
 
 fn is_safe(c: char) -> bool {
-    let hides_or_turns = matches!(c,
-        '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffd}');
-    !c.is_control() && !hides_or_turns && !matches!(c, '/' | '\\' | ':' | '*' | '?' | '"' | '<' | '>' | '|')
+    let is_refused = matches!(c, '/' | '\\' | ':' | '*' | '?' | '"' | '<' | '>' | '|' | '\u{fffc}' | '\u{fffd}');
+    !c.is_control() && !hides_or_turns(c) && !is_refused
+}
+
+fn hides_or_turns(c: char) -> bool {
+    matches!(c,
+        '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}')
 }
 
 /// Cuts `name` to `bytes_max` bytes, between two characters, and keeps a short extension.
@@ -54,11 +93,30 @@ fn shorten(name: &str, bytes_max: usize) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::ffi::OsStr;
+    use std::os::unix::ffi::OsStrExt;
     use std::path::Path;
 
     use proto::name::check_file_name;
 
-    use super::{SAFE_NAME_BYTES_MAX, file_hint, safe_name};
+    use super::{SAFE_NAME_BYTES_MAX, file_hint, name_as_text, printable, printable_path, safe_name};
+
+    #[test]
+    fn name_in_another_encoding_keeps_all_its_bytes() {
+        let text = |bytes: &[u8]| name_as_text(OsStr::from_bytes(bytes));
+        assert_eq!(text("100% Müller\\.jpg".as_bytes()), "100% Müller\\.jpg");
+        assert_eq!(text(b"100% M\xfcller.jpg"), "100%25 M%FCller.jpg");
+        assert_eq!(text(b"\x97\\\x92\xe8\x95\\.jpg"), "%97%5C%92%E8%95%5C.jpg");
+        let long = text(&[&[0xfc; 250][..], b".png"].concat());
+        assert!(check_file_name(&long).is_ok() && long.ends_with(".png"), "{long}");
+    }
+
+    #[test]
+    fn terminal_gets_text_only() {
+        assert_eq!(printable("a\x1b[2J\n\u{9b}\u{202e}gpj"), "a\\u001b[2J\\u000a\\u009b\\u202egpj");
+        assert_eq!(printable("写真 می\u{200c}خواهم.jpg"), "写真 می\u{200c}خواهم.jpg");
+        assert_eq!(printable_path(Path::new(OsStr::from_bytes(b"a\r/M\xfcller"))), "a\\u000d/M\\xfcller");
+    }
 
     #[test]
     fn safe_name_cannot_leave_its_directory_or_hide() {
@@ -103,13 +161,9 @@ mod tests {
             assert_eq!(check_file_name(&file_hint(Path::new(path))), Ok(()), "{path}");
         }
         assert_eq!(file_hint(Path::new("/a/b/photo.jpg")), "photo.jpg");
-        #[allow(clippy::unwrap_used)]
-        {
-            use std::os::unix::ffi::OsStrExt;
-            let raw = [b"\xff".repeat(250).as_slice(), b".png"].concat();
-            let hint = file_hint(Path::new(std::ffi::OsStr::from_bytes(&raw)));
-            check_file_name(&hint).unwrap();
-            assert!(hint.ends_with(".png"));
-        }
+        let raw = [b"\xff".repeat(250).as_slice(), b".png"].concat();
+        let hint = file_hint(Path::new(OsStr::from_bytes(&raw)));
+        check_file_name(&hint).unwrap();
+        assert!(hint.ends_with(".png"));
     }
 }
