@@ -60,8 +60,12 @@ pub fn printable_path(path: &Path) -> String {
 /// refuses, and no dots or blanks at either end. It is never empty and has at most `SAFE_NAME_BYTES_MAX` bytes. A short
 /// extension is kept.
 pub fn safe_name(name: &str) -> String {
-    let last = name.rsplit(['/', '\\']).next().unwrap_or_default();
-    let replaced: String = last.chars().map(|c| if is_safe(c) { c } else { '_' }).collect();
+    portable_name(name.rsplit(['/', '\\']).next().unwrap_or_default())
+}
+
+/// As `safe_name`, but a separator is replaced like any other unsafe character.
+pub(crate) fn portable_name(name: &str) -> String {
+    let replaced: String = name.chars().map(|c| if is_safe(c) { c } else { '_' }).collect();
     let trimmed = replaced.trim_matches(|c: char| c == '.' || c.is_whitespace());
     let shortened = shorten(trimmed, SAFE_NAME_BYTES_MAX);
     let shortened = shortened.trim_end_matches(|c: char| c == '.' || c.is_whitespace());
@@ -80,15 +84,15 @@ fn hides_or_turns(c: char) -> bool {
 
 /// Cuts `name` to `bytes_max` bytes, between two characters, and keeps a short extension.
 fn shorten(name: &str, bytes_max: usize) -> String {
-    if name.len() <= bytes_max {
-        return name.to_owned();
-    }
-    let extension = name.rfind('.').map(|dot| &name[dot..]).filter(|e| e.len() <= EXTENSION_BYTES_MAX).unwrap_or("");
-    let mut end = bytes_max - extension.len();
-    while !name.is_char_boundary(end) {
-        end -= 1;
-    }
-    format!("{}{extension}", &name[..end])
+    with_mark(name, "", bytes_max)
+}
+
+/// Puts `mark` before the extension of `name`, and cuts what comes before it until all fits into `bytes_max` bytes.
+pub(crate) fn with_mark(name: &str, mark: &str, bytes_max: usize) -> String {
+    let dot = name.rfind('.').filter(|&dot| dot > 0 && name.len() - dot <= EXTENSION_BYTES_MAX);
+    let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
+    let end = stem.floor_char_boundary(bytes_max - mark.len() - extension.len());
+    format!("{}{mark}{extension}", &stem[..end])
 }
 
 #[cfg(test)]

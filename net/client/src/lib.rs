@@ -69,6 +69,7 @@ pub use shell::client::{Client, Look, look_at, status_of};
 pub use shell::directory_inbox::DirectoryInbox;
 pub use shell::inbox::{Delivery, ImageSink, Inbox};
 pub use shell::links::find_link;
+pub use shell::naming::Naming;
 pub use shell::options::{Options, SealOptions};
 pub use shell::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample};
 pub use shell::sender::{PendingImage, Receipt, Sender};

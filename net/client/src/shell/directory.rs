@@ -1,6 +1,7 @@
 //! A directory that is opened once and stays the same, even if its path leads elsewhere later.
 //!
-//! All names are relative to the open directory, so nothing is written into another one that took over the path. No
+//! All names are relative to the open directory, so nothing is written into another one that took over the path. A name may
+//! have folders before it. They are opened one by one and never through a symbolic link, so no name leads outside. No
 //! existing file is replaced. One process uses the directory at a time: the lock ends with the process.
 
 use std::fs::{self, File, TryLockError};
@@ -8,7 +9,9 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, linkat, openat, renameat, renameat_with, statat, unlinkat};
+use rustix::fs::{
+    AtFlags, Mode, OFlags, RenameFlags, linkat, mkdirat, openat, renameat, renameat_with, statat, unlinkat,
+};
 use rustix::io::Errno;
 
 use crate::error::ClientError;
@@ -65,7 +68,7 @@ impl Directory {
         self.path.join(name)
     }
 
-    /// Creates an empty file to write and read. A file that has the name is removed.
+    /// Creates an empty file at the top, to write and read. A file that has the name is removed.
     pub fn create(&self, name: &str) -> io::Result<File> {
         self.remove(name)?;
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
@@ -74,9 +77,10 @@ impl Directory {
 
     /// Opens a regular file for reading and, with `OFlags::RDWR`, for writing. `None` if there is none.
     pub fn open_file(&self, name: &str, access: OFlags) -> io::Result<Option<File>> {
+        let (folder, name) = self.folder_of(name)?;
         // Opening a pipe would wait for its other end.
         let flags = access | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let file: File = match openat(&self.handle, name, flags, Mode::empty()) {
+        let file: File = match openat(&folder, name, flags, Mode::empty()) {
             Ok(file) => file.into(),
             Err(Errno::NOENT) => return Ok(None),
             Err(error) => return Err(error.into()),
@@ -84,9 +88,34 @@ impl Directory {
         if file.metadata()?.is_file() { Ok(Some(file)) } else { Err(io::Error::other("not a regular file")) }
     }
 
-    /// Renames the file, unless the new name is taken: then returns false.
+    /// Whether anything has this name.
+    pub fn has(&self, name: &str) -> io::Result<bool> {
+        let (folder, name) = self.folder_of(name)?;
+        Ok(exists((&folder, name))?)
+    }
+
+    /// Finds or creates a folder in a folder, and so on. Each level gets the first of its names that works. Returns the path,
+    /// with a '/' after each folder. New folders are durable only after `sync`.
+    pub fn make_folders(&self, levels: impl Iterator<Item = impl Iterator<Item = String>>) -> io::Result<String> {
+        let (mut folder, mut path) = (self.handle.try_clone()?, String::new());
+        for names in levels {
+            let mut made = Err(ErrorKind::NotFound.into());
+            for name in names {
+                made = make_folder(&folder, &name).map(|inner| (inner, name));
+                if !made.as_ref().is_err_and(may_be_of_name) {
+                    break;
+                }
+            }
+            let (inner, name) = made?;
+            (folder, path) = (inner, path + &name + "/");
+        }
+        Ok(path)
+    }
+
+    /// Renames a file at the top, unless the new name is taken: then returns false.
     pub fn rename_new(&self, from: &str, to: &str) -> io::Result<bool> {
-        match rename_new((&self.handle, from), (&self.handle, to)) {
+        let (folder, to) = self.folder_of(to)?;
+        match rename_new((&self.handle, from), (&folder, to)) {
             Ok(()) => Ok(true),
             Err(Errno::EXIST) => Ok(false),
             Err(error) => Err(error.into()),
@@ -95,7 +124,8 @@ impl Directory {
 
     /// Removes the file, if there is one.
     pub fn remove(&self, name: &str) -> io::Result<()> {
-        match unlinkat(&self.handle, name, AtFlags::empty()) {
+        let (folder, name) = self.folder_of(name)?;
+        match unlinkat(&folder, name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -115,14 +145,57 @@ impl Directory {
         Ok(())
     }
 
-    /// On return everything created, renamed or removed here so far is durable.
-    pub fn sync(&self) -> io::Result<()> {
-        sync_folder(&self.handle)
+    /// On return the name is durable, with every folder that leads to it. Folders that exist are synced, too: the process that
+    /// created them may have been killed before it could.
+    pub fn sync(&self, name: &str) -> io::Result<()> {
+        let (folder, _) = self.walk(name, sync_folder)?;
+        sync_folder(&folder)
     }
 
     /// The error of a file here; of the directory itself if `name` is empty.
     pub fn at(&self, name: &str, error: io::Error) -> ClientError {
         at(&if name.is_empty() { self.path.clone() } else { self.path_of(name) }, error)
+    }
+
+    /// The folder that has the file, and the file's name in it.
+    fn folder_of<'a>(&self, name: &'a str) -> io::Result<(File, &'a str)> {
+        self.walk(name, |_| Ok(()))
+    }
+
+    /// As `folder_of`, and shows `on_the_way` each folder above that one.
+    fn walk<'a>(&self, name: &'a str, on_the_way: fn(&File) -> io::Result<()>) -> io::Result<(File, &'a str)> {
+        let (mut folder, mut rest) = (self.handle.try_clone()?, name);
+        while let Some((first, after)) = rest.split_once('/') {
+            on_the_way(&folder)?;
+            (folder, rest) = (open_folder(&folder, first)?, after);
+        }
+        Ok((folder, rest))
+    }
+}
+
+/// Whether another name might not fail like this. Filesystems refuse names with all sorts of codes, so the others are listed.
+pub(super) fn may_be_of_name(error: &io::Error) -> bool {
+    !matches!(
+        Errno::from_io_error(error),
+        Some(Errno::NOSPC | Errno::DQUOT | Errno::NOMEM | Errno::MFILE | Errno::NFILE)
+    )
+}
+
+fn open_folder(above: &File, name: &str) -> io::Result<File> {
+    if name == ".." || name.contains('/') {
+        return Err(io::Error::new(ErrorKind::InvalidInput, "leads out of the directory"));
+    }
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    Ok(openat(above, name, flags, Mode::empty())?.into())
+}
+
+fn make_folder(above: &File, name: &str) -> io::Result<File> {
+    match open_folder(above, name) {
+        Err(error) if error.kind() == ErrorKind::NotFound => match mkdirat(above, name, Mode::from_raw_mode(0o777)) {
+            Ok(()) | Err(Errno::EXIST) => open_folder(above, name),
+            Err(error) => Err(error.into()),
+        },
+        opened => opened,
     }
 }
 
@@ -153,9 +226,13 @@ fn rename_by_link(source: Name<'_>, target: Name<'_>) -> Result<(), Errno> {
 /// For filesystems that have no links either, such as exFAT through FUSE. The lock keeps other receivers out, but not another
 /// program that creates this very name between the two calls.
 fn rename_after_look(source: Name<'_>, target: Name<'_>) -> Result<(), Errno> {
-    match statat(target.0, target.1, AtFlags::SYMLINK_NOFOLLOW) {
-        Ok(_) => Err(Errno::EXIST),
-        Err(Errno::NOENT) => renameat(source.0, source.1, target.0, target.1),
+    if exists(target)? { Err(Errno::EXIST) } else { renameat(source.0, source.1, target.0, target.1) }
+}
+
+fn exists((folder, name): Name<'_>) -> Result<bool, Errno> {
+    match statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
+        Ok(_) => Ok(true),
+        Err(Errno::NOENT) => Ok(false),
         Err(error) => Err(error),
     }
 }

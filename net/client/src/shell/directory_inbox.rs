@@ -10,12 +10,14 @@ use proto::name::check_name;
 use crate::error::ClientError;
 use crate::limits::INBOX_RECORD_PLACES;
 use crate::shell::inbox::Inbox;
+use crate::shell::naming::Naming;
 use crate::shell::options::Options;
 use crate::shell::record::Owner;
 use crate::shell::store::{Store, StoredFile};
 use crate::troubles::Troubles;
 
-/// A receiver that stores each image as a file, under a safe name that begins with the image's place in the inbox.
+/// A receiver that stores each image as a file, under a safe name that begins with the image's place in the inbox, or under
+/// the image's own path: see `with_naming`.
 ///
 /// A file appears only when it is complete, and its image is acknowledged only when the file is durable. A record in
 /// the directory (`.heliograph-inbox`) lists what was received, so that a later receiver neither stores an image twice
@@ -49,6 +51,14 @@ impl DirectoryInbox {
         let inbox = opened.map_err(|error| store.explain(error))?;
         store.bind(Owner { cluster: inbox.cluster(), inbox: inbox.inbox(), receiver: name.to_owned() })?;
         Ok(DirectoryInbox { inbox, store })
+    }
+
+    /// Names the files in another way. Whatever the path of an image is, its file is inside the directory, is reached through no
+    /// symbolic link, and replaces nothing. If it cannot have its path, it gets another: see `StoredFile::is_renamed`.
+    #[must_use]
+    pub fn with_naming(mut self, naming: Naming) -> DirectoryInbox {
+        self.store.naming = naming;
+        self
     }
 
     /// The next image as a file, durable and acknowledged; `None` if none was whole within `timeout`.

@@ -9,6 +9,10 @@ mod enabling;
 pub mod inbox;
 mod known_receivers;
 pub mod links;
+pub mod naming;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod naming_test;
 pub mod options;
 pub mod probe;
 mod record;

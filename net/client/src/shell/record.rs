@@ -6,8 +6,11 @@
 //! ```text
 //! line 0             heliograph inbox 3 CLUSTER INBOX RECEIVER       written once, before the first image
 //! line 1 + N % 1024  N IMAGE CRC-64 BYTES CRC-64 FILE                the image at place N of the inbox, as it came, and as it is in the file
+//! long line N % 1024 N IMAGE FILE/                                   if FILE above is "/"; these have 2,048 bytes and come last
 //! ```
-//! A line is overwritten in place, so the record never grows beyond half a megabyte and lines that were never used take no room
+//! FILE is a path in the directory. It stands in a long line if it is longer than a file name, or ends like the padding.
+//!
+//! A line is overwritten in place, so the record never grows beyond 2.6 MB and lines that were never used take no room
 //! on the disk. A line torn by a power cut has a wrong checksum and counts as absent.
 
 use std::fmt::Write as _;
@@ -27,6 +30,12 @@ use crate::shell::directory::Directory;
 pub(super) const RECORD: &str = ".heliograph-inbox";
 const VERSION: &str = "heliograph inbox 3 ";
 const LINE_BYTES: usize = 512;
+const LONG_LINE_BYTES: usize = 2048;
+/// Stands for a file whose path is in a long line.
+const IN_LONG_LINE: &str = "/";
+const PADDING: [char; 2] = [' ', '\n'];
+/// Bytes of the longest path that can be recorded.
+pub(super) const FILE_BYTES_MAX: usize = LONG_LINE_BYTES - LINE_REST_BYTES_MAX;
 /// Checksum, numbers and blanks of the longest line.
 const LINE_REST_BYTES_MAX: usize = 170;
 
@@ -61,7 +70,7 @@ impl Record {
     /// The record of this directory, if it has one.
     pub fn open(directory: &Directory) -> io::Result<Option<Record>> {
         let Some(file) = directory.open_file(RECORD, OFlags::RDWR)? else { return Ok(None) };
-        let owner = read_line(&file, 0)?.and_then(|text| parse_owner(&text)).ok_or_else(|| {
+        let owner = read_line::<LINE_BYTES>(&file, 0)?.and_then(|text| parse_owner(&text)).ok_or_else(|| {
             let text = "damaged, or of another version of Heliograph: receive into a new directory, or remove this file: then \
                         images come again whose receipt is not confirmed";
             io::Error::new(ErrorKind::InvalidData, text)
@@ -73,28 +82,41 @@ impl Record {
     pub fn create(directory: &Directory, partial: &str, owner: Owner) -> io::Result<Record> {
         let Owner { cluster, inbox, receiver } = owner;
         let mut file = directory.create(partial)?;
-        file.write_all(&line(&format!("{VERSION}{cluster} {} {receiver}", inbox.0)))?;
+        file.write_all(&line(&format!("{VERSION}{cluster} {} {receiver}", inbox.0), LINE_BYTES))?;
         file.sync_all()?;
         if !directory.rename_new(partial, RECORD)? {
             return Err(ErrorKind::AlreadyExists.into());
         }
-        directory.sync()?;
+        directory.sync(RECORD)?;
         directory.sync_path()?;
         Record::open(directory)?.ok_or_else(|| ErrorKind::NotFound.into())
     }
 
     /// What was stored for this place, if it is one of the last `INBOX_RECORD_PLACES`.
     pub fn entry(&self, seq: InboxSeq) -> io::Result<Option<Entry>> {
-        let text = read_line(&self.file, line_of(seq))?;
-        Ok(text.and_then(|text| parse_entry(&text)).filter(|entry| entry.seq == seq))
+        let text = read_line::<LINE_BYTES>(&self.file, line_offset(seq))?;
+        let Some(entry) = text.and_then(|text| parse_entry(&text)).filter(|entry| entry.seq == seq) else {
+            return Ok(None);
+        };
+        if entry.file != IN_LONG_LINE {
+            return Ok(Some(entry));
+        }
+        let text = read_line::<LONG_LINE_BYTES>(&self.file, long_line_offset(seq))?.unwrap_or_default();
+        let file = text.strip_prefix(&format!("{} {} ", seq.0, entry.image)).and_then(|rest| rest.strip_suffix('/'));
+        Ok(file.map(|file| Entry { file: file.to_owned(), ..entry }))
     }
 
-    /// On return the entry is durable, in place of an older one.
+    /// Writes the entry in place of an older one. It is durable after `sync`.
     pub fn write(&self, entry: &Entry) -> io::Result<()> {
         let Entry { seq, image, checksum, content, file } = entry;
+        let is_long = file.len() > FILE_NAME_BYTES_MAX || file.ends_with(PADDING);
+        if is_long {
+            let text = format!("{} {image} {file}/", seq.0);
+            self.file.write_all_at(&line(&text, LONG_LINE_BYTES), long_line_offset(*seq))?;
+        }
+        let file = if is_long { IN_LONG_LINE } else { file };
         let text = format!("{} {image} {checksum:016x} {} {:016x} {file}", seq.0, content.length, content.checksum);
-        self.file.write_all_at(&line(&text), line_of(*seq) * LINE_BYTES as u64)?;
-        self.sync()
+        self.file.write_all_at(&line(&text, LINE_BYTES), line_offset(*seq))
     }
 
     /// On return everything written so far is durable, including what an earlier process wrote.
@@ -103,27 +125,31 @@ impl Record {
     }
 }
 
-fn line_of(seq: InboxSeq) -> u64 {
-    1 + seq.0 % INBOX_RECORD_PLACES
+fn line_offset(seq: InboxSeq) -> u64 {
+    (1 + seq.0 % INBOX_RECORD_PLACES) * LINE_BYTES as u64
 }
 
-fn line(text: &str) -> Vec<u8> {
+fn long_line_offset(seq: InboxSeq) -> u64 {
+    (1 + INBOX_RECORD_PLACES) * LINE_BYTES as u64 + seq.0 % INBOX_RECORD_PLACES * LONG_LINE_BYTES as u64
+}
+
+fn line(text: &str, bytes: usize) -> Vec<u8> {
     let mut line = format!("{:08x} {text}", crc32(text.as_bytes()));
-    assert!(line.len() < LINE_BYTES, "{line:?}");
-    write!(line, "{:1$}", "", LINE_BYTES - 1 - line.len()).expect("writing to a string never fails");
+    assert!(line.len() < bytes, "{line:?}");
+    write!(line, "{:1$}", "", bytes - 1 - line.len()).expect("writing to a string never fails");
     line.push('\n');
     line.into_bytes()
 }
 
 /// The text of a line, if it is whole.
-fn read_line(file: &File, number: u64) -> io::Result<Option<String>> {
-    let mut bytes = [0; LINE_BYTES];
-    match file.read_exact_at(&mut bytes, number * LINE_BYTES as u64) {
+fn read_line<const BYTES: usize>(file: &File, offset: u64) -> io::Result<Option<String>> {
+    let mut bytes = [0; BYTES];
+    match file.read_exact_at(&mut bytes, offset) {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
         read => read?,
     }
     let parse = |bytes| {
-        let (checksum, text) = std::str::from_utf8(bytes).ok()?.trim_end_matches([' ', '\n']).split_once(' ')?;
+        let (checksum, text) = std::str::from_utf8(bytes).ok()?.trim_end_matches(PADDING).split_once(' ')?;
         (u32::from_str_radix(checksum, 16).ok()? == crc32(text.as_bytes())).then(|| text.to_owned())
     };
     Ok(parse(&bytes[..]))

@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use proto::checksum::{CRC64_EMPTY, Sums, crc64_combine};
 use proto::ids::Fingerprint;
@@ -50,23 +51,26 @@ fn part_of(bytes: &[u8], offset: u64, length: usize) -> io::Result<&[u8]> {
 pub struct FileSource {
     file: File,
     length: u64,
+    modified: Option<SystemTime>, // none for a file that the caller opened, and may have just written
 }
 
 impl FileSource {
-    /// Opens `path`, which must be a regular file. The length is taken now.
+    /// Opens `path`, which must be a regular file. Reading its end fails if it was written to since this call.
     pub fn open(path: &Path) -> io::Result<FileSource> {
         // Check before opening: opening a pipe would wait for its other end.
         let metadata = std::fs::metadata(path)?;
         if !metadata.is_file() {
             return Err(io::Error::new(ErrorKind::InvalidInput, "not a regular file"));
         }
-        FileSource::of(File::open(path)?)
+        let file = File::open(path)?;
+        let metadata = file.metadata()?;
+        Ok(FileSource { file, length: metadata.len(), modified: metadata.modified().ok() })
     }
 
     /// The bytes of an open file. The length is taken now.
     pub fn of(file: File) -> io::Result<FileSource> {
         let length = file.metadata()?.len();
-        Ok(FileSource { file, length })
+        Ok(FileSource { file, length, modified: None })
     }
 }
 
@@ -77,9 +81,12 @@ impl ImageSource for FileSource {
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.file.read_exact_at(buffer, offset)?;
-        let at_end = offset + buffer.len() as u64 == self.length;
-        if at_end && self.file.metadata()?.len() != self.length {
-            return Err(io::Error::new(ErrorKind::UnexpectedEof, "the file has another length now"));
+        if offset + buffer.len() as u64 == self.length {
+            // An image that is sealed is read only once, so no checksum shows that it was overwritten meanwhile.
+            let now = self.file.metadata()?;
+            if now.len() != self.length || self.modified.is_some() && now.modified().ok() != self.modified {
+                return Err(io::Error::new(ErrorKind::UnexpectedEof, "the file was written to"));
+            }
         }
         Ok(())
     }
@@ -150,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn file_that_grows_or_shrinks_is_noticed() {
+    fn file_that_grows_or_shrinks_or_is_overwritten_is_noticed() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("image");
         std::fs::write(&path, [7; 1000]).unwrap();
@@ -160,6 +167,11 @@ mod tests {
         assert_eq!(source.read_at(0, &mut [0; 1000]).unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
         std::fs::write(&path, [7; 10]).unwrap();
         assert_eq!(source.read_at(0, &mut [0; 1000]).unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
+        let file = std::fs::OpenOptions::new().write(true).open(&path).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        let source = FileSource::open(&path).unwrap();
+        (&file).write_all(b"x").unwrap();
+        assert_eq!(source.read_at(0, &mut [0; 10]).unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
         assert!(FileSource::open(directory.path()).is_err());
         assert!(FileSource::open(&directory.path().join("none")).is_err());
     }

@@ -5,19 +5,21 @@
 //! DIR/000000000043-b.jpg.damaged image 43, of which no node has the bytes any more: a text that says so
 //! DIR/.heliograph-partial        the image that is being received
 //! DIR/.heliograph-inbox          whose images these are, and what was received: `record`
+//! DIR/DCIM/photo.jpg             an image under its own path, if the user wants that: `naming`
 //! ```
-//! An image is written and synced under the partial name, entered in the record, and renamed; then the directory is synced.
+//! An image is written and synced under the partial name, entered in the record, and renamed; then its folders are synced.
 //! Only then may it be acknowledged. After a crash between any two of these steps the image comes again. It counts as received
 //! only if the record names it and its file has the right bytes, and all of that is synced before the acknowledgement.
 //!
 //! A sealed image is received whole, and then replaced by the picture in it. If it cannot be opened, it is not acknowledged.
 //!
-//! Each image costs three syncs: its bytes, one line of the record in place, and the directory.
+//! Each image costs three syncs: its bytes, its entry in the record, and the directory. Each folder in its path costs one more.
 
-use std::fs::{self, File};
+use std::fs::{self, File, FileTimes};
 use std::io::{self, BufReader, ErrorKind, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use proto::checksum::{Sums, crc64};
 use proto::client::ImageHead;
@@ -27,17 +29,18 @@ use seal::{Keys, OpenError};
 
 use crate::credentials::warn_if_public;
 use crate::error::ClientError;
-use crate::file_name::safe_name;
 use crate::limits::{FILE_NAMES_TRIED_MAX, READ_BUFFER_BYTES};
 use crate::session::SessionFailure;
-use crate::shell::directory::Directory;
+use crate::shell::directory::{Directory, may_be_of_name};
 use crate::shell::inbox::{ImageSink, opened_head};
+use crate::shell::naming::{self, Naming};
 use crate::shell::options::SealOptions;
-use crate::shell::record::{Entry, Owner, RECORD, Record};
+use crate::shell::record::{Entry, FILE_BYTES_MAX, Owner, RECORD, Record};
 
 /// The file of the image that is being received.
 pub(super) const PARTIAL: &str = ".heliograph-partial";
-const SEQUENCE_DIGITS: usize = 12;
+/// Some filesystems round times by up to this.
+const TIME_STEP_MAX: Duration = Duration::from_secs(2);
 
 /// A received image as a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,12 +51,15 @@ pub struct StoredFile {
     pub path: PathBuf,
     /// Length and checksum of the file. They are those of the head, unless the image was sealed.
     pub content: Fingerprint,
+    /// Whether the file could not get the name that the sender gave, or with `Naming::Paths` the path. The head has those.
+    pub is_renamed: bool,
 }
 
 /// The directory of one receiver.
 #[derive(Debug)]
 pub(super) struct Store {
     directory: Directory,
+    pub naming: Naming,
     record: Option<Record>, // none before `bind`
     current: Option<(ImageHead, File)>,
     last: Option<StoredFile>,
@@ -76,7 +82,7 @@ impl Store {
                 .at("", io::Error::new(error.kind(), "cannot be written to by this user: name another directory")),
             _ => directory.at("", error),
         })?;
-        Ok(Store { directory, record, current: None, last: None, seals: seals.clone(), keys })
+        Ok(Store { directory, naming: Naming::Places, record, current: None, last: None, seals: seals.clone(), keys })
     }
 
     /// The inbox whose images are here, if there ever were any.
@@ -120,23 +126,65 @@ impl Store {
     fn keep(&mut self, content: Fingerprint, ending: &str) -> Result<(), ClientError> {
         let (head, file) = self.current.take().expect("`begin` was first");
         let directory = &self.directory;
+        let time = head.details.modified().filter(|_| self.naming == Naming::Paths && !head.is_damaged);
+        let time_error = time.and_then(|time| set_modified(&file, time).err());
         file.sync_all().map_err(|error| directory.at(PARTIAL, error))?;
+        drop(file); // Some network shares do not rename an open file.
         directory.check_path()?;
-        for attempt in 1..=FILE_NAMES_TRIED_MAX {
-            let name = file_name(&head, attempt, ending);
-            let (seq, image, checksum) = (head.seq, head.image, head.fingerprint.checksum);
-            let entry = Entry { seq, image, checksum, content, file: name.clone() };
-            let record = self.record.as_ref().expect("`bind` was before any image");
-            record.write(&entry).map_err(|error| directory.at(RECORD, error))?;
-            if !directory.rename_new(PARTIAL, &name).map_err(|error| directory.at(&name, error))? {
-                continue; // Another file has this name.
-            }
-            directory.sync().map_err(|error| self.disown(&name, error))?;
-            self.last = Some(StoredFile { head, path: directory.path_of(&name), content });
-            return Ok(());
+        let name = self.name_file(&head, content, ending)?;
+        directory.sync(&name).map_err(|error| self.disown(&name, error))?;
+        let (path, is_renamed) = (directory.path_of(&name), naming::is_renamed(&head, &name, ending, self.naming));
+        if let Some(error) = time_error {
+            tracing::warn!(?path, %error, "the file does not have the image's modification time");
+        }
+        self.last = Some(StoredFile { head, path, content, is_renamed });
+        Ok(())
+    }
+
+    /// Gives the partial file the first name that it can have, and returns that. The record has it before the file does.
+    fn name_file(&self, head: &ImageHead, content: Fingerprint, ending: &str) -> Result<String, ClientError> {
+        let (directory, record) = (&self.directory, self.record.as_ref().expect("`bind` was before any image"));
+        let by_place = || naming::place_names(head, ending, self.naming);
+        let mut refusal = None;
+        for file in self.own_names(head, ending)?.into_iter().chain(by_place()) {
+            // The record must not name another file: after a crash it would count if it had the same bytes.
+            let renamed = match directory.has(&file) {
+                Ok(false) => {
+                    let (seq, image, checksum) = (head.seq, head.image, head.fingerprint.checksum);
+                    let written = record.write(&Entry { seq, image, checksum, content, file: file.clone() });
+                    written.and_then(|()| record.sync()).map_err(|error| directory.at(RECORD, error))?;
+                    directory.rename_new(PARTIAL, &file)
+                }
+                taken => taken.map(|_| false),
+            };
+            refusal = match renamed {
+                Ok(true) => return Ok(file),
+                Ok(false) => None,
+                // A network share may have renamed the file in spite of the error. Then the entry must stay.
+                Err(error) if may_be_of_name(&error) && directory.has(PARTIAL).unwrap_or(false) => Some(error),
+                Err(error) => return Err(directory.at(&file, error)),
+            };
         }
         let text = format!("{FILE_NAMES_TRIED_MAX} files have such names already: move them elsewhere");
-        Err(directory.at(&file_name(&head, 1, ending), io::Error::new(ErrorKind::AlreadyExists, text)))
+        let error = refusal.unwrap_or_else(|| io::Error::new(ErrorKind::AlreadyExists, text));
+        Err(directory.at(&by_place().next().unwrap_or_default(), error))
+    }
+
+    /// The paths that are closest to the image's own, if that is wanted. Creates their folder; none if that cannot be done.
+    fn own_names(&self, head: &ImageHead, ending: &str) -> Result<Vec<String>, ClientError> {
+        if self.naming == Naming::Places {
+            return Ok(Vec::new());
+        }
+        let path = naming::own_path(head);
+        let mut parts = path.split('/');
+        let name = format!("{}{ending}", parts.next_back().unwrap_or_default());
+        let folder = match self.directory.make_folders(parts.map(naming::folder_names)) {
+            Ok(folder) => folder,
+            Err(error) if may_be_of_name(&error) => return Ok(Vec::new()),
+            Err(error) => return Err(self.directory.at(&path, error)),
+        };
+        let files = naming::file_names(&name, head.seq.0).map(|name| format!("{folder}{name}"));
+        Ok(files.filter(|file| file.len() <= FILE_BYTES_MAX).collect())
     }
 
     /// Replaces the received file by the picture in it, if it is a sealed image. Returns the fingerprint of what is there then.
@@ -206,7 +254,7 @@ impl Store {
         if !fingerprint_of(&mut file).is_ok_and(|found| found == entry.content) {
             return Ok(false);
         }
-        let synced = file.sync_all().and_then(|()| record.sync()).and_then(|()| directory.sync());
+        let synced = file.sync_all().and_then(|()| record.sync()).and_then(|()| directory.sync(&entry.file));
         synced.map_err(|error| self.disown(&entry.file, error))?;
         Ok(true)
     }
@@ -306,10 +354,12 @@ fn notice(head: &ImageHead) -> String {
     )
 }
 
-/// `000000000042-photo.jpg`, or `000000000042-2-photo.jpg` if that is taken.
-fn file_name(head: &ImageHead, attempt: u32, ending: &str) -> String {
-    let again = if attempt > 1 { format!("-{attempt}") } else { String::new() };
-    format!("{:0width$}{again}-{}{ending}", head.seq.0, safe_name(&head.name), width = SEQUENCE_DIGITS)
+/// Fails also if the filesystem takes another time instead, as FAT does for those before 1980.
+fn set_modified(file: &File, time: SystemTime) -> io::Result<()> {
+    // Some filesystems in FUSE ignore a change of only one of the times.
+    file.set_times(FileTimes::new().set_modified(time).set_accessed(SystemTime::now()))?;
+    let apart = file.metadata()?.modified()?.duration_since(time).unwrap_or_else(|earlier| earlier.duration());
+    if apart <= TIME_STEP_MAX { Ok(()) } else { Err(io::Error::other("the filesystem cannot store it")) }
 }
 
 fn fingerprint_of_text(text: &str) -> Fingerprint {

@@ -22,7 +22,7 @@ fn owner() -> Owner {
     Owner { cluster: ClusterId(5), inbox: InboxId(7), receiver: NAME.to_owned() }
 }
 
-fn head(seq: u64, name: &str, bytes: &[u8]) -> ImageHead {
+pub(super) fn head(seq: u64, name: &str, bytes: &[u8]) -> ImageHead {
     ImageHead {
         inbox: InboxId(7),
         seq: InboxSeq(seq),
@@ -37,7 +37,7 @@ fn head(seq: u64, name: &str, bytes: &[u8]) -> ImageHead {
     }
 }
 
-fn open(path: &Path) -> Store {
+pub(super) fn open(path: &Path) -> Store {
     let mut store = Store::open(path, NAME, &SealOptions::default()).unwrap();
     store.bind(owner()).unwrap();
     store

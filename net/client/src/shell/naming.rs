@@ -1,0 +1,93 @@
+//! The names that the file of an image may get, the best one first. The store takes the first that is free and that the
+//! filesystem accepts.
+//!
+//! ```text
+//! Naming::Paths   DCIM/a:b.jpg              the image's own path
+//!                 DCIM/a:b~42.jpg           that is taken; 42 is the image's place in the inbox
+//!                 DCIM/a_b.jpg              the filesystem refuses the name
+//!                 DCIM~2/a:b.jpg            DCIM is a file or a symbolic link
+//! both            000000000042-a_b.jpg      by place; with paths, only if none of the above works
+//!                 000000000042-2-a_b.jpg    that is taken
+//! ```
+
+use proto::client::ImageHead;
+use proto::limits::FILE_NAME_BYTES_MAX;
+use proto::name::check_file_name;
+
+use crate::file_name::{portable_name, safe_name, with_mark};
+use crate::limits::FILE_NAMES_TRIED_MAX;
+
+/// The names of the receiver's own files begin with this.
+const OWN_PREFIX: &str = ".heliograph-";
+const SEQUENCE_DIGITS: usize = 12;
+
+/// How a `DirectoryInbox` names its files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Naming {
+    /// All in one folder, by the image's place in the inbox and a safe form of its name: `000000000042-photo.jpg`.
+    #[default]
+    Places,
+    /// By the image's path, or its name if it has no path, and with its modification time. The sender chooses the path,
+    /// so it may create any file in the directory that does not exist yet, hidden ones too.
+    Paths,
+}
+
+/// The path that the sender gave the image. No part of it is empty, "." or "..".
+pub(super) fn own_path(head: &ImageHead) -> String {
+    match head.details.path() {
+        Some(path) => path.to_owned(),
+        // No node has checked the name inside a sealed image.
+        None if head.name.is_empty() || check_file_name(&head.name).is_err() => safe_name(&head.name),
+        None => head.name.clone(),
+    }
+}
+
+/// The names for a folder. They are the same for every image, so that the files of one folder stay together.
+pub(super) fn folder_names(name: &str) -> impl Iterator<Item = String> {
+    let portable = portable_name(name);
+    let first = forms_of(name);
+    first.into_iter().chain((2..=FILE_NAMES_TRIED_MAX).map(move |number| format!("{portable}~{number}")))
+}
+
+/// The names for the file of the image at `place`, in its folder.
+pub(super) fn file_names(name: &str, place: u64) -> impl Iterator<Item = String> {
+    forms_of(name).into_iter().flat_map(move |form| {
+        let marked = with_mark(&form, &format!("~{place}"), FILE_NAME_BYTES_MAX);
+        [form, marked]
+    })
+}
+
+/// The names that begin with the image's place.
+pub(super) fn place_names(head: &ImageHead, ending: &str, naming: Naming) -> impl Iterator<Item = String> {
+    let (place, safe) = (format!("{:0SEQUENCE_DIGITS$}", head.seq.0), safe_name(&head.name));
+    // With paths, a sender could have taken every name that can be foreseen, and the filesystem may refuse all of them.
+    let unforeseen =
+        (naming == Naming::Paths).then(|| format!("{place}-{:016x}{ending}", getrandom::u64().unwrap_or(0)));
+    let numbered = (1..=FILE_NAMES_TRIED_MAX).map(move |attempt| match attempt {
+        1 => format!("{place}-{safe}{ending}"),
+        _ => format!("{place}-{attempt}-{safe}{ending}"),
+    });
+    numbered.chain(unforeseen)
+}
+
+/// Whether the file at `path` lacks a part of what the sender called it.
+pub(super) fn is_renamed(head: &ImageHead, path: &str, ending: &str, naming: Naming) -> bool {
+    let given = head.details.path().unwrap_or(&head.name);
+    let is_kept = match naming {
+        Naming::Places => path.ends_with(&format!("-{}{ending}", head.name)),
+        Naming::Paths => path == format!("{given}{ending}"),
+    };
+    !given.is_empty() && !is_kept
+}
+
+/// The name itself, and one that every filesystem takes. Our own names are avoided in every folder, since another receiver may
+/// use that one, and in any case of letters.
+fn forms_of(name: &str) -> Vec<String> {
+    let is_ours = name.get(..OWN_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(OWN_PREFIX));
+    let mut forms = vec![portable_name(name)];
+    if !is_ours && forms[0] != name {
+        forms.insert(0, name.to_owned());
+    }
+    forms
+}
