@@ -4,6 +4,7 @@ use std::fmt;
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
+use client::file_name::printable;
 use client::session::SessionFailure;
 use client::{ClientError, SendError};
 use proto::error::Refusal;
@@ -85,7 +86,7 @@ Exit codes:
 
 /// Prints a line. A closed output is not an error; any other error ends the command.
 pub fn say(text: fmt::Arguments<'_>) {
-    match writeln!(io::stdout(), "{text}") {
+    match writeln!(io::stdout(), "{}", printable_lines(text)) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
             note!("helio: cannot print: {error}");
             std::process::exit(Cause::Failed as i32);
@@ -96,7 +97,12 @@ pub fn say(text: fmt::Arguments<'_>) {
 
 /// Prints a line to standard error. Ignores errors, since there is nowhere left to report them.
 pub fn note(text: fmt::Arguments<'_>) {
-    let _ = writeln!(io::stderr(), "{text}");
+    let _ = writeln!(io::stderr(), "{}", printable_lines(text));
+}
+
+/// Whatever a message quotes, it cannot control the terminal. Only whoever quotes can tell a name's line breaks from ours.
+fn printable_lines(text: fmt::Arguments<'_>) -> String {
+    text.to_string().split('\n').map(printable).collect::<Vec<_>>().join("\n")
 }
 
 /// Turns the result of printing into that of the command. A closed output is not an error.

@@ -1,5 +1,7 @@
 //! Tables and numbers for people.
 
+use client::file_name::printable;
+
 /// Columns as wide as their widest cell. A column whose cells all begin with a digit is aligned to the right.
 #[derive(Debug)]
 pub struct Table {
@@ -16,7 +18,7 @@ impl Table {
     /// Adds a row, as many cells as heads.
     pub fn row(&mut self, cells: Vec<String>) {
         assert_eq!(cells.len(), self.head.len(), "a cell for each column: {cells:?}");
-        self.rows.push(cells);
+        self.rows.push(cells.iter().map(|cell| printable(cell).into_owned()).collect());
     }
 
     /// Whether it has no row.

@@ -155,7 +155,7 @@ fn print(looks: &[Look]) -> io::Result<()> {
 
 fn print_json(looks: &[Look]) -> io::Result<()> {
     let look = |Look { path, bytes, found }: &Look| {
-        let mut value = json!({"path": path, "bytes": bytes, "error": found.as_ref().err()});
+        let mut value = json!({"path": path.to_string_lossy(), "bytes": bytes, "error": found.as_ref().err()});
         if let Ok(facts) = found {
             let more = json!({
                 "index": facts.index, "term": facts.term, "cluster": facts.cluster, "clients": facts.clients,

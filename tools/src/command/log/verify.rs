@@ -184,7 +184,7 @@ fn print(segments: &[Look], snapshots: &[Snapshot], (forecast, steps): (&Forecas
 }
 
 fn print_json(segments: &[Look], snapshots: &[Snapshot], (forecast, steps): (&Forecast, &[String])) -> io::Result<()> {
-    let slot = |(path, slots): &(PathBuf, usize)| json!({"file": path, "slots": slots});
+    let slot = |(path, slots): &(PathBuf, usize)| json!({"file": path.to_string_lossy(), "slots": slots});
     let snapshots: Vec<Value> = snapshots
         .iter()
         .map(|Snapshot { index, bytes, error, is_usable }| json!({"index": index, "bytes": bytes, "error": error, "usable": is_usable}))

@@ -1,17 +1,21 @@
 //! Which images the arguments of `helio send` name: files, the files of directories, standard input.
+//!
+//! Paths are those that `cp -r` would make in a new directory. A file has its name. A directory that is the only argument stands for
+//! its contents; beside other arguments it keeps its name, unless it is written as `DIR/.`.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::fs;
+use std::fs::{self, DirEntry};
 use std::io::{self, IsTerminal, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use client::file_name::file_hint;
-use client::{FileSource, ImageSource, MemorySource};
+use client::file_name::{file_hint, name_as_text, printable, printable_path, safe_name};
 use proto::limits::IMAGE_BYTES_MAX;
 
 use super::arguments::SendArguments;
+use super::image::{Image, Origin, Subject};
+use super::writing::Stamp;
 use crate::exit::{Cause, Failure};
 use crate::table::counted;
 
@@ -19,55 +23,37 @@ use crate::table::counted;
 const STDIN: &str = "-";
 const EMPTY: &str = "is empty; an image has at least one byte";
 
-/// An image to send.
-pub struct Chosen {
-    /// The name that receivers see.
-    pub name: String,
-    /// Its length when it was chosen.
-    pub bytes: u64,
-    origin: Origin,
-}
+/// An image, or what cannot be sent and why.
+pub type Choice = Result<Image, (Subject, Failure)>;
 
-enum Origin {
-    File(PathBuf),
-    Memory(Arc<Vec<u8>>),
-}
-
-impl Chosen {
-    /// The source of its bytes.
-    pub fn open(&self) -> Result<Arc<dyn ImageSource>, Failure> {
-        match &self.origin {
-            Origin::File(path) => Ok(Arc::new(FileSource::open(path).map_err(file_failure)?)),
-            Origin::Memory(bytes) => Ok(Arc::new(MemorySource(bytes.clone()))),
-        }
-    }
-}
-
-/// An image, or the name of what cannot be sent and why.
-pub type Choice = Result<Chosen, (String, Failure)>;
-
-/// Selects all images that the arguments name, in their order. Reports what is left out of directories.
+/// Selects all images that the arguments name, in their order. Reports what is left out of directories, and names that change.
 pub fn choose(arguments: &SendArguments) -> Result<Vec<Choice>, Failure> {
     let mut chosen = Vec::new();
     for path in &arguments.files {
         if path.as_os_str() == STDIN {
-            chosen.push(read_stdin().map_err(|failure| ("standard input".to_owned(), failure)));
+            let subject = Subject { name: "standard input".to_owned(), path: None, is_name_clear: true };
+            chosen.push(read_stdin().map_err(|failure| (subject, failure)));
         } else if path.is_dir() {
-            let (before, mut left_out) = (chosen.len(), BTreeMap::new());
-            choose_directory(path, arguments.recursive, &mut chosen, &mut left_out);
-            if chosen.len() == before {
-                chosen.push(refuse(path, "has no files to send"));
-            }
-            tell_left_out(path, &left_out);
+            chosen.extend(choose_directory(path, arguments));
         } else {
-            chosen.push(choose_file(path));
+            chosen.push(choose_file(path, "", ""));
         }
     }
-    let Some(name) = &arguments.name else { return Ok(chosen) };
-    match &mut chosen[..] {
-        [Ok(only)] => only.name.clone_from(name),
-        [Err(_)] => {}
-        more => return Err(Failure::new(Cause::Usage, format!("--name {name}: is for one image, not {}", more.len()))),
+    match (&arguments.name, &mut chosen[..]) {
+        (None, _) | (_, [Err(_)]) => {}
+        (Some(name), [Ok(only)]) => {
+            (only.subject.name, only.inner_path, only.former_name) = (name.clone(), name.clone(), name.clone());
+            only.relative_path = Some(name.clone()).filter(|name| !name.is_empty());
+        }
+        (Some(name), more) => {
+            return Err(Failure::new(Cause::Usage, format!("--name {name}: is for one image, not {}", more.len())));
+        }
+    }
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    chosen.iter().flatten().for_each(|image| *counts.entry(image.subject.name.clone()).or_default() += 1);
+    for image in chosen.iter_mut().flatten() {
+        image.subject.is_name_clear &= counts[&image.subject.name] == 1;
+        tell_renaming(image, arguments.name.is_some());
     }
     Ok(chosen)
 }
@@ -77,67 +63,139 @@ pub fn choose(arguments: &SendArguments) -> Result<Vec<Choice>, Failure> {
 enum LeftOut {
     Hidden,
     Folder,
+    Empty,
     Special,
 }
 
-/// Selects the files of a directory by name, then, if `recursive`, those of its folders.
-fn choose_directory(
-    directory: &Path,
-    recursive: bool,
-    chosen: &mut Vec<Choice>,
-    left_out: &mut BTreeMap<LeftOut, u64>,
-) {
-    let mut entries = match fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
-        Ok(entries) => entries,
-        Err(error) => return chosen.push(refuse(directory, format!("cannot be listed: {error}"))),
-    };
-    entries.sort_by_key(fs::DirEntry::file_name);
-    let mut folders = Vec::new();
-    for entry in entries {
-        let path = entry.path();
-        // A link to a file is sent as that file. A link to a folder is not followed, since it may lead in a circle.
-        let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
-        let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
-        if is_hidden {
-            *left_out.entry(LeftOut::Hidden).or_default() += 1;
-        } else if is_folder && recursive {
-            folders.push(path);
-        } else if is_folder {
-            *left_out.entry(LeftOut::Folder).or_default() += 1;
-        } else if path.is_file() {
-            chosen.push(choose_file(&path));
-        } else {
-            *left_out.entry(LeftOut::Special).or_default() += 1;
-        }
+/// The way through one directory of the command line.
+struct Walk<'a> {
+    arguments: &'a SendArguments,
+    prefix: String, // of every path: empty, or the directory's name and '/'
+    chosen: Vec<Choice>,
+    left_out: BTreeMap<LeftOut, u64>,
+}
+
+fn choose_directory(directory: &Path, arguments: &SendArguments) -> Vec<Choice> {
+    let text = directory.as_os_str().as_encoded_bytes();
+    let is_contents = arguments.files.len() == 1 || text.ends_with(b"/.") || text.ends_with(b"/./");
+    let prefix = if is_contents { String::new() } else { folder_name(directory) };
+    let mut walk = Walk { arguments, prefix, chosen: Vec::new(), left_out: BTreeMap::new() };
+    walk.enter(directory, "");
+    if walk.chosen.is_empty() {
+        walk.chosen.push(refuse(directory, "has no files to send"));
     }
-    folders.iter().for_each(|folder| choose_directory(folder, recursive, chosen, left_out));
+    tell_left_out(directory, &walk.left_out);
+    walk.chosen
+}
+
+impl Walk<'_> {
+    /// Selects the files of a folder by name, and then those of its folders. `inner` leads to it from the directory.
+    fn enter(&mut self, folder: &Path, inner: &str) {
+        let mut entries = match fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
+            Ok(entries) => entries,
+            Err(error) => return self.chosen.push(refuse(folder, format!("cannot be listed: {error}"))),
+        };
+        if entries.is_empty() && !inner.is_empty() {
+            self.leave_out(folder, LeftOut::Empty, "the folder is empty");
+        }
+        entries.sort_by_cached_key(DirEntry::file_name);
+        let mut folders = Vec::new();
+        for entry in entries {
+            let path = entry.path();
+            let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
+            if !self.arguments.hidden && entry.file_name().as_encoded_bytes().starts_with(b".") {
+                self.leave_out(&path, LeftOut::Hidden, "it is hidden; add --hidden to send it");
+            } else if is_folder && self.arguments.recursive {
+                folders.push(path);
+            } else if is_folder {
+                self.leave_out(&path, LeftOut::Folder, "it is a folder");
+            } else if path.is_dir() {
+                // It may lead in a circle. A link to a file is sent as that file.
+                self.leave_out(
+                    &path,
+                    LeftOut::Special,
+                    "it is a link to a folder; name it on the command line to send it",
+                );
+            } else if fs::metadata(&path).is_ok_and(|metadata| !metadata.is_file()) {
+                self.leave_out(&path, LeftOut::Special, "it is not a regular file");
+            } else {
+                let mut choice = choose_file(&path, &self.prefix, inner);
+                choice.iter_mut().for_each(|image| image.subject.is_name_clear = false);
+                self.chosen.push(choice);
+            }
+        }
+        folders.iter().for_each(|folder| self.enter(folder, &format!("{inner}{}", folder_name(folder))));
+    }
+
+    fn leave_out(&mut self, path: &Path, what: LeftOut, why: &str) {
+        *self.left_out.entry(what).or_default() += 1;
+        note!("helio: {}: left out: {why}", printable_path(path));
+    }
+}
+
+/// The name of a folder in a path, with its '/'. Nothing for `.`, `..` and `/`.
+fn folder_name(folder: &Path) -> String {
+    let Some(name) = folder.file_name() else { return String::new() };
+    let text = name_as_text(name);
+    if *name != *text {
+        note!("helio: {}: {}", printable_path(folder), sent_as(&text));
+    }
+    text + "/"
+}
+
+fn tell_renaming(image: &Image, is_name_given: bool) {
+    let Subject { name, path, .. } = &image.subject;
+    if !is_name_given && path.as_deref().and_then(Path::file_name).is_some_and(|own| *own != **name) {
+        note!("helio: {}: {}", image.subject, sent_as(name));
+    } else if name.contains('\\') {
+        let kept = safe_name(name);
+        note!("helio: {}: without --keep-paths, receivers keep only what follows the backslash: {kept}", image.subject);
+    }
+}
+
+fn sent_as(name: &str) -> String {
+    format!("the name is not UTF-8 of up to 255 bytes, so it is sent as {}", printable(name))
 }
 
 fn tell_left_out(directory: &Path, left_out: &BTreeMap<LeftOut, u64>) {
     let told = left_out.iter().map(|(what, &count)| match what {
         LeftOut::Hidden => counted(count, "hidden file"),
         LeftOut::Folder => format!("{} (add --recursive to send what is in them)", counted(count, "folder")),
+        LeftOut::Empty => counted(count, "empty folder"),
         LeftOut::Special => counted(count, "special file"),
     });
     let told = told.collect::<Vec<_>>().join(", ");
     if !told.is_empty() {
-        note!("helio: {}: not sent: {told}", directory.display());
+        note!("helio: {}: not sent: {told}", printable_path(directory));
     }
 }
 
-fn choose_file(path: &Path) -> Choice {
-    let bytes = match fs::metadata(path) {
-        Ok(metadata) if metadata.is_file() => metadata.len(),
+/// `prefix` and `inner` are the folders of its path, as `Walk` has them.
+fn choose_file(path: &Path, prefix: &str, inner: &str) -> Choice {
+    let stamp = match fs::metadata(path) {
+        Ok(metadata) if metadata.is_file() => Stamp::of(&metadata),
         Ok(_) => return refuse(path, "not a regular file; `program | helio send -` sends what a program writes"),
-        Err(error) => return refuse(path, format!("{error}; check the path")),
+        Err(error) => Err(error),
     };
-    if bytes == 0 {
-        return refuse(path, EMPTY);
-    }
-    Ok(Chosen { name: file_hint(path), bytes, origin: Origin::File(path.to_owned()) })
+    let stamp = match (stamp, fs::read_link(path)) {
+        (Ok(stamp), _) if stamp.bytes == 0 => return refuse(path, EMPTY),
+        (Ok(stamp), _) => stamp,
+        (Err(error), Ok(target)) => {
+            return refuse(path, format!("is a link to {}: {error}; check the link", printable_path(&target)));
+        }
+        (Err(error), Err(_)) => return refuse(path, format!("{error}; check the path")),
+    };
+    let name = name_as_text(path.file_name().unwrap_or_default());
+    Ok(Image {
+        relative_path: Some(format!("{prefix}{inner}{name}")),
+        inner_path: format!("{inner}{name}"),
+        former_name: file_hint(path),
+        subject: Subject { name, path: Some(path.to_owned()), is_name_clear: true },
+        origin: Origin::File(path.to_owned(), stamp),
+    })
 }
 
-fn read_stdin() -> Result<Chosen, Failure> {
+fn read_stdin() -> Result<Image, Failure> {
     let stdin = io::stdin();
     if stdin.is_terminal() {
         note!("helio: reading the image from standard input; `program | helio send -` sends what a program writes");
@@ -148,11 +206,19 @@ fn read_stdin() -> Result<Chosen, Failure> {
     if bytes.is_empty() {
         return Err(file_failure(EMPTY));
     }
-    Ok(Chosen { name: "image".to_owned(), bytes: bytes.len() as u64, origin: Origin::Memory(Arc::new(bytes)) })
+    let name = "image".to_owned();
+    Ok(Image {
+        relative_path: None,
+        inner_path: name.clone(),
+        former_name: name.clone(),
+        subject: Subject { name, path: None, is_name_clear: true },
+        origin: Origin::Memory(Arc::new(bytes)),
+    })
 }
 
 fn refuse(path: &Path, why: impl Display) -> Choice {
-    Err((path.display().to_string(), file_failure(why)))
+    let subject = Subject { name: path.display().to_string(), path: Some(path.to_owned()), is_name_clear: false };
+    Err((subject, file_failure(why)))
 }
 
 fn file_failure(why: impl Display) -> Failure {

@@ -323,10 +323,10 @@ fn holders_json(holders: &[Holder]) -> Vec<Value> {
 
 fn directory_json(report: &Report, directory: &Directory) -> Value {
     let witness = &directory.witness;
-    let chunk = |chunk: &Chunk| json!({ "chunk": chunk.number, "bytes": chunk.bytes, "file": chunk.file, "offset": chunk.offset });
+    let chunk = |chunk: &Chunk| json!({ "chunk": chunk.number, "bytes": chunk.bytes, "file": chunk.file.to_string_lossy(), "offset": chunk.offset });
     let core = |core: &CoreChunks| json!({ "core": core.core.0, "bytes": core.bytes(), "chunks": core.chunks.iter().map(chunk).collect::<Vec<_>>() });
     json!({
-        "path": witness.path, "node": witness.node.0,
+        "path": witness.path.to_string_lossy(), "node": witness.node.0,
         "first": witness.places.first().map(|place| place.index),
         "last": witness.places.last().map(|place| place.index),
         "commit": witness.commit,
