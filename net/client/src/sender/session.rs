@@ -41,6 +41,7 @@ pub struct SenderSession {
     key: u128,
     is_repeated: bool,          // the key may have been used before
     repeated: Option<Sequence>, // the image that was decided then
+    only_recalls: bool,         // that image gets no new attempt
     deadline_us: Option<u64>,
     phase: Phase,
     requests: u64,
@@ -99,6 +100,7 @@ impl SenderSession {
             key: options.session_key,
             is_repeated: options.is_repeated,
             repeated: None,
+            only_recalls: false,
             deadline_us: options.deadline_us,
             phase: Phase::Idle,
             requests: 0,
@@ -171,6 +173,16 @@ impl SenderSession {
     /// The cluster has enabled at least this version.
     pub fn enabled(&self) -> Version {
         self.enabled
+    }
+
+    /// Whether an image was decided under this session's key before it was opened here.
+    pub(crate) fn was_key_used(&self) -> bool {
+        self.repeated.is_some()
+    }
+
+    /// From now on, an image whose earlier attempt was refused gets that answer again.
+    pub(crate) fn only_recall(&mut self) {
+        self.only_recalls = true;
     }
 
     /// When bytes last moved on a slow line; 0 if the line was never slow.
@@ -389,7 +401,8 @@ impl SenderSession {
         }
         if !refusal.is_transient() {
             let flight = self.finish_image(image).expect("it was there a moment ago");
-            if self.repeated.take() == Some(image.sequence) && refusal != Refusal::DifferentBytes {
+            let is_repeated = self.repeated.take() == Some(image.sequence);
+            if is_repeated && refusal != Refusal::DifferentBytes && !self.only_recalls {
                 // An earlier attempt was refused. This one gets an answer of its own.
                 self.keys.insert(flight.job.key, None);
                 self.waiting.push_front(Waiting { job: flight.job, description: flight.description, since: now_us });

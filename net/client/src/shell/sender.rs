@@ -51,6 +51,17 @@ pub struct Receipt {
     pub elapsed: Duration,
 }
 
+/// What an idempotency key stands for: see `Sender::recall`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Recalled {
+    /// This very image was accepted under it.
+    Accepted(Receipt),
+    /// Another image was.
+    Other,
+    /// It is free for an image.
+    Nothing,
+}
+
 /// An image under way. Dropping it does not stop the image.
 ///
 /// A thread waits with `wait`, a task with `await`; any async runtime will do.
@@ -174,7 +185,11 @@ impl Sender {
     ) -> Result<Receipt, SendError> {
         let name = path.display().to_string();
         let source = FileSource::open(path).map_err(|error| SendError::Source { name, error })?;
-        self.send_described(Arc::new(source), &Description::named(&file_hint(path)), receivers, on_progress)
+        let hint = file_hint(path);
+        if path.file_name().is_some_and(|name| *name != *hint) {
+            tracing::warn!(?path, ?hint, "the file's name is not UTF-8, so it is sent under another");
+        }
+        self.send_described(Arc::new(source), &Description::named(&hint), receivers, on_progress)
     }
 
     /// Sends bytes under a file name and waits until they are accepted.
@@ -255,6 +270,34 @@ impl Sender {
         Ok(self.has_enabled(Version::DETAILS)? || !self.sealing.seals_of(receivers)?.is_empty())
     }
 
+    /// Whether an image was accepted or refused under `Options::idempotency_key` before this sender connected.
+    pub fn was_key_used(&self) -> bool {
+        self.shared.lock().was_key_used
+    }
+
+    /// Asks whether this image was accepted under `Options::idempotency_key`, and never sends it. For a sender that has not sent
+    /// anything.
+    pub fn recall(
+        self,
+        source: Arc<dyn ImageSource>,
+        description: &Description,
+        receivers: &[String],
+    ) -> Result<Recalled, SendError> {
+        if !self.was_key_used() || self.key_last.load(Ordering::Relaxed) > 0 {
+            return Ok(Recalled::Nothing);
+        }
+        self.commander.send(Command::OnlyRecall);
+        let pending = self.submit_described(source, description, receivers)?;
+        // The cluster would not be asked about an image that sealing has made too large.
+        self.check_length(pending.length)?;
+        match pending.wait() {
+            Ok(receipt) => Ok(Recalled::Accepted(receipt)),
+            Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(Recalled::Other),
+            Err(SendError::Refused { refusal, .. }) if refusal != Refusal::VersionUnsupported => Ok(Recalled::Nothing),
+            Err(error) => Err(error),
+        }
+    }
+
     fn has_enabled(&self, version: Version) -> Result<bool, SendError> {
         if self.shared.lock().enabled >= version {
             return Ok(true);
@@ -321,6 +364,7 @@ impl Drop for Sender {
 enum Command {
     Submit(ImageJob, Image),
     Enabled(Version),
+    OnlyRecall,
     Stop,
 }
 
@@ -419,6 +463,7 @@ struct SharedState {
     troubles: Troubles,
     image_bytes_max: u64, // since it was opened
     enabled: Version,
+    was_key_used: bool,
     failure: Option<SessionFailure>,
     ended: bool,
     was_wrong_seal: bool, // an image was refused for that
@@ -537,6 +582,7 @@ impl Driver {
                 self.step(SenderInput::SubmitWith(job, details));
             }
             Told::Command(Command::Enabled(version)) => self.step(SenderInput::Enabled(version)),
+            Told::Command(Command::OnlyRecall) => self.session.only_recall(),
             Told::Command(Command::Stop) => {
                 if let Some((link, request)) = self.session.end() {
                     self.wire.send(link, &request, &[]);
@@ -610,6 +656,7 @@ impl Driver {
             }
             SenderEvent::SessionOpened { session } => {
                 tracing::debug!(%session, "session opened");
+                self.shared.lock().was_key_used = self.session.was_key_used();
                 let told = (Some(session), self.session.image_bytes_max(), self.session.enabled());
                 self.shared.change(|state| (state.opened, state.image_bytes_max, state.enabled) = told);
             }
