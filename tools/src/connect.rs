@@ -12,7 +12,6 @@ use client::{Client, KeySource, Options};
 use proto::ids::ClusterId;
 
 use crate::exit::{Cause, Failure};
-pub use crate::exit::{failure, send_failure};
 use crate::survey;
 
 /// A command checks the state of the cluster after this long without progress.

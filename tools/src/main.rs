@@ -23,6 +23,7 @@ macro_rules! note {
 mod authority;
 mod command;
 mod connect;
+mod details;
 mod exit;
 mod format1;
 mod logging;

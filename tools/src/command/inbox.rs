@@ -7,14 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use client::file_name::safe_name;
-use client::{ClientError, DirectoryInbox, StoredFile};
+use client::file_name::{printable, printable_path};
+use client::{ClientError, DirectoryInbox, Naming, StoredFile};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::json;
-use signal_hook::consts::{SIGINT, SIGTERM};
 
 use crate::connect::{self, Nodes, Watch};
+use crate::details;
 use crate::exit::{Cause, Failure};
+use crate::signals::{self, Second};
 use crate::table::counted;
 
 /// How often the command checks whether it was interrupted, and how long it waits to hear whether there are more images.
@@ -34,14 +35,19 @@ Each image becomes a file, named after its place in the inbox and a safe form of
 acknowledged once the file is synced; then the cluster frees its copies. Without --follow the command ends when the inbox is \
 empty. It fails (exit code 4) after --timeout without progress, unless the cluster confirms that the inbox is empty.
 
+With --keep-paths each image gets the path and the modification time that it was sent with. Nothing is written outside DIR or \
+through a symbolic link. If a path is taken, the place is added to the name (cat~7.png). Senders can then create any new file \
+in DIR, hidden ones too, so use a directory that has nothing but images. Every change of a name is reported.
+
 A name has one receiver at a time: a new one ends the one before.
 
 The file .heliograph-inbox in DIR records what was received, and from which cluster. With it, a later run stores no image \
 twice and refuses to mix two receivers. Keep it as long as you receive images there. Other files in DIR are ignored and \
 never replaced. The image that is arriving is in .heliograph-partial.
 
-Example:
-  helio inbox gallery --out pictures --follow")]
+Examples:
+  helio inbox gallery --out pictures --follow
+  helio inbox gallery --out archive --keep-paths")]
 pub struct InboxArguments {
     /// The receiver.
     #[arg(value_name = "NAME")]
@@ -52,6 +58,9 @@ pub struct InboxArguments {
     /// Directory for the files; created if missing.
     #[arg(long, default_value = ".", value_name = "DIR")]
     pub out: PathBuf,
+    /// Store the images under their own paths, with their modification times.
+    #[arg(long)]
+    pub keep_paths: bool,
     /// Without --follow: end when the inbox has been empty for this long.
     #[arg(long, default_value_t = 0.25, value_name = "SECONDS")]
     pub wait: f64,
@@ -80,28 +89,23 @@ pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {
         None => connect::seal_key_path(&arguments.name).ok(),
     };
     let watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
-    let mut inbox =
-        DirectoryInbox::open(options, &arguments.name, &arguments.out).map_err(|error| connect::failure(&error))?;
+    let naming = if arguments.keep_paths { Naming::Paths } else { Naming::Places };
+    let mut inbox = DirectoryInbox::open(options, &arguments.name, &arguments.out)?.with_naming(naming);
     drop(watch);
     // From here on an interrupted command acknowledges what it stored.
-    let stop = Arc::new(AtomicBool::new(false));
-    for signal in [SIGINT, SIGTERM] {
-        signal_hook::flag::register_conditional_shutdown(signal, 128 + signal, stop.clone())
-            .and_then(|_| signal_hook::flag::register(signal, stop.clone()))
-            .map_err(|error| Failure::new(Cause::Failed, format!("cannot handle signal {signal}: {error}")))?;
-    }
+    let stop = signals::on_stop(Arc::default(), Second::Exits)?;
     let (mut count, mut damaged) = (0u64, 0u64);
     let bar = bar(arguments.json);
     let outcome = receive(arguments, &stop, &mut inbox, &bar, |file| {
         count += 1;
         damaged += u64::from(file.head.is_damaged);
-        bar.suspend(|| show(file, arguments.json));
+        bar.suspend(|| show(file, arguments));
     });
     bar.finish_and_clear();
     // Stored images are acknowledged, whatever ended the loop.
     let is_flushed = inbox.flush(FLUSH_PATIENCE);
-    outcome.map_err(|error| connect::failure(&error))?;
-    if !is_flushed.map_err(|error| connect::failure(&error))? {
+    outcome?;
+    if !is_flushed? {
         return Err(Failure::new(
             Cause::Unreachable,
             "the images are stored, but the cluster did not confirm the acknowledgements; run the command again",
@@ -134,7 +138,7 @@ fn receive(
     bar: &ProgressBar,
     mut on_file: impl FnMut(&StoredFile),
 ) -> Result<(), ClientError> {
-    let wait = Duration::from_secs_f64(arguments.wait.clamp(0.0, 3600.0));
+    let wait = Duration::try_from_secs_f64(arguments.wait.max(0.0)).unwrap_or(Duration::MAX);
     let seconds = arguments.nodes.timeout.max(1);
     let (mut moved_at, mut bytes) = (Instant::now(), 0);
     let mut trouble_at = None;
@@ -188,25 +192,32 @@ fn bar(is_json: bool) -> ProgressBar {
 fn draw(bar: &ProgressBar, inbox: &DirectoryInbox) {
     let coming = inbox.under_way().map(|(head, bytes)| {
         let percent = bytes.saturating_mul(100) / head.fingerprint.length.max(1);
-        format!("{}: {percent} %", safe_name(&head.name))
+        format!("{}: {percent} %", printable(&head.name))
     });
     bar.set_message(coming.unwrap_or_default());
     bar.set_position(inbox.received_bytes());
 }
 
-fn show(file: &StoredFile, is_json: bool) {
-    let head = &file.head;
-    if is_json {
-        say!(
-            "{}",
-            json!({ "seq": head.seq.0, "image": head.image.to_string(), "bytes": file.content.length,
-                "checksum": format!("{:016x}", file.content.checksum), "sender": head.sender, "name": head.name,
-                "index": head.index.0, "path": file.path, "damaged": head.is_damaged })
-        );
-    } else if head.is_damaged {
-        say!("{}: lost, from {}, image {}, place {}", file.path.display(), head.sender, head.image, head.seq);
-    } else {
-        let bytes = counted(file.content.length, "byte");
-        say!("{}: {bytes} from {}, image {}, place {}", file.path.display(), head.sender, head.image, head.seq);
+fn show(file: &StoredFile, arguments: &InboxArguments) {
+    let (head, path) = (&file.head, printable_path(&file.path));
+    let own_path = head.details.path().unwrap_or(&head.name);
+    if file.is_renamed {
+        note!("helio: {path}: renamed; it was sent as {}", printable(own_path));
     }
+    if arguments.json {
+        let line = json!({ "seq": head.seq.0, "image": head.image.to_string(), "bytes": file.content.length,
+            "checksum": format!("{:016x}", file.content.checksum), "sender": head.sender, "name": head.name,
+            "index": head.index.0, "path": file.path.to_string_lossy(), "damaged": head.is_damaged,
+            "renamed": file.is_renamed });
+        return say!("{}", details::added_to(line, "relative_path", &head.details));
+    }
+    let what = if head.is_damaged { "lost,".to_owned() } else { counted(file.content.length, "byte") };
+    let shown = [
+        (!arguments.keep_paths && own_path != head.name).then(|| format!("path {own_path}")),
+        details::modified(&head.details).map(|time| format!("modified {time}")),
+        head.details.content_type().map(str::to_owned),
+        details::labels(&head.details),
+    ];
+    let more: String = shown.into_iter().flatten().map(|text| format!(", {}", printable(&text))).collect();
+    say!("{path}: {what} from {}, image {}, place {}{more}", head.sender, head.image, head.seq);
 }

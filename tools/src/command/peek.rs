@@ -3,19 +3,19 @@
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use client::Client;
+use client::{Client, Details};
 use proto::checksum::{crc64, crc64_combine};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use serde_json::json;
 
 use super::list::age;
-use crate::connect::{self, Nodes, Watch};
+use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::table::{Table, counted, grouped};
+use crate::{details, moment};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -23,6 +23,7 @@ The receiver does not notice: it still gets every image, in order.
 
 Examples:
   helio peek gallery
+  helio peek gallery --label line=3 --label verdict=bad
   helio peek gallery 17 --out photo.jpg
   helio peek gallery 17 --out - | display")]
 pub struct PeekArguments {
@@ -34,6 +35,9 @@ pub struct PeekArguments {
     /// The file for the copy; it must not exist yet. - means standard output.
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
+    /// List only images with this label. If it is given several times, they must have all.
+    #[arg(long = "label", value_name = "KEY=VALUE", conflicts_with = "place")]
+    pub labels: Vec<String>,
     #[command(flatten)]
     pub nodes: Nodes,
     /// Print one JSON object for each image.
@@ -43,13 +47,13 @@ pub struct PeekArguments {
 
 /// Lists, or copies one image.
 pub fn run(arguments: &PeekArguments) -> Result<(), Failure> {
-    let _watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
-    let mut client = Client::new(connect::options(&arguments.nodes)?).map_err(|error| connect::failure(&error))?;
+    let wanted = details::of_labels(&arguments.labels)?;
+    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     match (arguments.place, &arguments.out) {
-        (None, None) => list(&mut client, arguments),
+        (None, None) => list(&mut client, arguments, &wanted),
         (Some(place), Some(out)) => {
             let before = InboxSeq(place.saturating_sub(1));
-            let page = client.waiting(&arguments.name, before, true).map_err(|error| connect::failure(&error))?;
+            let page = client.waiting(&arguments.name, before, true)?;
             let Some(image) = page.images.first().filter(|image| image.seq.0 == place) else {
                 let text = format!("no image waits at place {place} for '{0}': see `helio peek {0}`", arguments.name);
                 return Err(Failure::new(Cause::Refused, text));
@@ -73,50 +77,71 @@ pub fn run(arguments: &PeekArguments) -> Result<(), Failure> {
     }
 }
 
-fn list(client: &mut Client, arguments: &PeekArguments) -> Result<(), Failure> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-    let mut page = client.waiting(&arguments.name, InboxSeq(0), true).map_err(|error| connect::failure(&error))?;
-    let (images, bytes) = (page.inbox.images, page.inbox.bytes);
+fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Result<(), Failure> {
+    let now_ms = moment::now_ms();
+    let mut page = client.waiting(&arguments.name, InboxSeq(0), true)?;
+    let inbox = page.inbox.clone();
+    let (mut matching, mut sealed) = (0, 0);
     loop {
-        let mut table = Table::new(&["place", "from", "name", "bytes", "waiting since"]);
-        for image in &page.images {
-            if arguments.json {
-                say!("{}", json_of(image));
+        let mut table = Table::new(&["place", "from", "name", "bytes", "waiting since", "modified", "type", "labels"]);
+        // Images that come later are not listed, or a busy inbox would have no end.
+        let is_listed = |image: &&WaitingImage| image.seq.0 <= inbox.acked.0 + inbox.images;
+        for image in page.images.iter().filter(is_listed) {
+            if !image.details.has_labels_of(wanted) {
+                sealed += u64::from(image.name == seal::OUTER_NAME);
                 continue;
             }
-            let since = match image.is_damaged {
-                true => "lost: no server has it any more".to_owned(),
-                false => age(now_ms.saturating_sub(image.accepted_ms)),
-            };
-            let (place, length) = (image.seq.to_string(), grouped(image.fingerprint.length));
-            table.row(vec![place, image.sender.clone(), image.name.clone(), length, since]);
+            matching += 1;
+            if arguments.json {
+                say!("{}", json_of(image));
+            } else {
+                table.row(row_of(image, now_ms));
+            }
         }
         if !table.is_empty() {
             say!("{}", table.render());
         }
-        let Some(last) = page.images.last().filter(|_| page.has_more()) else { break };
-        page = client.waiting(&arguments.name, last.seq, false).map_err(|error| connect::failure(&error))?;
+        let Some(last) = page.images.last().filter(|last| page.has_more() && is_listed(last)) else { break };
+        page = client.waiting(&arguments.name, last.seq, false)?;
+    }
+    if sealed > 0 {
+        note!("helio: {} not listed: sealing hides the labels", counted(sealed, "sealed image"));
     }
     if !arguments.json {
-        say!("{} waiting for '{}', {}", counted(images, "image"), arguments.name, counted(bytes, "byte"));
+        let (images, bytes) = (counted(inbox.images, "image"), counted(inbox.bytes, "byte"));
+        let found = details::labels(wanted).map(|labels| format!("; {} with {labels}", grouped(matching)));
+        say!("{images} waiting for '{}', {bytes}{}", arguments.name, found.unwrap_or_default());
     }
     Ok(())
 }
 
+fn row_of(image: &WaitingImage, now_ms: u64) -> Vec<String> {
+    let since = match image.is_damaged {
+        true => "lost: no server has it any more".to_owned(),
+        false => age(now_ms.saturating_sub(image.accepted_ms)),
+    };
+    let (name, shown) = (image.details.path().unwrap_or(&image.name), &image.details);
+    let mut row =
+        vec![image.seq.to_string(), image.sender.clone(), name.to_owned(), grouped(image.fingerprint.length), since];
+    let more = [details::modified(shown), shown.content_type().map(str::to_owned), details::labels(shown)];
+    row.extend(more.map(|cell| cell.unwrap_or_else(|| "-".to_owned())));
+    row
+}
+
 fn json_of(image: &WaitingImage) -> serde_json::Value {
-    json!({
+    let line = json!({
         "place": image.seq.0, "image": image.image.to_string(), "from": image.sender, "name": image.name,
         "bytes": image.fingerprint.length, "checksum": format!("{:016x}", image.fingerprint.checksum),
         "accepted_ms": image.accepted_ms, "is_damaged": image.is_damaged,
-    })
+    });
+    details::added_to(line, "path", &image.details)
 }
 
 /// Copies an image piece by piece, and compares its checksum at the end.
 fn copy(client: &mut Client, name: &str, image: &WaitingImage, out: &mut impl Write) -> Result<(), Failure> {
     let (mut done, mut checksum) = (0, 0);
     while done < image.fingerprint.length {
-        let piece = client.peek(name, image.seq, done).map_err(|error| connect::failure(&error))?;
+        let piece = client.peek(name, image.seq, done)?;
         out.write_all(&piece).map_err(|error| Failure::new(Cause::File, format!("cannot write the image: {error}")))?;
         checksum = crc64_combine(checksum, crc64(&piece), piece.len() as u64);
         done += piece.len() as u64;

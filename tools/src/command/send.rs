@@ -1,47 +1,29 @@
-//! `helio send`: sends images, with a progress bar on a terminal. Each image gets a line: accepted, or why not.
+//! `helio send`: sends images with their paths, times and labels, many at once or each under its idempotency key.
 
 mod arguments;
+mod image;
+mod keyed;
 mod receipts;
 mod selection;
+mod tally;
+mod writing;
 
-use std::collections::{BTreeMap, VecDeque};
-use std::io::IsTerminal;
-use std::time::Instant;
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::sync::Arc;
 
-use client::{PendingImage, Receipt, Sender};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use client::{Description, Details, ImageSource, PendingImage, Recalled, Receipt, Sender};
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_receiver};
-use serde_json::json;
 
 pub use self::arguments::SendArguments;
-use self::arguments::WaitFor;
-use crate::command::node_names;
+use self::image::Image;
+use self::keyed::{Asker, Found, Keys};
+use self::tally::Tally;
+use self::writing::Writers;
 use crate::connect::{self, Watch};
-use crate::exit::{Cause, Failure};
-use crate::table::counted;
-
-use selection::Chosen;
-
-/// An image that was handed to the client.
-struct Under {
-    name: String,
-    bytes: u64,
-    pending: PendingImage,
-}
-
-/// The results of all images.
-struct Tally<'a> {
-    arguments: &'a SendArguments,
-    bar: ProgressBar,
-    accepted: usize,
-    accepted_bytes: u64,
-    done_bytes: u64,
-    failed: usize,
-    first: Option<Cause>,
-    is_cut_off: bool,                 // the cluster did not answer until the deadline
-    receipts: Vec<(String, Receipt)>, // of images whose receipt is awaited
-}
+use crate::details;
+use crate::exit::{Cause, Failure, send_failure};
 
 /// Sends; the exit code is that of the first image that failed.
 pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
@@ -52,183 +34,197 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
     for key in &arguments.receiver_key {
         seal::check_public(key).map_err(|error| Failure::new(Cause::Usage, format!("--receiver-key: {error}")))?;
     }
+    let mut given = details::of_labels(&arguments.labels)?;
+    if let Some(text) = &arguments.content_type {
+        let invalid = |error| Failure::new(Cause::Usage, format!("--content-type {text}: {error}"));
+        given = given.with_content_type(text).map_err(invalid)?;
+    }
     connect::options(&arguments.nodes)?;
-    let start = Instant::now();
     let mut tally = Tally::new(arguments);
     // Files that cannot be read are reported before anything is sent. The others are sent all the same.
     let mut images = Vec::new();
     for choice in selection::choose(arguments)? {
         match choice {
             Ok(image) => images.push(image),
-            Err((name, failure)) => tally.failed(name, &failure),
+            Err((subject, failure)) => tally.failed(&subject, &failure),
         }
     }
     if !images.is_empty() {
-        tally.bar.set_length(images.iter().map(|image| image.bytes).sum());
-        send_all(arguments, images, &mut tally)?;
+        tally.bar.set_length(images.iter().map(Image::bytes).sum());
+        let bar = tally.bar.clone();
+        let watch = Watch::start(&arguments.nodes, move |text| bar.suspend(|| note!("{text}")))?;
+        let (writers, keeps_details) = (Writers::default(), Cell::new(None));
+        let mut sending = Sending { arguments, given, watch, writers, tally: &mut tally, keeps_details };
+        match &arguments.idempotency_key {
+            Some(key) => sending.send_keyed(Keys::new(key, &images), images),
+            None => sending.send_together(images)?,
+        }
     }
     let receipts = std::mem::take(&mut tally.receipts);
-    let accepted = tally.finish(start);
+    let accepted = tally.finish();
     let received = receipts::wait(arguments, &receipts);
     accepted.and(received)
 }
 
-fn send_all(arguments: &SendArguments, images: Vec<Chosen>, tally: &mut Tally<'_>) -> Result<(), Failure> {
-    let bar = tally.bar.clone();
-    let watch = Watch::start(&arguments.nodes, move |text| bar.suspend(|| note!("{text}")))?;
-    let open = |idempotency_key: Option<String>| {
-        let mut options = client::Options { idempotency_key, ..connect::options(&arguments.nodes)? };
-        options.seals.pinned.clone_from(&arguments.receiver_key);
-        let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
-        let sender = arguments.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
-        Sender::connect(options, &sender)
-            .inspect(|sender| watch.follow(sender))
-            .map_err(|error| connect::failure(&error))
-    };
-    if let Some(key) = &arguments.idempotency_key {
-        let mut counts: BTreeMap<String, u32> = BTreeMap::new();
-        for image in images {
-            // A key is for one image. Files of several directories may have the same name.
-            let count = counts.entry(image.name.clone()).or_default();
-            *count += 1;
-            let submitted = open(Some(format!("{key}/{count}/{}", image.name)))
-                .and_then(|sender| Ok((submit(arguments, &sender, &image)?, sender)));
-            let Chosen { name, bytes, .. } = image;
-            match submitted {
-                Ok((pending, _sender)) => settle(Some(Under { name, bytes, pending }), tally, &watch),
-                Err(failure) => tally.failed(name, &failure),
-            }
-        }
-        return Ok(());
-    }
-    let sender = open(None)?;
-    let mut under: VecDeque<Under> = VecDeque::new();
-    for image in images {
-        while under.len() >= arguments.in_flight.max(1) {
-            settle(under.pop_front(), tally, &watch);
-        }
-        if tally.is_cut_off {
-            // Otherwise each further image would wait for the whole timeout, too.
-            let failure = Failure::new(Cause::Unreachable, "not sent, as the cluster does not answer");
-            tally.failed(image.name, &failure);
-            continue;
-        }
-        let submitted = submit(arguments, &sender, &image);
-        let Chosen { name, bytes, .. } = image;
-        match submitted {
-            Ok(pending) => under.push_back(Under { name, bytes, pending }),
-            Err(failure) => tally.failed(name, &failure),
-        }
-    }
-    while !under.is_empty() {
-        settle(under.pop_front(), tally, &watch);
-    }
-    Ok(())
+/// One run of the command.
+struct Sending<'a, 't> {
+    arguments: &'a SendArguments,
+    given: Details, // by the user, for all images
+    watch: Watch,
+    writers: Writers,
+    tally: &'a mut Tally<'t>,
+    keeps_details: Cell<Option<bool>>, // once the cluster was asked
 }
 
-fn submit(arguments: &SendArguments, sender: &Sender, image: &Chosen) -> Result<PendingImage, Failure> {
-    let source = image.open()?;
-    sender.submit(source, &image.name, &arguments.to).map_err(|error| connect::send_failure(&error))
+/// An image that is ready to be sent.
+struct Opened {
+    source: Arc<dyn ImageSource>,
+    description: Description,
 }
 
-fn settle(under: Option<Under>, tally: &mut Tally<'_>, watch: &Watch) {
-    let Some(Under { name, bytes, pending }) = under else { return };
-    let (bar, before) = (tally.bar.clone(), tally.done_bytes);
-    bar.set_message(name.clone());
-    let outcome = pending.wait_with(|durable, _| {
-        watch.on_news();
-        bar.set_position(before + durable);
-    });
-    watch.on_news();
-    tally.done_bytes += bytes;
-    bar.set_position(tally.done_bytes);
-    match outcome {
-        Ok(receipt) => {
-            tally.accepted(&name, &receipt);
-            if tally.arguments.wait == WaitFor::Received {
-                tally.receipts.push((name, receipt));
-            }
-        }
-        Err(error) => tally.failed(name, &connect::send_failure(&error)),
-    }
+/// An image that was handed to the client.
+struct Under {
+    image: Image,
+    description: Description,
+    pending: PendingImage,
 }
 
-impl Tally<'_> {
-    fn new(arguments: &SendArguments) -> Tally<'_> {
-        let is_shown = !arguments.json && std::io::stderr().is_terminal();
-        let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
-        let style = ProgressStyle::with_template(
-            "{bar:30} {binary_bytes} of {binary_total_bytes}  {binary_bytes_per_sec}  {msg}",
-        )
-        .expect("the template is constant");
-        let bar = ProgressBar::with_draw_target(Some(0), target).with_style(style);
-        Tally {
-            arguments,
-            bar,
-            accepted: 0,
-            accepted_bytes: 0,
-            done_bytes: 0,
-            failed: 0,
-            first: None,
-            is_cut_off: false,
-            receipts: Vec::new(),
-        }
-    }
-
-    fn accepted(&mut self, name: &str, receipt: &Receipt) {
-        let bytes = receipt.fingerprint.length;
-        self.accepted += 1;
-        self.accepted_bytes += bytes;
-        let ms = receipt.elapsed.as_secs_f64() * 1e3;
-        let holders = node_names(&receipt.holders);
-        if self.arguments.json {
-            say!(
-                "{}",
-                json!({ "file": name, "accepted": true, "image": receipt.image.to_string(), "bytes": bytes,
-                    "checksum": format!("{:016x}", receipt.fingerprint.checksum), "index": receipt.index.0,
-                    "holders": receipt.holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>(),
-                    "accepted_ms": ms })
-            );
-        } else {
-            let line = format!(
-                "{name}: accepted as {}, {} in {ms:.1} ms, log index {}, on {holders}",
-                receipt.image,
-                counted(bytes, "byte"),
-                receipt.index
-            );
-            self.bar.suspend(|| say!("{line}"));
-        }
-    }
-
-    fn failed(&mut self, name: String, failure: &Failure) {
-        self.failed += 1;
-        self.first.get_or_insert(failure.cause);
-        self.is_cut_off |= failure.cause == Cause::Unreachable;
-        if self.arguments.json {
-            let code = failure.cause as u8;
-            say!("{}", json!({ "file": name, "accepted": false, "error": failure.text, "exit_code": code }));
-        }
-        // The text may begin with the name already.
-        let text = failure.text.strip_prefix(&format!("{name}: ")).unwrap_or(&failure.text);
-        self.bar.suspend(|| note!("helio: {name}: {text}"));
-    }
-
-    fn finish(self, start: Instant) -> Result<(), Failure> {
-        self.bar.finish_and_clear();
-        let seconds = start.elapsed().as_secs_f64();
-        let all = self.accepted + self.failed;
-        if let Some(cause) = self.first {
-            if all == 1 {
-                return Err(Failure::said(cause));
+impl Sending<'_, '_> {
+    /// Sends the images in one session, several at a time.
+    fn send_together(&mut self, images: Vec<Image>) -> Result<(), Failure> {
+        let sender = self.connect(None)?;
+        let mut under: VecDeque<Under> = VecDeque::new();
+        for mut image in images {
+            if under.len() >= self.arguments.in_flight.max(1) {
+                self.settle(under.pop_front().expect("there is at least one"));
             }
-            return Err(Failure::new(cause, format!("{} of {all} images accepted", self.accepted)));
+            match self.open(&mut image).and_then(|opened| self.submit(&sender, opened)) {
+                Ok((description, pending)) => under.push_back(Under { image, description, pending }),
+                Err(failure) => self.tally.failed(&image.subject, &failure),
+            }
         }
-        if all > 1 && !self.arguments.json {
-            let rate = self.accepted_bytes as f64 / 1e6 / seconds.max(1e-9);
-            let (images, bytes) = (counted(all as u64, "image"), counted(self.accepted_bytes, "byte"));
-            say!("{images} accepted, {bytes} in {seconds:.2} s, {rate:.1} MB/s");
-        }
+        under.into_iter().for_each(|under| self.settle(under));
         Ok(())
+    }
+
+    /// Sends the images that were not accepted before, one after the other.
+    fn send_keyed(&mut self, mut keys: Keys<'_>, images: Vec<Image>) {
+        for mut image in images {
+            if let Err(failure) = self.send_once(&mut keys, &mut image) {
+                self.tally.failed(&image.subject, &failure);
+            }
+        }
+    }
+
+    fn send_once(&mut self, keys: &mut Keys<'_>, image: &mut Image) -> Result<(), Failure> {
+        let opened = self.open(image)?;
+        let (description, receipt) = match keys.find(image, &(&*self, &opened))? {
+            Found::Accepted(receipt) => {
+                self.tally.bar.inc(image.bytes());
+                (self.reduced(&opened.description), receipt)
+            }
+            Found::AcceptedBare(receipt) => {
+                self.tally.bar.inc(image.bytes());
+                self.tally
+                    .warn(&image.subject, "was accepted earlier without path, time and labels, and is not sent again");
+                (Description::named(&image.former_name), receipt)
+            }
+            Found::New(sender) => {
+                let (description, pending) = self.submit(&sender, opened)?;
+                let receipt = self.wait(image, pending)?;
+                keys.on_accepted(image);
+                (description, receipt)
+            }
+        };
+        self.accepted(image, &description, receipt);
+        Ok(())
+    }
+
+    fn connect(&self, idempotency_key: Option<String>) -> Result<Sender, Failure> {
+        let mut options = client::Options { idempotency_key, ..connect::options(&self.arguments.nodes)? };
+        options.seals.pinned.clone_from(&self.arguments.receiver_key);
+        let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
+        let name = self.arguments.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
+        let sender = Sender::connect(options, &name)?;
+        self.watch.follow(&sender);
+        Ok(sender)
+    }
+
+    fn open(&mut self, image: &mut Image) -> Result<Opened, Failure> {
+        if self.tally.is_cut_off {
+            // Otherwise each further image would wait for the whole timeout, too.
+            return Err(Failure::new(Cause::Unreachable, "not sent, as the cluster does not answer"));
+        }
+        let source = image.open(&mut self.writers, |subject, text| self.tally.warn(subject, text))?;
+        let description = image.description(&self.given, |subject, text| self.tally.warn(subject, text))?;
+        Ok(Opened { source, description })
+    }
+
+    fn submit(&self, sender: &Sender, opened: Opened) -> Result<(Description, PendingImage), Failure> {
+        let description = self.for_cluster(sender, &opened.description)?;
+        let pending = sender.submit_described(opened.source, &description, &self.arguments.to);
+        Ok((description, pending.map_err(|error| send_failure(&error))?))
+    }
+
+    /// What of a description is sent to the cluster of `sender`.
+    fn for_cluster(&self, sender: &Sender, description: &Description) -> Result<Description, Failure> {
+        if self.keeps_details.get().is_none() {
+            // What the user asked for is sent in any case, so that the cluster says why it cannot keep it.
+            let keeps = !self.given.is_empty()
+                || sender.keeps_details(&self.arguments.to).map_err(|error| send_failure(&error))?;
+            self.keeps_details.set(Some(keeps));
+            if !keeps {
+                let text = "paths, times and content types are not sent until every node of the cluster is upgraded";
+                self.tally.bar.suspend(|| note!("helio: {text}"));
+            }
+        }
+        Ok(self.reduced(description))
+    }
+
+    fn reduced(&self, description: &Description) -> Description {
+        match self.keeps_details.get() {
+            Some(false) => Description::named(description.name()),
+            _ => description.clone(),
+        }
+    }
+
+    fn settle(&mut self, Under { image, description, pending }: Under) {
+        match self.wait(&image, pending) {
+            Ok(receipt) => self.accepted(&image, &description, receipt),
+            Err(failure) => self.tally.failed(&image.subject, &failure),
+        }
+    }
+
+    fn wait(&self, image: &Image, pending: PendingImage) -> Result<Receipt, Failure> {
+        let (bar, before) = (&self.tally.bar, self.tally.bar.position());
+        bar.set_message(image.subject.brief());
+        let outcome = pending.wait_with(|durable, _| {
+            self.watch.on_news();
+            bar.set_position(before + durable);
+        });
+        self.watch.on_news();
+        bar.set_position(before + image.bytes());
+        outcome.map_err(|error| send_failure(&error))
+    }
+
+    fn accepted(&mut self, image: &Image, description: &Description, receipt: Receipt) {
+        self.tally.accepted(&image.subject, description.details(), receipt);
+        if image.has_changed() {
+            self.tally.warn(&image.subject, "changed after it was read; receivers get it as it was before");
+        }
+    }
+}
+
+impl Asker for (&Sending<'_, '_>, &Opened) {
+    fn connect(&self, key: String) -> Result<Sender, Failure> {
+        self.0.connect(Some(key))
+    }
+
+    fn recall(&self, sender: Sender, description: Option<&Description>) -> Result<Recalled, Failure> {
+        let (sending, opened) = self;
+        let own = sending.for_cluster(&sender, &opened.description)?;
+        let recalled = sender.recall(opened.source.clone(), description.unwrap_or(&own), &sending.arguments.to);
+        recalled.map_err(|error| send_failure(&error))
     }
 }
 

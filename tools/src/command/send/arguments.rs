@@ -21,6 +21,10 @@ An image is accepted when at least `copies` nodes have its bytes and a majority 
 disk. The exit code is 0 only if every image was accepted. You may repeat an interrupted `send`, but then it sends new images, \
 so that some may arrive twice.
 
+Each file is sent with its path, modification time and content type. Paths are those that `cp -r` makes in a new directory: a \
+file has its name, a single directory stands for its contents, and one among several arguments keeps its name. `helio inbox \
+--keep-paths` restores them. Whatever is left out or renamed is reported. A file that is being written is waited for briefly.
+
 With --wait received the command waits until every receiver has acknowledged the images. If that takes longer than --timeout \
 after they were accepted, the exit code is 17: they are accepted, and not yet received by all. An image counts as received, \
 too, when an operator deletes it or unregisters its receiver.
@@ -28,6 +32,7 @@ too, when an operator deletes it or unregisters its receiver.
 Examples:
   helio send cat.png dog.png --to gallery,archive
   helio send pictures --from camera --to gallery
+  helio send -r card --label line=3 --to gallery
   convert cat.png webp:- | helio send - --name cat.webp --to gallery")]
 pub struct SendArguments {
     /// What to send, in this order. A directory stands for its files, sorted by name, without hidden ones; - is standard input.
@@ -45,6 +50,15 @@ pub struct SendArguments {
     /// Also send the files in subdirectories.
     #[arg(long, short)]
     pub recursive: bool,
+    /// Also send files and subdirectories whose names begin with a dot.
+    #[arg(long)]
+    pub hidden: bool,
+    /// A label for every image; may be given up to 32 times.
+    #[arg(long = "label", value_name = "KEY=VALUE")]
+    pub labels: Vec<String>,
+    /// Content type of every image [default: by the extension of its name]
+    #[arg(long, value_name = "TYPE")]
+    pub content_type: Option<String>,
     /// Images to send at the same time. They arrive in the order in which they are named.
     #[arg(long, default_value_t = 32, value_name = "N")]
     pub in_flight: usize,

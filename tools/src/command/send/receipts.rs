@@ -3,40 +3,41 @@
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use client::{Client, Receipt};
+use client::Receipt;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::json;
 
 use super::arguments::SendArguments;
+use super::image::Subject;
 use crate::connect;
 use crate::exit::{Cause, Failure};
 use crate::table::counted;
 
 /// Reports each image when all its receivers have it. Fails if that takes longer than `--timeout`; the images stay accepted.
-pub fn wait(arguments: &SendArguments, receipts: &[(String, Receipt)]) -> Result<(), Failure> {
+pub fn wait(arguments: &SendArguments, receipts: &[(Subject, Receipt)]) -> Result<(), Failure> {
     if receipts.is_empty() {
         return Ok(());
     }
-    let mut client = Client::new(connect::options(&arguments.nodes)?).map_err(|error| connect::failure(&error))?;
+    let mut client = connect::client(&arguments.nodes)?;
     let until = Instant::now() + Duration::from_secs(arguments.nodes.timeout);
     let bar = bar(arguments, receipts.len() as u64);
     let mut late = 0;
-    for (name, receipt) in receipts {
+    for (subject, receipt) in receipts {
         let left = until.saturating_duration_since(Instant::now());
         let missing = client.wait_received(&receipt.records, left).map_err(|error| {
-            let text = format!("{name}: accepted, but it is not known whether it was received: {error}");
+            let text = format!("{subject}: accepted, but it is not known whether it was received: {error}");
             Failure::new(Cause::Unreceived, text)
         })?;
         bar.inc(u64::from(missing == 0));
         if arguments.json {
             let image = receipt.image.to_string();
-            say!("{}", json!({ "file": name, "image": image, "received": missing == 0, "missing": missing }));
+            say!("{}", subject.added_to(json!({ "image": image, "received": missing == 0, "missing": missing })));
         }
         bar.suspend(|| match missing {
             0 if arguments.json => {}
-            0 => say!("{name}: received"),
+            0 => say!("{}: received", subject.brief()),
             _ => {
-                note!("helio: {name}: accepted, and {} did not receive it yet", counted(missing.into(), "receiver"))
+                note!("helio: {subject}: accepted, and {} did not receive it yet", counted(missing.into(), "receiver"))
             }
         });
         late += u64::from(missing > 0);

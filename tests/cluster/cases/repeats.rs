@@ -1,0 +1,95 @@
+//! `helio send --idempotency-key` while files with equal names come and go.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use client::{Options, Routing, Sender};
+
+use crate::setup::{PATIENCE, names};
+use crate::trees::{Desk, field};
+
+const SEND: &str = "send -r card --to gallery --idempotency-key seven";
+
+/// A desk whose receiver takes images as they are, and one whose receiver has them sealed.
+fn desks() -> [Desk; 2] {
+    let sealed = Desk::new();
+    sealed.helio("register gallery --seal").ok();
+    [Desk::new(), sealed]
+}
+
+/// The bytes of each image that arrived since the last call.
+fn arrived(desk: &Desk) -> Vec<String> {
+    let paths = field(&desk.helio("inbox gallery --out out --json").ok(), "path");
+    paths.iter().map(|path| fs::read_to_string(desk.home.join(path)).unwrap()).collect()
+}
+
+/// Sends a file as the release without paths did: its key has its number among the files of that name.
+fn send_as_released(desk: &Desk, path: &Path, number: u32) {
+    let idempotency_key = Some(format!("seven/{number}/{}", client::file_name::file_hint(path)));
+    let mut options = Options { idempotency_key, ..desk.cluster.options(Routing::Any, PATIENCE) };
+    options.seals.kept = Some(desk.home.join(".local/state/heliograph/sealed"));
+    let sender = Sender::connect(options, "helio").unwrap();
+    sender.send_file(&desk.home.join(path), &names(&["gallery"]), |_, _| {}).unwrap();
+}
+
+#[test]
+fn files_with_one_name_arrive_once_each_whenever_they_appear() {
+    for desk in desks() {
+        desk.write("card/100/a.jpg", "");
+        desk.write("card/101/a.jpg", "101");
+        assert_eq!(desk.helio(SEND).code, 10);
+        desk.write("card/100/a.jpg", "100");
+        desk.helio(SEND).ok();
+        assert_eq!(arrived(&desk), ["101", "100"]);
+
+        // One goes, and one comes that has the bytes of another.
+        fs::remove_dir_all(desk.home.join("card/100")).unwrap();
+        desk.write("card/099/a.jpg", "101");
+        desk.write("card/a.jpg", "top");
+        desk.helio(SEND).ok();
+        assert_eq!(arrived(&desk), ["top", "101"]);
+
+        desk.write("card/099/a.jpg", "changed");
+        let ran = desk.helio(SEND);
+        assert!(
+            ran.code == 3 && ran.stderr.contains("card/099/a.jpg: the image id or key was already used"),
+            "{ran:?}"
+        );
+        assert!(arrived(&desk).is_empty());
+    }
+}
+
+#[test]
+fn files_with_one_name_on_the_command_line_arrive_once_each_in_any_order() {
+    let desk = Desk::new();
+    for folder in ["x", "y", "z"] {
+        desk.write(format!("{folder}/a.jpg"), folder);
+    }
+    for files in ["y/a.jpg", "x/a.jpg y/a.jpg", "./x/a.jpg", "z/a.jpg y/a.jpg x/a.jpg", "z/a.jpg"] {
+        desk.helio(format!("send {files} --to gallery --idempotency-key seven")).ok();
+    }
+    assert_eq!(arrived(&desk), ["y", "x", "z"]);
+}
+
+#[test]
+fn what_the_last_release_accepted_is_not_sent_again() {
+    for desk in desks() {
+        // The first `b.jpg` was refused then, which left its number unused.
+        let sent = [(&b"top.jpg"[..], 1), (b"M\xfcller.jpg", 1), (b"101/a.jpg", 1), (b"101/b.jpg", 2)];
+        for (path, number) in sent {
+            let path = [b"card/", path].concat();
+            desk.write(&path, String::from_utf8_lossy(&path).as_bytes());
+            send_as_released(&desk, Path::new(OsStr::from_bytes(&path)), number);
+        }
+        assert_eq!(arrived(&desk).len(), 4);
+        desk.write("card/100/a.jpg", "new a");
+        desk.write("card/100/b.jpg", "new b");
+        for _ in 0..2 {
+            let ran = desk.helio(format!("{SEND} --label line=3")).ok();
+            assert!(ran.stderr.contains("card/101/b.jpg: was accepted earlier without path"), "{ran:?}");
+        }
+        assert_eq!(arrived(&desk), ["new a", "new b"]);
+    }
+}

@@ -1,0 +1,105 @@
+//! Files that somebody is still writing. Nothing tells for sure that a file is complete, so a file is sent once it has not changed
+//! for a moment, and for longer if a process of this machine has it open for writing.
+
+use std::collections::HashSet;
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant, SystemTime};
+
+/// A file is sent when it has been unchanged for this long.
+const QUIET: Duration = Duration::from_millis(250);
+/// The same for a file that is open for writing. Programs also keep finished files open.
+const QUIET_OPEN: Duration = Duration::from_secs(2);
+/// Nobody looks for the writer of a file that has been unchanged for this long.
+const RECENT: Duration = Duration::from_secs(60);
+/// A file that still changes after this time is not sent.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
+
+/// What a file looked like at one moment.
+#[derive(Clone, Copy)]
+pub struct Stamp {
+    /// Its length.
+    pub bytes: u64,
+    /// Its modification time.
+    pub modified: SystemTime,
+    seen_at: Instant,
+}
+
+impl Stamp {
+    /// The file as it is now.
+    pub fn of(metadata: &Metadata) -> io::Result<Stamp> {
+        Ok(Stamp { bytes: metadata.len(), modified: metadata.modified()?, seen_at: Instant::now() })
+    }
+
+    /// The present stamp of the file, if it has changed.
+    pub fn newer(&self, path: &Path) -> io::Result<Option<Stamp>> {
+        let now = Stamp::of(&fs::metadata(path)?)?;
+        Ok(((now.bytes, now.modified) != (self.bytes, self.modified)).then_some(now))
+    }
+
+    /// How long the file has been like this. The clock that wrote it may be ahead of ours.
+    fn quiet(&self) -> Duration {
+        self.modified.elapsed().unwrap_or_default().max(self.seen_at.elapsed())
+    }
+}
+
+/// How a wait for a file ended.
+pub enum Written {
+    /// Nobody seems to write to it.
+    Closed(Stamp),
+    /// It does not change, but is open for writing.
+    Open(Stamp),
+    /// It keeps changing.
+    Changing,
+}
+
+/// The files that processes have open for writing, as far as this user may see them.
+#[derive(Default)]
+pub struct Writers {
+    files: Option<HashSet<PathBuf>>, // none until they are needed
+}
+
+impl Writers {
+    /// Waits until the file, which had `stamp` earlier, is quiet.
+    pub fn wait_for(&mut self, path: &Path, mut stamp: Stamp) -> io::Result<Written> {
+        let start = Instant::now();
+        loop {
+            if let Some(newer) = stamp.newer(path)? {
+                if start.elapsed() >= WAIT_MAX {
+                    return Ok(Written::Changing);
+                }
+                stamp = newer;
+            }
+            let quiet = stamp.quiet();
+            if quiet >= QUIET {
+                if quiet >= RECENT || !self.have(&fs::canonicalize(path)?) {
+                    // Looking for the writer takes time, in which it may have written its last bytes.
+                    if stamp.newer(path)?.is_none() {
+                        return Ok(Written::Closed(stamp));
+                    }
+                } else if quiet >= QUIET_OPEN {
+                    return Ok(Written::Open(stamp));
+                }
+            }
+            thread::sleep(LOOK_AGAIN);
+        }
+    }
+
+    /// Looks at all processes once, and again only for a file that was open then.
+    fn have(&mut self, file: &Path) -> bool {
+        self.files.take_if(|files| files.contains(file));
+        self.files.get_or_insert_with(open_for_writing).contains(file)
+    }
+}
+
+fn open_for_writing() -> HashSet<PathBuf> {
+    let entries = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten();
+    let descriptors = entries("/proc".into()).flat_map(|process| entries(process.path().join("fd")));
+    // The permissions of such a link say how the file was opened.
+    let writing = descriptors.filter(|link| link.metadata().is_ok_and(|link| link.permissions().mode() & 0o200 != 0));
+    writing.filter_map(|link| fs::read_link(link.path()).ok()).collect()
+}

@@ -1,0 +1,39 @@
+//! The path, time, content type and labels of an image, as commands take and show them.
+
+use client::Details;
+use serde_json::{Map, Value, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::exit::{Cause, Failure};
+
+/// The labels that `--label` names.
+pub fn of_labels(labels: &[String]) -> Result<Details, Failure> {
+    labels.iter().try_fold(Details::default(), |details, label| {
+        details.with_label_text(label).map_err(|error| Failure::new(Cause::Usage, format!("--label {label}: {error}")))
+    })
+}
+
+/// Adds the details to a JSON object. `path_field` names the field of the image's path.
+pub fn added_to(mut object: Value, path_field: &str, details: &Details) -> Value {
+    let labels: Map<String, Value> = details.labels().map(|(key, value)| (key.to_owned(), value.into())).collect();
+    object[path_field] = json!(details.path());
+    object["modified"] = json!(modified(details));
+    object["content_type"] = json!(details.content_type());
+    object["labels"] = labels.into();
+    object
+}
+
+/// The modification time in RFC 3339.
+pub fn modified(details: &Details) -> Option<String> {
+    OffsetDateTime::from_unix_timestamp_nanos(details.modified_ns()?.into()).ok()?.format(&Rfc3339).ok()
+}
+
+/// The labels as `line=3 note="two words"`, if there are any.
+pub fn labels(details: &Details) -> Option<String> {
+    let shown = details.labels().map(|(key, value)| match value.contains([' ', '"', ',']) {
+        true => format!("{key}={}", json!(value)),
+        false => format!("{key}={value}"),
+    });
+    Some(shown.collect::<Vec<_>>().join(" ")).filter(|text| !text.is_empty())
+}
