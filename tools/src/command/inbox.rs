@@ -62,7 +62,7 @@ pub struct InboxArguments {
     #[arg(long)]
     pub keep_paths: bool,
     /// Without --follow: end when the inbox has been empty for this long.
-    #[arg(long, default_value_t = 0.25, value_name = "SECONDS")]
+    #[arg(long, default_value_t = 0.25, value_name = "SECONDS", value_parser = node::units::seconds)]
     pub wait: f64,
     /// File with the private keys for sealed images [default: ~/.config/heliograph/NAME.seal-key, if it exists]
     #[arg(long, value_name = "FILE")]

@@ -15,7 +15,7 @@
 //!
 //! Each image costs three syncs: its bytes, its entry in the record, and the directory. Each folder in its path costs one more.
 
-use std::fs::{self, File, FileTimes};
+use std::fs::{File, FileTimes};
 use std::io::{self, BufReader, ErrorKind, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -333,7 +333,7 @@ impl Write for Summing {
 
 /// The private keys in a file, if there is one.
 fn load_keys(path: &Path) -> Result<Option<Keys>, ClientError> {
-    match fs::read_to_string(path) {
+    match crate::text_file::read(path) {
         Ok(text) => {
             warn_if_public(path);
             let unusable = |error| ClientError::SealKeyUnusable { path: path.to_owned(), error };

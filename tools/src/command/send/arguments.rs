@@ -1,5 +1,6 @@
 //! The command line of `helio send`.
 
+use std::convert::Infallible;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
@@ -68,7 +69,7 @@ pub struct SendArguments {
     pub idempotency_key: Option<String>,
     /// Send only to receivers with this public key (age1...), and remember it. Otherwise the first key of a receiver that this machine
     /// saw counts.
-    #[arg(long, value_delimiter = ',', value_name = "KEY,...")]
+    #[arg(long, value_delimiter = ',', value_name = "KEY,...", value_parser = parse_receiver_key)]
     pub receiver_key: Vec<String>,
     /// When to end: as soon as the images are accepted, or when all receivers have received them.
     #[arg(long, value_enum, default_value_t = WaitFor::Accepted, value_name = "FOR")]
@@ -78,4 +79,9 @@ pub struct SendArguments {
     /// Print one JSON object for each image.
     #[arg(long)]
     pub json: bool,
+}
+
+/// The key may come from a file that was saved on Windows, as with `$(cat FILE)`.
+fn parse_receiver_key(text: &str) -> Result<String, Infallible> {
+    Ok(client::text_file::plain(text).trim().to_owned())
 }
