@@ -101,7 +101,7 @@ pub fn note(text: fmt::Arguments<'_>) {
 }
 
 /// Whatever a message quotes, it cannot control the terminal. Only whoever quotes can tell a name's line breaks from ours.
-fn printable_lines(text: fmt::Arguments<'_>) -> String {
+pub fn printable_lines(text: fmt::Arguments<'_>) -> String {
     text.to_string().split('\n').map(printable).collect::<Vec<_>>().join("\n")
 }
 

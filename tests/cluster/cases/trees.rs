@@ -210,6 +210,13 @@ fn details_are_shown_and_labels_filter() {
     desk.write("card/DCIM/a.jpg", "a");
     desk.helio("send -r card --to gallery --label line=3 --label note=\x1b[2J\n").ok();
     desk.helio("send -r card --to gallery --label line=4 --content-type image/x-raw").ok();
+    desk.write("\u{202e}\u{9b}", "a");
+    desk.helio("register other").ok();
+    let image = field(&desk.helio("send \u{202e}\u{9b} --to other --json").ok(), "image").remove(0);
+    for line in ["log dump ../node1", &format!("trace {image} --data ../node1")] {
+        check_printable(&desk.helio(line).ok());
+        check_printable(&desk.helio(format!("{line} --json")).ok());
+    }
     desk.helio("send -r card --to gallery --label line").fails(2, "--label line");
     let places = |filter: &str| -> Vec<Value> {
         lines(&desk.helio(format!("peek gallery --json {filter}")).ok())

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::path::Path;
 
+use client::file_name::printable;
 use logic::group::log::{Found, Reason, SegmentHeader};
 use serde_json::json;
 
@@ -44,7 +45,8 @@ impl<W: Write> Printer<W> {
             return Ok(());
         }
         self.show_head()?;
-        if self.is_json { writeln!(self.out, "{}", entry.json()) } else { writeln!(self.out, "{}", entry.line()) }
+        let line = if self.is_json { entry.json().to_string() } else { entry.line() };
+        writeln!(self.out, "{}", printable(&line))
     }
 
     /// Prints a damaged place. From `offset` on, `used` bytes are in use.

@@ -10,6 +10,7 @@ use super::arguments::TraceArguments;
 use super::life::{At, Event, Life, Receiver, Waiting, What};
 use super::merge::Ranges;
 use super::witness::{Chunk, CoreChunks, Witness};
+use crate::exit::printable_lines;
 use crate::moment;
 use crate::table::{Table, counted, grouped};
 
@@ -49,7 +50,7 @@ impl Report {
 pub fn print(arguments: &TraceArguments, report: &Report) -> io::Result<()> {
     let mut out = io::stdout().lock();
     if arguments.json {
-        return writeln!(out, "{:#}", report_json(report));
+        return writeln!(out, "{}", printable_lines(format_args!("{:#}", report_json(report))));
     }
     writeln!(out, "{}", head(&report.life))?;
     for note in &report.life.notes {
