@@ -15,7 +15,7 @@ use crate::blocking::blocking;
 use crate::callers::Caller;
 use crate::door::{Door, Shared};
 use crate::guard;
-use crate::limits::GLANCE_PATIENCE;
+use crate::limits::ADMISSION_PATIENCE;
 use crate::problem::Problem;
 
 /// The routes of this file.
@@ -36,7 +36,9 @@ async fn cluster(State(door): Shared, headers: HeaderMap) -> Result<Response, Pr
 /// A node is asked only once: its operator wants these pages most when it has no leader, and then it may refuse for long.
 fn admit(door: &Door, caller: &Caller) -> Result<(), Problem> {
     match (door.node, door.options.nodes.first()) {
-        (Some(_), Some(address)) => status_of(address, caller.key().as_ref(), door.options.cluster, GLANCE_PATIENCE)?,
+        (Some(_), Some(address)) => {
+            status_of(address, caller.key().as_ref(), door.options.cluster, ADMISSION_PATIENCE)?
+        }
         _ => caller.ask(Client::status)?,
     };
     Ok(())

@@ -36,6 +36,8 @@ pub const PREFLIGHT_AGE: Duration = Duration::from_secs(600);
 pub const GLANCE_PATIENCE: Duration = Duration::from_secs(2);
 /// How long a probe waits for that. Kubernetes gives it one second.
 pub const PROBE_PATIENCE: Duration = Duration::from_millis(700);
+/// How long it may take to admit or refuse a key. It waits 2 s for a leader before it says that it has none.
+pub const ADMISSION_PATIENCE: Duration = Duration::from_secs(4);
 /// Probes within this time share one answer of the node.
 pub const READY_FRESH: Duration = Duration::from_millis(200);
 /// An answer that is older does not count while the node is slow.
