@@ -1,6 +1,7 @@
 //! The path, time, content type and labels of an image, as commands take and show them.
 
 use client::Details;
+use client::file_name::printable;
 use serde_json::{Map, Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -27,6 +28,16 @@ pub fn added_to(mut object: Value, path_field: &str, details: &Details) -> Value
 /// The modification time in RFC 3339.
 pub fn modified(details: &Details) -> Option<String> {
     OffsetDateTime::from_unix_timestamp_nanos(details.modified_ns()?.into()).ok()?.format(&Rfc3339).ok()
+}
+
+/// What follows the name or path in a line of text: each further detail after a comma.
+pub fn after_comma(details: &Details) -> String {
+    let parts = [
+        modified(details).map(|time| format!("modified {time}")),
+        details.content_type().map(str::to_owned),
+        labels(details),
+    ];
+    parts.into_iter().flatten().map(|part| format!(", {}", printable(&part))).collect()
 }
 
 /// The labels as `line=3 note="two words"`, if there are any.

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use crate::command::cluster::settings::named;
 use crate::command::keys::{self, rights};
+use crate::details;
 
 /// The kind of an entry, with its name in the output and for `--kind`.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
@@ -206,10 +207,11 @@ impl<'a> Entry<'a> {
                 let holders = list(&ready.holders, |holder| holder.address.to_string());
                 let (length, checksum) = (ready.fingerprint.length, ready.fingerprint.checksum);
                 format!(
-                    "ready {} {:?} {length} bytes {checksum:016x} for {receivers} on {holders}, low water {}",
+                    "ready {} {:?} {length} bytes {checksum:016x} for {receivers} on {holders}, low water {}{}",
                     ready.image,
-                    ready.description.name(),
-                    ready.low_water
+                    ready.description.shown(),
+                    ready.low_water,
+                    details::after_comma(ready.description.details())
                 )
             }
             RecordBody::Acked { upto } => format!("acked {}", list(upto, acknowledged)),
@@ -289,12 +291,16 @@ impl<'a> Entry<'a> {
             }),
             RecordBody::Register { name, seal } => json!({ "name": name, "key": seal }),
             RecordBody::OpenSession { sender, key } => json!({ "sender": sender, "key": format!("{key:032x}") }),
-            RecordBody::Ready(ready) => json!({
-                "image": ready.image.to_string(), "name": ready.description.name(), "low_water": ready.low_water.0,
-                "length": ready.fingerprint.length, "checksum": format!("{:016x}", ready.fingerprint.checksum),
-                "receivers": ready.receivers.iter().map(|inbox| inbox.0).collect::<Vec<_>>(),
-                "holders": ready.holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>(),
-            }),
+            RecordBody::Ready(ready) => details::added_to(
+                json!({
+                    "image": ready.image.to_string(), "name": ready.description.name(), "low_water": ready.low_water.0,
+                    "length": ready.fingerprint.length, "checksum": format!("{:016x}", ready.fingerprint.checksum),
+                    "receivers": ready.receivers.iter().map(|inbox| inbox.0).collect::<Vec<_>>(),
+                    "holders": ready.holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>(),
+                }),
+                "path",
+                ready.description.details(),
+            ),
             RecordBody::Acked { upto } => json!({
                 "upto": upto.iter().map(|(inbox, seq)| json!({ "inbox": inbox.0, "seq": seq.0 })).collect::<Vec<_>>(),
             }),

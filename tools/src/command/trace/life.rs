@@ -5,6 +5,7 @@
 //! gives the state again. Everything else comes from each record alone, so it is known without places, too.
 
 use logic::group::state::{Outcome, Remembered, State};
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex, NodeId};
 use proto::record::{Copies, Ready, Record, RecordBody};
@@ -108,11 +109,11 @@ pub struct Waiting {
     pub holders: Vec<Holder>,
 }
 
-/// Name and fingerprint of an image.
+/// Description and fingerprint of an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Portrait {
-    /// A snapshot has the name only while the image waits for a receiver.
-    pub name: Option<String>,
+    /// A snapshot has it only while the image waits for a receiver.
+    pub description: Option<Description>,
     pub fingerprint: Fingerprint,
 }
 
@@ -225,7 +226,7 @@ impl Life {
             self.sender = sender.map(|sender| sender.to_string());
         }
         if let (None, Some(fingerprint)) = (&self.portrait, fingerprint) {
-            self.portrait = Some(Portrait { name: description.map(|known| known.name().to_owned()), fingerprint });
+            self.portrait = Some(Portrait { description, fingerprint });
         }
         let receiver = |inbox, seq| Receiver { inbox, name: state.name_of(inbox).map(str::to_owned), seq };
         let waiting: Vec<Waiting> = waiting
@@ -309,7 +310,7 @@ impl Life {
             return self.tell(at, What::Ignored { receivers });
         }
         self.portrait.get_or_insert_with(|| Portrait {
-            name: Some(ready.description.name().to_owned()),
+            description: Some(ready.description.clone()),
             fingerprint: ready.fingerprint,
         });
         if self.sender.is_none() {

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use proto::description::{Description, Details};
 use proto::error::Refusal;
 use proto::ids::{Address, Holder, NodeId};
 use serde_json::{Value, json};
@@ -10,6 +11,7 @@ use super::arguments::TraceArguments;
 use super::life::{At, Event, Life, Receiver, Waiting, What};
 use super::merge::Ranges;
 use super::witness::{Chunk, CoreChunks, Witness};
+use crate::details;
 use crate::exit::printable_lines;
 use crate::moment;
 use crate::table::{Table, counted, grouped};
@@ -80,8 +82,9 @@ fn head(life: &Life) -> String {
             let sender =
                 life.sender.as_ref().map_or("a sender whose name is not known".into(), |name| format!("{name:?}"));
             let (length, checksum) = (grouped(portrait.fingerprint.length), portrait.fingerprint.checksum);
-            let name = portrait.name.as_ref().map_or(String::new(), |name| format!(" {name:?}"));
-            format!("{}{name}: {length} bytes, checksum {checksum:016x}, from {sender}", life.image)
+            let shown = |known: &Description| (format!(" {:?}", known.shown()), details::after_comma(known.details()));
+            let (name, details) = portrait.description.as_ref().map(shown).unwrap_or_default();
+            format!("{}{name}: {length} bytes, checksum {checksum:016x}, from {sender}{details}", life.image)
         }
         None if !life.notes.is_empty() => format!("{}: no record that made it ready is left", life.image),
         None => format!("{}: no record that made it ready", life.image),
@@ -254,17 +257,19 @@ fn reason(why: Refusal) -> &'static str {
 fn report_json(report: &Report) -> Value {
     let life = &report.life;
     let portrait = life.portrait.as_ref();
-    json!({
+    let description = portrait.and_then(|portrait| portrait.description.as_ref());
+    let object = json!({
         "image": life.image.to_string(),
         "found": report.is_found(),
-        "name": portrait.and_then(|portrait| portrait.name.as_ref()),
+        "name": description.map(Description::name),
         "sender": life.sender,
         "bytes": portrait.map(|portrait| portrait.fingerprint.length),
         "checksum": portrait.map(|portrait| format!("{:016x}", portrait.fingerprint.checksum)),
         "notes": life.notes,
         "events": life.events.iter().map(event_json).collect::<Vec<_>>(),
         "directories": report.directories.iter().map(|directory| directory_json(report, directory)).collect::<Vec<_>>(),
-    })
+    });
+    details::added_to(object, "path", description.map_or(&Details::default(), Description::details))
 }
 
 fn event_json(Event { at, what }: &Event) -> Value {
