@@ -4,6 +4,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod upgrade_details;
+
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -59,6 +61,13 @@ fn main() -> ExitCode {
         });
         if let Some(wrong) = wrong {
             println!("FAILED: {name}: {wrong}");
+            code = ExitCode::FAILURE;
+        }
+    }
+    match upgrade_details::check(program) {
+        Ok(()) => println!("paths and labels beside the release: as described"),
+        Err(wrong) => {
+            println!("FAILED: paths and labels beside the release: {wrong}");
             code = ExitCode::FAILURE;
         }
     }

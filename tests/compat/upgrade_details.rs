@@ -1,0 +1,90 @@
+//! Paths, times and labels meet the release: as a node, as a linked cluster, and as a receiver.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use cluster::nodes::READY_PATIENCE;
+use cluster::{Cluster, Problem, Setup};
+use serde_json::Value;
+
+use crate::{PATIENCE, TODAY, output_of};
+
+/// Runs both programs in one folder.
+struct User<'a> {
+    released: &'a Path,
+    folder: &'a Path,
+}
+
+pub fn check(released: &Path) -> Result<(), Problem> {
+    let folder = tempfile::tempdir().unwrap();
+    let user = User { released, folder: folder.path() };
+    for (path, bytes) in [("card/100/a.png", "one"), ("card/101/b.png", "two")] {
+        let path = user.folder.join(path);
+        fs::create_dir_all(path.parent().unwrap()).and_then(|()| fs::write(path, bytes)).unwrap();
+    }
+    let mut old = Cluster::start(Setup { nodes: 1, others: vec![released.to_owned()], ..Setup::new(TODAY) })?;
+    let new = Cluster::start(Setup { nodes: 1, ..Setup::new(TODAY) })?;
+    user.released(&old, "register gallery linked")?;
+    user.released(&old, "register vault --seal")?;
+    let send = |to: &str, more: &str| format!("send -r card --from camera --to {to} {more}");
+
+    // A cluster of the release takes the images, and the sender hears what it leaves out.
+    for to in ["gallery", "vault"] {
+        user.released(&old, &send(to, &format!("--idempotency-key before-{to}")))?;
+    }
+    let output = user.command(Path::new(TODAY), &old, &send("gallery", "--idempotency-key during")).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && said.contains("upgrade"), "{said}");
+    let refused = user.today(&old, &send("gallery", "--label line=3")).unwrap_err();
+    assert!(refused.0.contains("upgraded"), "{refused}");
+    user.today(&old, &send("vault", "--label line=3"))?;
+
+    user.today(&new, &format!("link add old {}", old.address(1).client))?;
+    user.today(&new, "register linked@old")?;
+    user.today(&new, &send("linked@old", "--label line=3"))?;
+    old.wait_for("the link counts what it dropped", PATIENCE, |_| match user.today(&new, "link list")? {
+        list if list.contains("2 images may have arrived without") => Ok(()),
+        list => Err(Problem(list)),
+    })?;
+    assert_eq!(user.names(&old, "linked")?, ["a.png", "b.png"]);
+
+    // After the upgrade nothing is sent twice, and the released receiver sees base names.
+    old.stop(1)?;
+    old.start_node(1)?;
+    old.wait_ready(READY_PATIENCE)?;
+    for (to, key) in [("gallery", "before-gallery"), ("vault", "before-vault"), ("gallery", "during")] {
+        user.today(&old, &send(to, &format!("--idempotency-key {key}")))?;
+    }
+    user.today(&old, &send("gallery", "--label line=3"))?;
+    assert_eq!(user.today(&old, "peek gallery --label line=3 --json")?.matches("101/b.png").count(), 1);
+    assert_eq!(user.names(&old, "gallery")?, ["a.png", "b.png"].repeat(3));
+    assert_eq!(user.names(&old, "vault")?, ["a.png", "b.png"].repeat(2));
+    Ok(())
+}
+
+impl User<'_> {
+    fn command(&self, program: &Path, cluster: &Cluster, line: &str) -> Command {
+        let mut command = cluster::command(program.to_str().unwrap());
+        command.args(line.split_whitespace()).current_dir(self.folder).env("HELIO_NODES", &cluster.address(1).client);
+        command.envs(["HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_CACHE_HOME"].map(|name| (name, self.folder)));
+        command
+    }
+
+    fn today(&self, cluster: &Cluster, line: &str) -> Result<String, Problem> {
+        output_of(self.command(Path::new(TODAY), cluster, line))
+    }
+
+    fn released(&self, cluster: &Cluster, line: &str) -> Result<String, Problem> {
+        output_of(self.command(self.released, cluster, line))
+    }
+
+    /// The names of all images that the released program receives, sorted in pairs.
+    fn names(&self, cluster: &Cluster, receiver: &str) -> Result<Vec<String>, Problem> {
+        let lines = self.released(cluster, &format!("inbox {receiver} --out {receiver} --json"))?;
+        let name = |line: &str| line.parse::<Value>().unwrap()["name"].as_str().unwrap().to_owned();
+        let mut names: Vec<String> = lines.lines().map(name).collect();
+        names.chunks_mut(2).for_each(<[String]>::sort);
+        Ok(names)
+    }
+}
