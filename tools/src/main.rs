@@ -200,6 +200,22 @@ mod tests {
     }
 
     #[test]
+    fn every_size_and_duration_takes_a_unit() {
+        let mut count = 0;
+        for flag in commands().iter().flat_map(clap::Command::get_arguments) {
+            let typed = match flag.get_value_names().map(|names| names[0].as_str()) {
+                Some("SIZE" | "BYTES") => "1G",
+                Some("SECONDS" | "DAYS") => "1w",
+                _ => continue,
+            };
+            let value = clap::Arg::new("value").value_parser(flag.get_value_parser().clone());
+            assert!(clap::Command::new("helio").arg(value).try_get_matches_from(["helio", typed]).is_ok(), "{flag:?}");
+            count += 1;
+        }
+        assert!(count > 30, "only {count} flags");
+    }
+
+    #[test]
     fn the_command_line_is_consistent_and_every_command_has_an_example() {
         Arguments::command().debug_assert();
         for mut command in commands() {

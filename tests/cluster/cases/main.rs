@@ -35,4 +35,5 @@ mod snapshots;
 mod stalls;
 mod storage;
 mod trees;
+mod typed;
 mod versions;

@@ -139,7 +139,8 @@ fn journal_of(fixture: &Fixture) -> (PathBuf, String) {
 fn interrupt_and_forget(fixture: &Fixture, cluster: &mut Cluster, senders: &[Listed]) {
     let (journal, old) = journal_of(fixture);
     let text = fs::read_to_string(&journal).unwrap();
-    fs::write(&journal, &text[..text.len() - 5]).unwrap();
+    // And as if it had been saved with Notepad since.
+    fs::write(&journal, format!("\u{feff}{}", text[..text.len() - 5].replace('\n', "\r\n"))).unwrap();
     let inbox = client(cluster).inbox("archive").unwrap().inbox.0;
     let key = cluster.options(Routing::Any, PATIENCE).key;
     let address = &cluster.address(1).client;
