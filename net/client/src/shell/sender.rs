@@ -234,10 +234,7 @@ impl Sender {
         receivers: &[String],
     ) -> Result<PendingImage, SendError> {
         self.check_length(source.length())?;
-        if std::mem::take(&mut self.shared.lock().was_wrong_seal) {
-            self.sealing.forget();
-        }
-        self.hand_over(self.sealing.prepare(source, description, receivers)?, receivers)
+        self.hand_over(self.sealing().prepare(source, description, receivers)?, receivers)
     }
 
     /// As `submit`, for a source whose fingerprint is known, so that it is read only once. The bytes are sent as they are: for receivers
@@ -260,14 +257,14 @@ impl Sender {
         description: &Description,
         receivers: &[String],
     ) -> Result<PendingImage, SendError> {
-        let (description, seals) = (description.clone(), self.sealing.number_for(&*source, receivers)?);
+        let (description, seals) = (description.clone(), self.sealing().number_for(&*source, receivers)?);
         self.hand_over(Outgoing { source, fingerprint, chunks: None, description, seals, repeat: None }, receivers)
     }
 
     /// Whether an image for these receivers can have details. Unless it is sealed, all nodes must run a version that keeps them;
     /// until then such an image is refused with `Refusal::VersionUnsupported`. It waits for a cluster that is just enabling that.
     pub fn keeps_details(&self, receivers: &[String]) -> Result<bool, SendError> {
-        Ok(self.has_enabled(Version::DETAILS)? || !self.sealing.seals_of(receivers)?.is_empty())
+        Ok(self.has_enabled(Version::DETAILS)? || !self.sealing().seals_of(receivers)?.is_empty())
     }
 
     /// Whether an image was accepted or refused under `Options::idempotency_key` before this sender connected.
@@ -296,6 +293,14 @@ impl Sender {
             Err(SendError::Refused { refusal, .. }) if refusal != Refusal::VersionUnsupported => Ok(Recalled::Nothing),
             Err(error) => Err(error),
         }
+    }
+
+    /// It asks for the receivers' keys again once an image was refused for them.
+    fn sealing(&self) -> &Sealing {
+        if std::mem::take(&mut self.shared.lock().was_wrong_seal) {
+            self.sealing.forget();
+        }
+        &self.sealing
     }
 
     fn has_enabled(&self, version: Version) -> Result<bool, SendError> {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use client::{Receipt, SendError, Sender};
-use proto::error::Refusal;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_name, check_receiver};
 use tokio::sync::Semaphore;
@@ -162,8 +161,7 @@ impl Way {
             Ok(pending) => pending.await,
             Err(error) => Err(error),
         };
-        // A session remembers the receivers' keys. If one has changed, it would have every sealed image refused.
-        if let Err(SendError::Client(_) | SendError::Refused { refusal: Refusal::WrongSeal, .. }) = outcome {
+        if let Err(SendError::Client(_)) = outcome {
             caller.forget(&sender);
         }
         // Nobody else uses the session. Ending it waits for its thread.
