@@ -114,4 +114,9 @@ fn sizes_and_durations_reach_the_cluster_in_its_own_units() {
     for wrong in ["--gone-seconds 0s", "--gone-seconds 1500ms", "--image-bytes-max 0K", "--image-bytes-max 1h"] {
         assert_eq!(set(wrong).code, 2, "{wrong}");
     }
+    let (nodes, out) = (&cluster.address(1).client, cluster.folder().join("out"));
+    helio(nodes, &["register", "gallery"]).ok();
+    for wait in ["--wait=10ms", "--wait=-1"] {
+        helio(nodes, &["inbox", "gallery", "--out", out.to_str().unwrap(), wait]).ok();
+    }
 }

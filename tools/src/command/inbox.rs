@@ -62,7 +62,7 @@ pub struct InboxArguments {
     #[arg(long)]
     pub keep_paths: bool,
     /// Without --follow: end when the inbox has been empty for this long.
-    #[arg(long, default_value_t = 0.25, value_name = "SECONDS", value_parser = node::units::seconds)]
+    #[arg(long, default_value_t = 0.25, value_name = "SECONDS", value_parser = time_left)]
     pub wait: f64,
     /// File with the private keys for sealed images [default: ~/.config/heliograph/NAME.seal-key, if it exists]
     #[arg(long, value_name = "FILE")]
@@ -220,4 +220,9 @@ fn show(file: &StoredFile, arguments: &InboxArguments) {
     ];
     let more: String = shown.into_iter().flatten().map(|text| format!(", {}", printable(&text))).collect();
     say!("{path}: {what} from {}, image {}, place {}{more}", head.sender, head.image, head.seq);
+}
+
+/// A script may compute a time that is already over.
+fn time_left(text: &str) -> Result<f64, String> {
+    if text.parse().is_ok_and(|seconds: f64| seconds < 0.0) { Ok(0.0) } else { node::units::seconds(text) }
 }
