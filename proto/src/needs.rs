@@ -1,7 +1,7 @@
 //! Which version each record and request needs.
 //!
 //! Whatever older nodes cannot read, or would read differently, names its version here. That includes a new field, which they
-//! would drop without a word. See `engine/notes/029-versions.md`.
+//! would drop without a word. See `docs/design/membership.md#the-version-gate`.
 
 use crate::description::Details;
 use crate::error::Refusal;

@@ -1,4 +1,4 @@
-"""Follows GUIDE.md on five machines with the package and a real systemd. Fails if the guide has a command that was not run.
+"""Follows the guide, the pages of docs/, on five machines with the package and a real systemd. Fails if the guide has a command that was not run.
 guide.py ROOT PACKAGE WORK"""
 
 import json
@@ -12,9 +12,15 @@ from pathlib import Path
 from machines import Machine, host, make_network, wait_for
 
 TOP = Path(__file__).parents[2]
-PARTS = (TOP / "GUIDE.md").read_text().split("```")
+#: `tests/doors` and `tests/compat/format1` cover these two. Of the first, only the first requests are run here.
+HTTP_PAGE, MIGRATION_PAGE = TOP / "docs/http.md", TOP / "docs/migration.md"
+PAGES = [page.read_text() for page in sorted(TOP.glob("docs/*.md")) if page not in (HTTP_PAGE, MIGRATION_PAGE)]
+FIRST_REQUESTS = re.search("```\ncurl -X PUT .*?```", HTTP_PAGE.read_text(), re.DOTALL)[0]
+PARTS = "".join([*PAGES, FIRST_REQUESTS]).split("```")
 CONFIGURATIONS = [block for block in PARTS[1::2] if block.startswith("\nnode =")]
-LINES = [line for block in PARTS[1::2] if "\nnode =" not in block for line in block.splitlines() if line]
+#: A block that names its language is an example, and has no commands.
+BLOCKS = [block for block in PARTS[1::2] if block.startswith("\n") and "\nnode =" not in block]
+LINES = [line for block in BLOCKS for line in block.splitlines() if line]
 QUOTED = [quoted for text in PARTS[::2] for quoted in re.findall("`([^`]+)`", text)]
 PROGRAMS = {line.split()[0] for line in LINES} | {"age-keygen", "chown", "ulimit", "cargo", "docker"}
 COMMANDS = set(LINES) | {quoted for quoted in QUOTED if quoted.split()[0] in PROGRAMS}
@@ -40,8 +46,10 @@ def follow(machine: Machine, command: str, more: str = "", put=None, code: int =
 
 
 def follow_block(machine: Machine, part: str, put=None) -> str:
-    """Runs the first block of the guide that has this part, as it stands."""
-    lines = next(block for block in PARTS[1::2] if part in block).strip().splitlines()
+    """Runs the one block of the guide that has this part, as it stands."""
+    blocks = [block for block in BLOCKS if part in block]
+    assert len(blocks) == 1, f"{len(blocks)} blocks have: {part}"
+    lines = blocks[0].strip().splitlines()
     machine.profile += "".join(f"{line}\n" for line in lines if line.startswith("export"))
     return "".join(follow(machine, line, put=put) for line in lines)
 
@@ -56,7 +64,7 @@ def wait_until_up(machine: Machine, count: int) -> None:
 
 
 def install(machine: Machine, package: str) -> None:
-    shutil.copy(package, machine.home / re.search(r"heliograph_\S+", PARTS[1])[0])
+    shutil.copy(package, machine.home / re.search(r"heliograph_\S+", "".join(BLOCKS))[0])
     shutil.copy(TOP / "tools/images/chelsea.png", machine.home / "cat.png")
     (machine.home / ".curlrc").write_text("fail-with-body\n")
     follow_block(machine, "apt install")
@@ -93,6 +101,13 @@ def single_node(alone: Machine) -> None:
     follow(alone, "chown -R heliograph /var/lib/heliograph", "; systemctl start heliograph")
     follow(alone, "helio inbox NAME --out DIR", "; cmp cat.png restored/*2-cat.png", put)
     follow(alone, "helio unregister NAME --yes", put=put)
+
+
+def folders(alone: Machine) -> None:
+    alone.run("helio register gallery; for n in 100 101; do mkdir -p card/DCIM/$n; cp cat.png card/DCIM/$n; done")
+    follow_block(alone, "--keep-paths")
+    alone.run("cmp <(date -r card/DCIM/101/cat.png +%s%N) <(date -r archive/DCIM/101/cat.png +%s%N)")
+    alone.run("helio unregister gallery")
 
 
 def http_and_seals(alone: Machine) -> None:
@@ -231,6 +246,7 @@ def main(base: str, package: str, work: str) -> None:
             print(f"ok: {step.__name__.replace('_', ' ')}", flush=True)
 
         chapter(single_node, own)
+        chapter(folders, own)
         chapter(http_and_seals, own)
         own.run("systemctl stop heliograph; sed -i /^gallery/d .config/heliograph/known-receivers")
         chapter(three_nodes, own, nodes)

@@ -4,7 +4,7 @@
 #   docker compose --file tools/container/compose.yaml exec n1 helio status
 #
 # The nodes have no keys: whoever reaches their network can read and delete every image. For real use, run one node on each machine, with
-# keys (GUIDE.md).
+# keys (docs/keys.md).
 name: heliograph
 
 x-node: &node

@@ -1,4 +1,4 @@
-//! Exit codes: one per cause, so that scripts need not read texts. The same list is in `helio --help` and GUIDE.md.
+//! Exit codes: one per cause, so that scripts need not read texts. The same list is in `helio --help` and docs/commands.md.
 
 use std::fmt;
 use std::io::{self, ErrorKind, Write};

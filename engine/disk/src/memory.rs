@@ -1,7 +1,7 @@
 //! The allocator of every program that stores images: mimalloc, which asks the kernel for huge pages.
 //!
 //! O_DIRECT hands the pages of a buffer to the disk. A chunk in small pages is 257 scattered pieces, more than many disks take in one
-//! request; in huge pages it is one or two. That can double what a disk writes (engine/notes/015).
+//! request; in huge pages it is one or two. That can double what a disk writes (docs/design/data-path.md).
 
 use libmimalloc_sys::{mi_option_set_default, mi_option_t};
 use mimalloc::MiMalloc;

@@ -1,6 +1,6 @@
 //! The only place that makes glommio executors: for nodes, benchmarks and tests.
 //!
-//! Rules, each learned by experiment (engine/notes/001):
+//! Rules, each learned by experiment (docs/design/data-path.md#the-runtime):
 //! - **The preempt timer never fires.** If a thread loses the CPU for longer than glommio's preempt timer (100 ms by
 //!   default) at the wrong moment, the executor sleeps for ever although tasks could run. With a timer of an hour that
 //!   does not happen. But then nothing preempts a task: none may compute for more than about 200 us without awaiting

@@ -197,7 +197,7 @@ fn routes(door: Door, guard: Guard, readiness: Arc<Readiness>) -> Router {
         .merge(probes::routes().with_state(readiness))
         .merge(console::routes());
     openapi::finish(routes)
-        .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "there is nothing here; see GUIDE.md, section HTTP") })
+        .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "there is nothing here; see docs/http.md") })
         .method_not_allowed_fallback(|| async {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "this resource does not know that method")
         })

@@ -91,7 +91,7 @@ fn run_one(
         cluster.wait_ready(PATIENCE).map(drop)
     };
     if let Err(problem) = cluster.wait_ready(PATIENCE) {
-        // The kill may have left another log uncertain: that node votes only when every voter has answered (note 009).
+        // The kill may have left another log uncertain: that node votes only when every voter has answered (docs/design/log.md#healing).
         let heals =
             cluster.running().into_iter().any(|number| cluster.status(number).is_ok_and(|status| status.healing));
         if is_restored || !heals {

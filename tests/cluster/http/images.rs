@@ -92,7 +92,7 @@ fn http_mistakes_get_a_status_and_a_remedy() {
     ask(&door, "POST /v1/images?from=camera&to=nobody", &[], b"").fails(400, "at least one byte");
     ask(&door, "PUT /v1/inboxes/no%20name", &[], b"").fails(400, "not allowed");
     ask(&door, "POST /v1/inboxes/gallery/ack", &[], b"{}").fails(400, "upto");
-    ask(&door, "GET /nothing", &[], b"").fails(404, "GUIDE.md");
+    ask(&door, "GET /nothing", &[], b"").fails(404, "docs/http.md");
     ask(&door, "DELETE /v1/images", &[], b"").fails(405, "method");
     ask(&door, "GET /v1/inboxes", &[("Host", "evil.example")], b"").fails(403, "--http-names");
     ask(&door, "GET /v1/inboxes", &[("Origin", "https://evil.example")], b"").fails(403, "--http-names");

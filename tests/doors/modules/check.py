@@ -323,7 +323,7 @@ def test_proxy_breaks_the_claim_while_a_handler_runs(ground):
 def test_proxy_is_a_gateway_that_knows_no_labels(ground):
     def older(exchange):
         if exchange.route == "/v1/images/described":
-            return exchange.answer(404, {}, b'{"detail": "there is nothing here; see GUIDE.md, section HTTP"}')
+            return exchange.answer(404, {}, b'{"detail": "there is nothing here; see docs/http.md"}')
         status, headers, body = exchange.fetch()
         facts = {key: value for key, value in json.loads(body).items() if key != ("name" if status == 201 else "filter")}
         exchange.answer(status, headers, json.dumps(facts).encode())

@@ -27,7 +27,7 @@ fn first_node_of_a_cluster_that_grew_recovers_its_log_from_the_others() {
     (1..=20).for_each(|seed| world(seed, 1).log_of_founder_rots());
 }
 
-/// O6 (`engine/notes/020-observers.md`).
+/// O6 (`docs/design/scaling.md#observers`).
 #[test]
 fn receivers_of_a_node_whose_disk_hangs_go_elsewhere() {
     (1..=10).for_each(|seed| world(seed, 3 + 2 * (seed % 2)).disk_hangs());

@@ -184,7 +184,6 @@ fn every_file_says_what_it_is_for() {
 fn documents_and_licence_exist() {
     for name in [
         "README.md",
-        "GUIDE.md",
         "ARCHITECTURE.md",
         "CHANGELOG.md",
         "LICENSE",

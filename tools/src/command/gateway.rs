@@ -31,7 +31,7 @@ const DESCRIPTORS_BESIDE: u64 = 16;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Every node does the same by itself. GUIDE.md, section HTTP, lists the requests.
+Every node does the same by itself. docs/http.md lists the requests.
 
 Other machines must use HTTPS. For that the gateway needs a client's key, and a certificate: your own, or one from `helio keys gateway`.
 

@@ -137,8 +137,8 @@ mod tests {
     }
 
     #[test]
-    fn configuration_of_the_guide_has_every_key_with_its_default() {
-        let guide = include_str!("../../../GUIDE.md");
+    fn configuration_of_the_manual_has_every_key_with_its_default() {
+        let guide = include_str!("../../../docs/configuration.md");
         let block = guide.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
         let told = NodeConfig::parse(block, "guide").unwrap();
         assert_eq!(told.members.len(), 1);

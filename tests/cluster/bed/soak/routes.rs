@@ -188,7 +188,7 @@ impl Web {
         self.ask(meter, Route::HttpAck, &format!("POST /v1/inboxes/{name}/ack"), None, body.as_bytes()).map(drop)
     }
 
-    /// Repeats a request after a broken connection, 503 and 504, as the guide says. Any other failure is an error.
+    /// Repeats a request after a broken connection, 503 and 504, as docs/http.md says. Any other failure is an error.
     fn ask(&self, meter: &Meter, route: Route, line: &str, key: Option<&str>, body: &[u8]) -> Result<Vec<u8>, Problem> {
         let mut headers = vec![("Authorization", self.authorization.as_str())];
         headers.extend(key.map(|key| ("Idempotency-Key", key)));

@@ -18,7 +18,7 @@
 //! - nothing a peer sends can stop the process (`validate`).
 //!
 //! Who votes is in the log: the newest record that says it counts for a node as soon as the node has it, committed or not
-//! (Ongaro's thesis, section 4.1). To raft it is a record like all others. `engine/notes/019-voters.md` explains why.
+//! (Ongaro's thesis, section 4.1). To raft it is a record like all others. `docs/design/membership.md#voters` explains why.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
 //! Nodes without a vote, which get the log from each other. The names O1 to O4 are those of schedules that break simpler designs
-//! (`engine/notes/020-observers.md`).
+//! (`docs/design/scaling.md#observers`).
 
 use proto::ids::{NodeId, Term};
 use proto::peer::RaftMessage;

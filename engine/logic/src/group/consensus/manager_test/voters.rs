@@ -1,5 +1,5 @@
 //! Who votes changes while the group works. The names V1 to V8 are those of schedules that break simpler designs
-//! (`engine/notes/019-voters.md`).
+//! (`docs/design/membership.md#voters`).
 
 use std::collections::BTreeSet;
 
