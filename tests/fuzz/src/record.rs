@@ -11,8 +11,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use logic::group::state::{Outcome, State};
-use proto::description::Description;
 use proto::codec::{Encoder, decode_record, encode_record, encode_record_with};
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
