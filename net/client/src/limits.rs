@@ -15,6 +15,14 @@ pub const INBOX_UNSTORED_MAX: usize = 256;
 pub const INBOX_RECORD_PLACES: u64 = 1024;
 /// Names that are tried for the file of one image while other files have them.
 pub const FILE_NAMES_TRIED_MAX: u32 = 100;
+/// Images whose files are synced together. Each is an open file until then. A node delivers twice as many ahead.
+pub(crate) const BATCH_IMAGES_MAX: usize = 128;
+/// No further image joins them once they have this many bytes.
+pub(crate) const BATCH_BYTES_MAX: u64 = 32 << 20;
+/// How long they wait for the next one.
+pub(crate) const BATCH_PATIENCE: Duration = Duration::from_millis(2);
+/// Files that are synced at the same time.
+pub(crate) const SYNC_THREADS_MAX: usize = 8;
 /// Acknowledgements leave at most this often; those between are covered by the next one.
 pub const ACK_GAP_US: u64 = 2_000;
 /// First wait after a failure; it doubles with each further one.

@@ -360,6 +360,42 @@ fn receiver_waits_while_its_record_is_full_of_unconfirmed_images() {
 }
 
 #[test]
+fn image_that_cannot_be_stored_stops_its_batch_and_loses_nothing() {
+    let fake = Fake::start(1);
+    let directory = tempfile::tempdir().unwrap();
+    (1..=300).for_each(|seq| fake.deliver("gallery", "x", image(10, seq)));
+    let taken = |attempt: u32| match attempt {
+        1 => directory.path().join("000000000140-x"),
+        _ => directory.path().join(format!("000000000140-{attempt}-x")),
+    };
+    (1..=client::limits::FILE_NAMES_TRIED_MAX).for_each(|attempt| std::fs::write(taken(attempt), "other").unwrap());
+    let mut inbox = DirectoryInbox::open(options(&fake), "gallery", directory.path()).unwrap();
+    let mut files = Vec::new();
+    let error = loop {
+        match inbox.receive_many(SOON) {
+            Ok(more) => files.extend(more),
+            Err(error) => break error.to_string(),
+        }
+    };
+    assert!(error.contains("000000000140-x") && files.len() == 139, "{error} after {} files", files.len());
+    assert!(inbox.flush(SOON).unwrap());
+    assert_eq!(fake.acked("gallery"), 139);
+
+    std::fs::remove_file(taken(1)).unwrap();
+    while files.len() < 300 {
+        files.extend(inbox.receive_many(SOON).unwrap());
+    }
+    for (file, seq) in files.iter().zip(1..) {
+        assert_eq!(file.path, directory.path().join(format!("{seq:012}-x")));
+        assert_eq!(std::fs::read(&file.path).unwrap(), image(10, seq));
+    }
+    assert!(inbox.flush(SOON).unwrap());
+    assert_eq!(fake.acked("gallery"), 300);
+    let entries = std::fs::read_dir(directory.path()).unwrap().count();
+    assert_eq!(entries, 300 + client::limits::FILE_NAMES_TRIED_MAX as usize, "the others' files and the record");
+}
+
+#[test]
 fn directory_of_another_inbox_is_refused_before_the_inbox_is_opened() {
     let fake = Fake::start(1);
     let directory = tempfile::tempdir().unwrap();

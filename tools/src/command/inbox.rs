@@ -43,7 +43,7 @@ A name has one receiver at a time: a new one ends the one before.
 
 The file .heliograph-inbox in DIR records what was received, and from which cluster. With it, a later run stores no image \
 twice and refuses to mix two receivers. Keep it as long as you receive images there. Other files in DIR are ignored and \
-never replaced. The image that is arriving is in .heliograph-partial.
+never replaced. Images that are arriving have names that begin with .heliograph-partial.
 
 Examples:
   helio inbox gallery --out pictures --follow
@@ -144,13 +144,13 @@ fn receive(
     let mut trouble_at = None;
     while !stop.load(Ordering::Acquire) {
         let left = if arguments.follow { LOOK } else { wait.saturating_sub(moved_at.elapsed()) };
-        let file = inbox.receive(left.clamp(LOOK_MIN, LOOK))?;
+        let files = inbox.receive_many(left.clamp(LOOK_MIN, LOOK))?;
         draw(bar, inbox);
-        if file.is_some() || inbox.received_bytes() > bytes {
+        if !files.is_empty() || inbox.received_bytes() > bytes {
             (moved_at, bytes) = (Instant::now(), inbox.received_bytes());
         }
-        if let Some(file) = file {
-            on_file(&file);
+        if !files.is_empty() {
+            files.iter().for_each(&mut on_file);
             continue;
         }
         if arguments.follow {

@@ -4,6 +4,7 @@
 //! have folders before it. They are opened one by one and never through a symbolic link, so no name leads outside. No
 //! existing file is replaced. One process uses the directory at a time: the lock ends with the process.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
@@ -150,6 +151,21 @@ impl Directory {
     pub fn sync(&self, name: &str) -> io::Result<()> {
         let (folder, _) = self.walk(name, sync_folder)?;
         sync_folder(&folder)
+    }
+
+    /// As `sync` for each name, but no folder is synced twice.
+    pub fn sync_all(&self, names: &[String]) -> io::Result<()> {
+        let ends = |name: &'_ String| name.match_indices('/').map(|(at, _)| at + 1).chain([0]).collect::<Vec<_>>();
+        let folders: BTreeSet<&str> =
+            names.iter().flat_map(|name| ends(name).into_iter().map(|end| &name[..end])).collect();
+        folders.into_iter().try_for_each(|folder| sync_folder(&self.folder_of(folder)?.0))
+    }
+
+    /// Removes files that could not be synced, and returns the error. Another sync might succeed without having written anything,
+    /// so they must not count when their images come again.
+    pub fn disown(&self, names: &[impl AsRef<str>], error: io::Error) -> ClientError {
+        names.iter().for_each(|name| drop(self.remove(name.as_ref())));
+        self.at(names.first().map_or("", AsRef::as_ref), error)
     }
 
     /// The error of a file here; of the directory itself if `name` is empty.

@@ -8,7 +8,7 @@ use proto::ids::ClusterId;
 use proto::name::check_name;
 
 use crate::error::ClientError;
-use crate::limits::INBOX_RECORD_PLACES;
+use crate::limits::{BATCH_PATIENCE, INBOX_RECORD_PLACES};
 use crate::shell::inbox::Inbox;
 use crate::shell::naming::Naming;
 use crate::shell::options::Options;
@@ -63,13 +63,47 @@ impl DirectoryInbox {
 
     /// The next image as a file, durable and acknowledged; `None` if none was whole within `timeout`.
     pub fn receive(&mut self, timeout: Duration) -> Result<Option<StoredFile>, ClientError> {
+        Ok(self.receive_upto(1, timeout)?.pop())
+    }
+
+    /// As `receive`, and also the images that follow without a pause; none if no image was whole within `timeout`. Their files
+    /// share the syncs, which is several times as fast for small ones.
+    pub fn receive_many(&mut self, timeout: Duration) -> Result<Vec<StoredFile>, ClientError> {
+        self.receive_upto(u64::MAX, timeout)
+    }
+
+    fn receive_upto(&mut self, count: u64, timeout: Duration) -> Result<Vec<StoredFile>, ClientError> {
         self.store.check_path()?;
         // The record must keep every image whose acknowledgement is not confirmed.
         if self.inbox.unconfirmed() >= INBOX_RECORD_PLACES && !self.flush(timeout)? {
-            return Ok(None);
+            return Ok(Vec::new());
         }
-        let received = self.inbox.receive_into(&mut self.store, timeout);
-        Ok(received.map_err(|error| self.store.explain(error))?.and_then(|_| self.store.take_last()))
+        let taken = self.take(count.min(INBOX_RECORD_PLACES - self.inbox.unconfirmed()), timeout);
+        // Nothing can be acknowledged any more, so the next receiver gets these images.
+        if let Err(error @ ClientError::Session(_)) = taken {
+            self.store.discard();
+            return Err(self.store.explain(error));
+        }
+        let (places, mut stored) = (self.store.places(), Vec::new());
+        let kept = if places.is_empty() { Ok(()) } else { self.store.keep(&mut stored) };
+        let (durable, lost) = places.split_at(stored.len());
+        durable.iter().try_for_each(|&seq| self.inbox.acknowledge(seq))?;
+        lost.iter().try_for_each(|&seq| self.inbox.lose(seq))?;
+        // The image that failed is the first of the next call, which reports the error if it lasts.
+        kept.and(taken).or_else(|error| if stored.is_empty() { Err(error) } else { Ok(()) })?;
+        Ok(stored)
+    }
+
+    /// Writes up to `count` images, without syncing them.
+    fn take(&mut self, count: u64, timeout: Duration) -> Result<(), ClientError> {
+        let mut patience = timeout;
+        for _ in 0..count {
+            if !self.store.has_room() || self.inbox.take_into(&mut self.store, patience)?.is_none() {
+                break;
+            }
+            patience = BATCH_PATIENCE;
+        }
+        Ok(())
     }
 
     /// Waits until all acknowledgements given so far are committed; false if that took longer than `timeout`.

@@ -201,9 +201,23 @@ impl Inbox {
         sink: &mut dyn ImageSink,
         timeout: Duration,
     ) -> Result<Option<ImageHead>, ClientError> {
-        let Some(head) = self.take_next(sink, Mode::Given, timeout)? else { return Ok(None) };
+        let Some(head) = self.take_into(sink, timeout)? else { return Ok(None) };
         self.acknowledge(head.seq)?;
         Ok(Some(head))
+    }
+
+    /// As `receive_into`, without the acknowledgement.
+    pub(super) fn take_into(
+        &mut self,
+        sink: &mut dyn ImageSink,
+        timeout: Duration,
+    ) -> Result<Option<ImageHead>, ClientError> {
+        self.take_next(sink, Mode::Given, timeout)
+    }
+
+    /// An image of `take_into` could not be stored: it comes again.
+    pub(super) fn lose(&mut self, seq: InboxSeq) -> Result<(), ClientError> {
+        self.run(InboxInput::Lost(seq))
     }
 
     /// Says that the image of `receive` is durable with the caller and need not come again.

@@ -37,8 +37,7 @@ fn receive(store: &mut Store, head: &ImageHead, bytes: &[u8]) -> StoredFile {
     assert!(!store.has(head).unwrap(), "{head:?}");
     store.begin(head).unwrap();
     store.write(bytes).unwrap();
-    store.finish().unwrap_or_else(|error| panic!("{error}: {head:?}"));
-    store.take_last().unwrap()
+    store_test::finish(store).unwrap_or_else(|error| panic!("{error}: {head:?}"))
 }
 
 /// Receives images with these paths and equal bytes, and checks the paths of their files, also after a restart.
@@ -131,11 +130,32 @@ fn image_that_was_recorded_and_not_renamed_comes_again_under_its_path() {
 }
 
 #[test]
+fn images_of_one_batch_get_the_names_that_they_would_get_one_by_one() {
+    let paths = ["a", "a", "a/b", "A", "x/y", "x", "x/y", "x/y/z", "a~2", "../a", "n/m/a", "n/m/b"];
+    let images = || (1..).zip(paths).map(|(seq, path)| head(seq, path, b"abc"));
+    let (single, together) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut store = open(single.path());
+    let expected: Vec<StoredFile> = images().map(|image| receive(&mut store, &image, b"abc")).collect();
+    let mut store = open(together.path());
+    for image in images() {
+        store.begin(&image).and_then(|()| store.write(b"abc")).and_then(|()| store.finish()).unwrap();
+    }
+    let moved = |file: StoredFile| StoredFile {
+        path: single.path().join(file.path.strip_prefix(together.path()).unwrap()),
+        ..file
+    };
+    assert_eq!(store_test::keep(&mut store).unwrap().into_iter().map(moved).collect::<Vec<_>>(), expected);
+    drop(store);
+    let mut store = open(together.path());
+    images().for_each(|image| assert!(store.has(&image).unwrap(), "{image:?}"));
+}
+
+#[test]
 fn notice_of_a_lost_image_stands_in_its_folder() {
     let directory = tempfile::tempdir().unwrap();
     let mut store = open(directory.path());
     store.damaged(&ImageHead { is_damaged: true, ..head(1, "a/b.jpg", b"abc") }).unwrap();
-    let file = store.take_last().unwrap();
+    let file = store_test::keep(&mut store).unwrap().remove(0);
     assert_eq!((file.path, file.is_renamed), (directory.path().join("a/b.jpg.damaged"), false));
 }
 

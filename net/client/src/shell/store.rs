@@ -3,57 +3,41 @@
 //! ```text
 //! DIR/000000000042-photo.jpg     image 42 of the inbox: durable, whole, its checksum verified
 //! DIR/000000000043-b.jpg.damaged image 43, of which no node has the bytes any more: a text that says so
-//! DIR/.heliograph-partial        the image that is being received
+//! DIR/.heliograph-partial        an image that is being received; further ones have -1, -2 and so on after that
 //! DIR/.heliograph-inbox          whose images these are, and what was received: `record`
 //! DIR/DCIM/photo.jpg             an image under its own path, if the user wants that: `naming`
 //! ```
-//! An image is written and synced under the partial name, entered in the record, and renamed; then its folders are synced.
-//! Only then may it be acknowledged. After a crash between any two of these steps the image comes again. It counts as received
-//! only if the record names it and its file has the right bytes, and all of that is synced before the acknowledgement.
+//! An image is written under a partial name. `keep` makes those that are whole durable under their own names (`batch`); only then
+//! may they be acknowledged. One that comes again counts as received only if the record names it and its file has the right
+//! bytes, and all of that is synced before the acknowledgement.
 //!
 //! A sealed image is received whole, and then replaced by the picture in it. If it cannot be opened, it is not acknowledged.
-//!
-//! Each image costs three syncs: its bytes, its entry in the record, and the directory. Each folder in its path costs one more.
 
-use std::fs::{File, FileTimes};
+use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::path::Path;
 
 use proto::checksum::{Sums, crc64};
 use proto::client::ImageHead;
-use proto::ids::Fingerprint;
+use proto::ids::{Fingerprint, InboxSeq};
 use rustix::fs::OFlags;
 use seal::{Keys, OpenError};
 
 use crate::credentials::warn_if_public;
 use crate::error::ClientError;
-use crate::limits::{FILE_NAMES_TRIED_MAX, READ_BUFFER_BYTES};
+use crate::limits::{BATCH_BYTES_MAX, BATCH_IMAGES_MAX, READ_BUFFER_BYTES};
 use crate::session::SessionFailure;
-use crate::shell::directory::{Directory, may_be_of_name};
+pub use crate::shell::batch::StoredFile;
+use crate::shell::batch::{Batch, Whole};
+use crate::shell::directory::Directory;
 use crate::shell::inbox::{ImageSink, opened_head};
-use crate::shell::naming::{self, Naming};
+use crate::shell::naming::Naming;
 use crate::shell::options::SealOptions;
-use crate::shell::record::{Entry, FILE_BYTES_MAX, Owner, RECORD, Record};
+use crate::shell::record::{Entry, Owner, RECORD, Record};
 
 /// The file of the image that is being received.
 pub(super) const PARTIAL: &str = ".heliograph-partial";
-/// Some filesystems round times by up to this.
-const TIME_STEP_MAX: Duration = Duration::from_secs(2);
-
-/// A received image as a file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredFile {
-    /// Its id, size, sender and name.
-    pub head: ImageHead,
-    /// Where it is.
-    pub path: PathBuf,
-    /// Length and checksum of the file. They are those of the head, unless the image was sealed.
-    pub content: Fingerprint,
-    /// Whether the file could not get the name that the sender gave, or with `Naming::Paths` the path. The head has those.
-    pub is_renamed: bool,
-}
 
 /// The directory of one receiver.
 #[derive(Debug)]
@@ -62,7 +46,8 @@ pub(super) struct Store {
     pub naming: Naming,
     record: Option<Record>, // none before `bind`
     current: Option<(ImageHead, File)>,
-    last: Option<StoredFile>,
+    partial: String,           // the name of the current file, if there is one
+    whole: Vec<(Whole, File)>, // at most BATCH_IMAGES_MAX, in the order of the inbox
     seals: SealOptions,
     keys: Option<Keys>, // to open sealed images
 }
@@ -76,13 +61,24 @@ impl Store {
         if let Some(found) = record.as_ref().map(|record| &record.owner.receiver).filter(|found| *found != receiver) {
             return Err(ClientError::DirectoryOfOtherReceiver { path: path.to_owned(), found: found.clone() });
         }
-        let probe = directory.create(PARTIAL).and_then(|_| directory.remove(PARTIAL));
+        // That also removes what a receiver left when it was killed.
+        let clear = |_| (0..=BATCH_IMAGES_MAX).try_for_each(|number| directory.remove(&partial_name(number)));
+        let probe = directory.create(PARTIAL).and_then(clear);
         probe.map_err(|error| match error.kind() {
             ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => directory
                 .at("", io::Error::new(error.kind(), "cannot be written to by this user: name another directory")),
             _ => directory.at("", error),
         })?;
-        Ok(Store { directory, naming: Naming::Places, record, current: None, last: None, seals: seals.clone(), keys })
+        Ok(Store {
+            directory,
+            naming: Naming::Places,
+            record,
+            current: None,
+            partial: String::new(),
+            whole: Vec::new(),
+            seals: seals.clone(),
+            keys,
+        })
     }
 
     /// The inbox whose images are here, if there ever were any.
@@ -117,74 +113,42 @@ impl Store {
         self.directory.check_path()
     }
 
-    /// The file of the image that was finished last; given once.
-    pub fn take_last(&mut self) -> Option<StoredFile> {
-        self.last.take()
+    /// Whether another image may be received before `keep`.
+    pub fn has_room(&self) -> bool {
+        let bytes: u64 = self.whole.iter().map(|(image, _)| image.content.length).sum();
+        self.whole.len() < BATCH_IMAGES_MAX && bytes < BATCH_BYTES_MAX
     }
 
-    /// Makes the written file durable and gives it its name. `content` is the fingerprint of the file.
-    fn keep(&mut self, content: Fingerprint, ending: &str) -> Result<(), ClientError> {
-        let (head, file) = self.current.take().expect("`begin` was first");
-        let directory = &self.directory;
-        let time = head.details.modified().filter(|_| self.naming == Naming::Paths && !head.is_damaged);
-        let time_error = time.and_then(|time| set_modified(&file, time).err());
-        file.sync_all().map_err(|error| directory.at(PARTIAL, error))?;
-        drop(file); // Some network shares do not rename an open file.
-        directory.check_path()?;
-        let name = self.name_file(&head, content, ending)?;
-        directory.sync(&name).map_err(|error| self.disown(&name, error))?;
-        let (path, is_renamed) = (directory.path_of(&name), naming::is_renamed(&head, &name, ending, self.naming));
-        if let Some(error) = time_error {
-            tracing::warn!(?path, %error, "the file does not have the image's modification time");
-        }
-        self.last = Some(StoredFile { head, path, content, is_renamed });
-        Ok(())
+    /// The places of the images that are whole and not kept yet.
+    pub fn places(&self) -> Vec<InboxSeq> {
+        self.whole.iter().map(|(image, _)| image.head.seq).collect()
     }
 
-    /// Gives the partial file the first name that it can have, and returns that. The record has it before the file does.
-    fn name_file(&self, head: &ImageHead, content: Fingerprint, ending: &str) -> Result<String, ClientError> {
+    /// Makes the whole images durable under their names, and adds them to `stored`. After an error the others are thrown away.
+    pub fn keep(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
+        let (images, files): (Vec<Whole>, Vec<File>) = self.whole.drain(..).unzip();
         let (directory, record) = (&self.directory, self.record.as_ref().expect("`bind` was before any image"));
-        let by_place = || naming::place_names(head, ending, self.naming);
-        let mut refusal = None;
-        for file in self.own_names(head, ending)?.into_iter().chain(by_place()) {
-            // The record must not name another file: after a crash it would count if it had the same bytes.
-            let renamed = match directory.has(&file) {
-                Ok(false) => {
-                    let (seq, image, checksum) = (head.seq, head.image, head.fingerprint.checksum);
-                    let written = record.write(&Entry { seq, image, checksum, content, file: file.clone() });
-                    written.and_then(|()| record.sync()).map_err(|error| directory.at(RECORD, error))?;
-                    directory.rename_new(PARTIAL, &file)
-                }
-                taken => taken.map(|_| false),
-            };
-            refusal = match renamed {
-                Ok(true) => return Ok(file),
-                Ok(false) => None,
-                // A network share may have renamed the file in spite of the error. Then the entry must stay.
-                Err(error) if may_be_of_name(&error) && directory.has(PARTIAL).unwrap_or(false) => Some(error),
-                Err(error) => return Err(directory.at(&file, error)),
-            };
-        }
-        let text = format!("{FILE_NAMES_TRIED_MAX} files have such names already: move them elsewhere");
-        let error = refusal.unwrap_or_else(|| io::Error::new(ErrorKind::AlreadyExists, text));
-        Err(directory.at(&by_place().next().unwrap_or_default(), error))
+        let kept = Batch { directory, record, naming: self.naming }.keep(&images, files, stored);
+        kept.inspect_err(|_| images.iter().for_each(|image| drop(directory.remove(&image.partial))))
     }
 
-    /// The paths that are closest to the image's own, if that is wanted. Creates their folder; none if that cannot be done.
-    fn own_names(&self, head: &ImageHead, ending: &str) -> Result<Vec<String>, ClientError> {
-        if self.naming == Naming::Places {
-            return Ok(Vec::new());
-        }
-        let path = naming::own_path(head);
-        let mut parts = path.split('/');
-        let name = format!("{}{ending}", parts.next_back().unwrap_or_default());
-        let folder = match self.directory.make_folders(parts.map(naming::folder_names)) {
-            Ok(folder) => folder,
-            Err(error) if may_be_of_name(&error) => return Ok(Vec::new()),
-            Err(error) => return Err(self.directory.at(&path, error)),
-        };
-        let files = naming::file_names(&name, head.seq.0).map(|name| format!("{folder}{name}"));
-        Ok(files.filter(|file| file.len() <= FILE_BYTES_MAX).collect())
+    /// Throws away the images that are whole.
+    pub fn discard(&mut self) {
+        self.whole.drain(..).for_each(|(image, _)| drop(self.directory.remove(&image.partial)));
+    }
+
+    /// The current image is whole. `content` is the fingerprint of its file.
+    fn set_aside(&mut self, content: Fingerprint, ending: &'static str) {
+        let (head, file) = self.current.take().expect("`begin` was first");
+        self.whole.push((Whole { head, partial: std::mem::take(&mut self.partial), content, ending }, file));
+    }
+
+    /// Takes the first partial name that no whole image has.
+    fn choose_partial(&mut self) {
+        // Names are taken in ascending order, but for the first image, which may have begun before the last `keep`.
+        let is_free = |name: &String| self.whole.iter().all(|(image, _)| image.partial != *name);
+        let free = (self.whole.len().saturating_sub(1)..=BATCH_IMAGES_MAX).map(partial_name).find(is_free);
+        self.partial = free.expect("there is one name more than a batch has images");
     }
 
     /// Replaces the received file by the picture in it, if it is a sealed image. Returns the fingerprint of what is there then.
@@ -214,12 +178,12 @@ impl Store {
             Err(error) => Some(error),
         };
         let directory = &self.directory;
-        let failed = |error| directory.at(PARTIAL, error);
+        let failed = |error| directory.at(&self.partial, error);
         if !self.seals.keeps_unopened {
             let (seq, sender, own) = (head.seq, head.sender, self.seals.own.clone());
             return Err(ClientError::Unopened { seq, sender, own, error });
         }
-        let mut file = directory.create(PARTIAL).map_err(failed)?;
+        let mut file = directory.create(&self.partial).map_err(failed)?;
         sealed.rewind().and_then(|()| io::copy(&mut sealed, &mut file)).map_err(failed)?;
         self.current = Some((head, file));
         Ok(fingerprint)
@@ -228,10 +192,10 @@ impl Store {
     /// Writes the picture in a sealed image to a new partial file; `None` without keys.
     fn open_sealed(&self, sealed: &mut File) -> Result<Option<Opened>, ClientError> {
         let Some(keys) = &self.keys else { return Ok(None) };
-        let failed = |error| self.directory.at(PARTIAL, error);
+        let failed = |error| self.directory.at(&self.partial, error);
         sealed.rewind().map_err(failed)?;
         // The file that was there loses its name, and stays readable.
-        let file = self.directory.create(PARTIAL).map_err(failed)?;
+        let file = self.directory.create(&self.partial).map_err(failed)?;
         let mut picture = Summing { file, sums: Sums::new(), length: 0 };
         match seal::open_with(keys, BufReader::new(&*sealed), &mut picture) {
             Err(OpenError::Io(error)) => Err(failed(error)),
@@ -255,18 +219,12 @@ impl Store {
             return Ok(false);
         }
         let synced = file.sync_all().and_then(|()| record.sync()).and_then(|()| directory.sync(&entry.file));
-        synced.map_err(|error| self.disown(&entry.file, error))?;
+        synced.map_err(|error| directory.disown(&[&entry.file], error))?;
         Ok(true)
-    }
-
-    /// Removes a file that could not be synced. Another sync might succeed without having written anything, so the file
-    /// must not count when the image comes again.
-    fn disown(&self, name: &str, error: io::Error) -> ClientError {
-        let _ = self.directory.remove(name);
-        self.directory.at(name, error)
     }
 }
 
+/// Unlike other sinks, it has an image durably only after `keep`.
 impl ImageSink for Store {
     fn has(&mut self, head: &ImageHead) -> Result<bool, ClientError> {
         let record = self.record.as_ref().expect("`bind` was before any image");
@@ -279,32 +237,38 @@ impl ImageSink for Store {
     }
 
     fn begin(&mut self, head: &ImageHead) -> Result<(), ClientError> {
-        let file = self.directory.create(PARTIAL).map_err(|error| self.directory.at(PARTIAL, error))?;
+        self.abort();
+        self.choose_partial();
+        let file = self.directory.create(&self.partial).map_err(|error| self.directory.at(&self.partial, error))?;
         self.current = Some((head.clone(), file));
         Ok(())
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
         let (_, file) = self.current.as_mut().expect("`begin` was first");
-        file.write_all(bytes).map_err(|error| self.directory.at(PARTIAL, error))
+        file.write_all(bytes).map_err(|error| self.directory.at(&self.partial, error))
     }
 
     fn finish(&mut self) -> Result<(), ClientError> {
         let content = self.unseal()?;
-        self.keep(content, "")
+        self.set_aside(content, "");
+        Ok(())
     }
 
     fn damaged(&mut self, head: &ImageHead) -> Result<(), ClientError> {
         let text = notice(head);
         self.begin(head)?;
         self.write(text.as_bytes())?;
-        self.keep(fingerprint_of_text(&text), ".damaged")
+        self.set_aside(fingerprint_of_text(&text), ".damaged");
+        Ok(())
     }
 
     fn abort(&mut self) {
         self.current = None;
-        // If it stays, the next image or the next start removes it.
-        let _ = self.directory.remove(PARTIAL);
+        // If it stays, another image or the next start removes it.
+        if !self.partial.is_empty() {
+            let _ = self.directory.remove(&std::mem::take(&mut self.partial));
+        }
     }
 }
 
@@ -331,6 +295,10 @@ impl Write for Summing {
     }
 }
 
+fn partial_name(number: usize) -> String {
+    if number == 0 { PARTIAL.to_owned() } else { format!("{PARTIAL}-{number}") }
+}
+
 /// The private keys in a file, if there is one.
 fn load_keys(path: &Path) -> Result<Option<Keys>, ClientError> {
     match crate::text_file::read(path) {
@@ -352,14 +320,6 @@ fn notice(head: &ImageHead) -> String {
          image {image}, {} bytes, from {sender}, named {name}\n",
         fingerprint.length
     )
-}
-
-/// Fails also if the filesystem takes another time instead, as FAT does for those before 1980.
-fn set_modified(file: &File, time: SystemTime) -> io::Result<()> {
-    // Some filesystems in FUSE ignore a change of only one of the times.
-    file.set_times(FileTimes::new().set_modified(time).set_accessed(SystemTime::now()))?;
-    let apart = file.metadata()?.modified()?.duration_since(time).unwrap_or_else(|earlier| earlier.duration());
-    if apart <= TIME_STEP_MAX { Ok(()) } else { Err(io::Error::other("the filesystem cannot store it")) }
 }
 
 fn fingerprint_of_text(text: &str) -> Fingerprint {

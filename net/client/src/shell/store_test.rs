@@ -14,7 +14,7 @@ use crate::limits::{FILE_NAMES_TRIED_MAX, INBOX_RECORD_PLACES};
 use crate::shell::inbox::ImageSink;
 use crate::shell::options::SealOptions;
 use crate::shell::record::{Owner, RECORD};
-use crate::shell::store::{PARTIAL, Store};
+use crate::shell::store::{PARTIAL, Store, StoredFile};
 
 const NAME: &str = "gallery";
 
@@ -50,8 +50,18 @@ fn receive(store: &mut Store, head: &ImageHead, bytes: &[u8]) -> Option<PathBuf>
     }
     store.begin(head).unwrap();
     store.write(bytes).unwrap();
-    store.finish().unwrap();
-    Some(store.take_last().unwrap().path)
+    Some(finish(store).unwrap().path)
+}
+
+/// Finishes the current image, and keeps it.
+pub(super) fn finish(store: &mut Store) -> Result<StoredFile, ClientError> {
+    store.finish()?;
+    keep(store).map(|mut stored| stored.remove(0))
+}
+
+pub(super) fn keep(store: &mut Store) -> Result<Vec<StoredFile>, ClientError> {
+    let mut stored = Vec::new();
+    store.keep(&mut stored).map(|()| stored)
 }
 
 fn names(directory: &Path) -> Vec<String> {
@@ -77,16 +87,17 @@ fn image_has_its_name_only_when_it_is_whole() {
     store.write(b"ab").unwrap();
     store.write(b"c").unwrap();
     assert_eq!(names(&path), [RECORD, PARTIAL]);
-    store.finish().unwrap();
+    let file = finish(&mut store).unwrap();
     assert_eq!(names(&path), [RECORD, "000000000003-a.jpg"]);
-    assert_eq!(fs::read(store.take_last().unwrap().path).unwrap(), b"abc");
+    assert_eq!(fs::read(file.path).unwrap(), b"abc");
     store.begin(&head(4, "b.jpg", b"x")).unwrap();
     store.abort();
     assert_eq!(names(&path), [RECORD, "000000000003-a.jpg"]);
     let lost = ImageHead { is_damaged: true, ..head(4, "b.jpg", b"x") };
     store.damaged(&lost).unwrap();
+    let file = keep(&mut store).unwrap().remove(0);
     assert_eq!(names(&path), [RECORD, "000000000003-a.jpg", "000000000004-b.jpg.damaged"]);
-    assert!(fs::read_to_string(store.take_last().unwrap().path).unwrap().contains("place 4"));
+    assert!(fs::read_to_string(file.path).unwrap().contains("place 4"));
     drop(store);
     // The notice of the loss counts as received, too.
     assert!(open(&path).has(&lost).unwrap());
@@ -133,7 +144,7 @@ fn receiver_that_is_killed_between_any_two_steps_loses_and_duplicates_nothing() 
             1 => store.write(b"abc").unwrap(),
             2 => {
                 // In the record, but without its name yet.
-                store.finish().unwrap();
+                finish(&mut store).unwrap();
                 fs::rename(&whole, &partial).unwrap();
             }
             // With its name, and not acknowledged.
@@ -147,6 +158,33 @@ fn receiver_that_is_killed_between_any_two_steps_loses_and_duplicates_nothing() 
         receive(&mut store, &image, b"abc");
         assert_eq!(names(&killed), [RECORD, "000000000001-a"], "after step {number}");
         assert_eq!(fs::read(killed.join("000000000001-a")).unwrap(), b"abc");
+    }
+}
+
+#[test]
+fn images_of_a_batch_have_no_names_until_it_is_kept_and_leave_nothing_after_a_kill() {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, killed) = (directory.path().join("live"), directory.path().join("killed"));
+    let mut store = open(&path);
+    let image = |seq: u64| head(seq, "a", &seq.to_le_bytes());
+    store.begin(&image(1)).unwrap();
+    let mut seq = 1;
+    for _ in 0..3 {
+        // The next image has always begun when a batch is kept.
+        while store.has_room() {
+            store.write(&u64::to_le_bytes(seq)).and_then(|()| store.finish()).unwrap();
+            seq += 1;
+            store.begin(&image(seq)).unwrap();
+        }
+        assert_eq!(names(&path).len() as u64, 1 + seq, "the record, and a file for each image");
+        assert!(!names(&path).contains(&format!("{:012}-a", seq - 1)));
+        copy(&path, &killed, &names(&path));
+        assert!(!open(&killed).has(&image(seq - 1)).unwrap());
+        assert!(names(&killed).iter().all(|name| !name.starts_with(PARTIAL)));
+        for file in keep(&mut store).unwrap() {
+            assert_eq!(fs::read(&file.path).unwrap(), file.head.seq.0.to_le_bytes());
+            assert!(store.has(&file.head).unwrap());
+        }
     }
 }
 
@@ -171,7 +209,7 @@ fn files_of_others_are_neither_counted_nor_replaced() {
     fs::write(to.join("000000000004-b"), "x").unwrap();
     store.begin(&head(4, "b", b"abc")).unwrap();
     store.write(b"abc").unwrap();
-    let error = store.finish().unwrap_err().to_string();
+    let error = finish(&mut store).unwrap_err().to_string();
     assert!(error.contains("000000000004-b") && error.contains("move them"), "{error}");
 }
 
@@ -201,11 +239,11 @@ fn store_works_in_the_directory_that_it_opened() {
     other.begin(&image).unwrap();
     store.write(b"abc").unwrap();
     other.write(b"xyz").unwrap();
-    let error = store.finish().unwrap_err().to_string();
+    let error = finish(&mut store).unwrap_err().to_string();
     assert!(error.contains("live: was moved or removed"), "{error}");
     store.abort();
     assert_eq!(names(&moved), [RECORD]);
-    other.finish().unwrap();
+    finish(&mut other).unwrap();
     assert_eq!(fs::read(path.join("000000000001-a")).unwrap(), b"xyz");
     fs::remove_dir_all(&path).unwrap();
     assert!(other.check_path().unwrap_err().to_string().contains("was moved or removed"));
@@ -285,7 +323,7 @@ fn sealed_image_becomes_a_file_only_with_its_key() {
     let refused = |store: &mut Store, bytes: &[u8]| {
         store.begin(&image).unwrap();
         store.write(bytes).unwrap();
-        let error = store.finish().unwrap_err().to_string();
+        let error = finish(store).unwrap_err().to_string();
         store.abort();
         assert_eq!(names(&path), [RECORD], "no part of a picture has a name");
         error

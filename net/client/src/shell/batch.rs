@@ -1,0 +1,210 @@
+//! Gives whole images their names, so that many share the syncs.
+//!
+//! ```text
+//! sync the files -> enter their names in the record, sync it -> rename each -> sync their folders
+//! ```
+//! So a name always has all its bytes, and the record has every name. After a crash at any point the images come again. One
+//! counts as received only if the record names it and that file has the right bytes.
+
+use std::collections::HashSet;
+use std::fs::{File, FileTimes};
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, SystemTime};
+
+use proto::client::ImageHead;
+use proto::ids::Fingerprint;
+
+use crate::error::ClientError;
+use crate::limits::{FILE_NAMES_TRIED_MAX, SYNC_THREADS_MAX};
+use crate::shell::directory::{Directory, may_be_of_name};
+use crate::shell::naming::{self, Naming};
+use crate::shell::record::{Entry, FILE_BYTES_MAX, RECORD, Record};
+
+/// Some filesystems round times by up to this.
+const TIME_STEP_MAX: Duration = Duration::from_secs(2);
+
+/// A received image as a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredFile {
+    /// Its id, size, sender and name.
+    pub head: ImageHead,
+    /// Where it is.
+    pub path: PathBuf,
+    /// Length and checksum of the file. They are those of the head, unless the image was sealed.
+    pub content: Fingerprint,
+    /// Whether the file could not get the name that the sender gave, or with `Naming::Paths` the path. The head has those.
+    pub is_renamed: bool,
+}
+
+/// An image that is whole under a partial name, and not durable yet.
+#[derive(Debug)]
+pub(super) struct Whole {
+    pub head: ImageHead,
+    pub partial: String,
+    pub content: Fingerprint, // of the file
+    pub ending: &'static str, // follows its name
+}
+
+/// Where the images go.
+pub(super) struct Batch<'a> {
+    pub directory: &'a Directory,
+    pub record: &'a Record,
+    pub naming: Naming,
+}
+
+/// Names that the record has and no file has yet, in lower case: some filesystems ignore case.
+type Reserved = HashSet<String>;
+
+impl Batch<'_> {
+    /// Adds the images to `stored` in their order, each once it is durable under its name. After an error the others are not.
+    pub fn keep(&self, images: &[Whole], files: Vec<File>, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
+        for (Whole { head, .. }, file) in images.iter().zip(&files) {
+            let time = head.details.modified().filter(|_| self.naming == Naming::Paths && !head.is_damaged);
+            if let Some(Err(error)) = time.map(|time| set_modified(file, time)) {
+                let path = naming::own_path(head);
+                tracing::warn!(?path, %error, "the file does not have the image's modification time");
+            }
+        }
+        sync_all(&files).map_err(|error| self.directory.at("", error))?;
+        drop(files); // Some network shares do not rename an open file.
+        self.directory.check_path()?;
+        let mut rest = images;
+        while !rest.is_empty() {
+            rest = &rest[self.keep_first(rest, stored)?..];
+        }
+        Ok(())
+    }
+
+    /// Keeps the first images whose names do not depend on each other. Returns how many; at least one.
+    fn keep_first(&self, images: &[Whole], stored: &mut Vec<StoredFile>) -> Result<usize, ClientError> {
+        let (planned, reserved) = self.plan(images)?;
+        let mut names = Vec::new();
+        let renamed = images.iter().zip(planned).try_for_each(|(image, name)| {
+            names.push(self.rename(image, name, &reserved)?);
+            Ok(())
+        });
+        self.directory.sync_all(&names).map_err(|error| self.directory.disown(&names, error))?;
+        stored.extend(images.iter().zip(&names).map(|(Whole { head, content, ending, .. }, name)| StoredFile {
+            is_renamed: naming::is_renamed(head, name, ending, self.naming),
+            path: self.directory.path_of(name),
+            head: head.clone(),
+            content: *content,
+        }));
+        renamed.map(|()| names.len())
+    }
+
+    /// Enters the first free name of each image in the record, up to one that needs a new folder or wants the name of an
+    /// earlier one.
+    fn plan(&self, images: &[Whole]) -> Result<(Vec<Option<String>>, Reserved), ClientError> {
+        let (mut planned, mut reserved) = (Vec::new(), Reserved::new());
+        for image in images {
+            // A new folder might take a name that is reserved.
+            let lacks_folder = || self.directory.has(&naming::own_path(&image.head)).is_err();
+            if self.naming == Naming::Paths && !planned.is_empty() && lacks_folder() {
+                break;
+            }
+            let name = self.names(image)?.find(|name| self.directory.has(name).is_ok_and(|is_taken| !is_taken));
+            if let Some(name) = &name {
+                if !reserved.insert(name.to_lowercase()) {
+                    break;
+                }
+                self.enter(image, name)?;
+            }
+            planned.push(name);
+        }
+        self.record.sync().map_err(|error| self.directory.at(RECORD, error))?;
+        Ok((planned, reserved))
+    }
+
+    /// Gives the file its planned name, or else the first one that works, and returns that. The record has it before the file does.
+    fn rename(&self, image: &Whole, planned: Option<String>, reserved: &Reserved) -> Result<String, ClientError> {
+        let directory = self.directory;
+        let mut refusal = None;
+        let mut is_done = |name: &str, renamed: io::Result<bool>| match renamed {
+            Ok(is_renamed) => Ok(is_renamed),
+            // A network share may have renamed the file in spite of the error. Then the entry must stay.
+            Err(error) if may_be_of_name(&error) && directory.has(&image.partial).unwrap_or(false) => {
+                refusal = Some(error);
+                Ok(false)
+            }
+            Err(error) => Err(directory.at(name, error)),
+        };
+        if let Some(name) = planned
+            && is_done(&name, directory.rename_new(&image.partial, &name))?
+        {
+            return Ok(name);
+        }
+        for name in self.names(image)?.filter(|name| !reserved.contains(&name.to_lowercase())) {
+            // The record must not name another file: after a crash it would count if it had the same bytes.
+            let renamed = match directory.has(&name) {
+                Ok(false) => {
+                    self.enter(image, &name)?;
+                    self.record.sync().map_err(|error| directory.at(RECORD, error))?;
+                    directory.rename_new(&image.partial, &name)
+                }
+                taken => taken.map(|_| false),
+            };
+            if is_done(&name, renamed)? {
+                return Ok(name);
+            }
+        }
+        let text = format!("{FILE_NAMES_TRIED_MAX} files have such names already: move them elsewhere");
+        let error = refusal.unwrap_or_else(|| io::Error::new(ErrorKind::AlreadyExists, text));
+        let first = naming::place_names(&image.head, image.ending, self.naming).next();
+        Err(directory.at(&first.unwrap_or_default(), error))
+    }
+
+    fn enter(&self, Whole { head, content, .. }: &Whole, name: &str) -> Result<(), ClientError> {
+        let (seq, image, checksum) = (head.seq, head.image, head.fingerprint.checksum);
+        let written = self.record.write(&Entry { seq, image, checksum, content: *content, file: name.to_owned() });
+        written.map_err(|error| self.directory.at(RECORD, error))
+    }
+
+    /// All names that the file may get, the best one first.
+    fn names(&self, Whole { head, ending, .. }: &Whole) -> Result<impl Iterator<Item = String>, ClientError> {
+        Ok(self.own_names(head, ending)?.into_iter().chain(naming::place_names(head, ending, self.naming)))
+    }
+
+    /// The paths that are closest to the image's own, if that is wanted. Creates their folder; none if that cannot be done.
+    fn own_names(&self, head: &ImageHead, ending: &str) -> Result<Vec<String>, ClientError> {
+        if self.naming == Naming::Places {
+            return Ok(Vec::new());
+        }
+        let path = naming::own_path(head);
+        let mut parts = path.split('/');
+        let name = format!("{}{ending}", parts.next_back().unwrap_or_default());
+        let folder = match self.directory.make_folders(parts.map(naming::folder_names)) {
+            Ok(folder) => folder,
+            Err(error) if may_be_of_name(&error) => return Ok(Vec::new()),
+            Err(error) => return Err(self.directory.at(&path, error)),
+        };
+        let files = naming::file_names(&name, head.seq.0).map(|name| format!("{folder}{name}"));
+        Ok(files.filter(|file| file.len() <= FILE_BYTES_MAX).collect())
+    }
+}
+
+/// Syncs several files at the same time, so that the filesystem joins their commits and the disk their flushes.
+fn sync_all(files: &[File]) -> io::Result<()> {
+    let sync = |share: &[File]| share.iter().try_for_each(File::sync_all);
+    let mut shares = files.chunks(files.len().div_ceil(SYNC_THREADS_MAX).max(1));
+    let own = shares.next().unwrap_or_default();
+    thread::scope(|scope| {
+        let others: Vec<_> =
+            shares.map(|share| (share, thread::Builder::new().spawn_scoped(scope, || sync(share)))).collect();
+        sync(own)?;
+        others.into_iter().try_for_each(|(share, thread)| match thread {
+            Ok(thread) => thread.join().expect("a sync does not panic"),
+            Err(_) => sync(share), // The process may have no more threads.
+        })
+    })
+}
+
+/// Fails also if the filesystem takes another time instead, as FAT does for those before 1980.
+fn set_modified(file: &File, time: SystemTime) -> io::Result<()> {
+    // Some filesystems in FUSE ignore a change of only one of the times.
+    file.set_times(FileTimes::new().set_modified(time).set_accessed(SystemTime::now()))?;
+    let apart = file.metadata()?.modified()?.duration_since(time).unwrap_or_else(|earlier| earlier.duration());
+    if apart <= TIME_STEP_MAX { Ok(()) } else { Err(io::Error::other("the filesystem cannot store it")) }
+}
