@@ -20,7 +20,7 @@ use serde_json::json;
 
 use crate::failure::failed;
 use crate::node;
-use crate::numbers::table;
+use crate::numbers::{median, table};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVER: &str = "bench";
@@ -89,11 +89,6 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
     ];
     println!("{}", table(&["", "images/s", "of the client", "bar"], &rows));
     Ok(())
-}
-
-fn median(rates: &mut [f64]) -> f64 {
-    rates.sort_by(f64::total_cmp);
-    rates[rates.len() / 2]
 }
 
 /// Accepted images a second.

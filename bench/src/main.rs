@@ -5,6 +5,7 @@ mod commit;
 mod disk;
 mod failover;
 mod failure;
+mod folders;
 mod http;
 mod images;
 mod links;
@@ -36,6 +37,7 @@ Examples:
   bench failover                              how long no image is accepted after a node was killed
   bench links                                 images a second over a link, with a round trip of 0 and of 40 ms
   bench http                                  images a second through HTTP, beside our own client
+  bench folders                               files a second of `helio send` and `helio inbox`, beside their limits
   bench backlog --images 1000000              how a million undelivered images affect commits, recovery and starts
   bench backlog --images 2000000 --receive    what is left on disk after all images were received
   bench state --images 10000000 --clients 1000000
@@ -65,6 +67,8 @@ enum Command {
     Links(links::LinksArguments),
     /// Measure how fast images are accepted through HTTP, beside our own client
     Http(http::HttpArguments),
+    /// Measure how fast `helio send` and `helio inbox` move folders
+    Folders(folders::FoldersArguments),
     /// Measure what a large number of undelivered images costs: commits, a node that was down, starts
     Backlog(backlog::BacklogArguments),
     /// Measure the memory that a node needs for each client and each undelivered image
@@ -95,6 +99,7 @@ fn main() -> ExitCode {
         Command::Failover(arguments) => failover::run(&arguments),
         Command::Links(arguments) => links::run(&arguments),
         Command::Http(arguments) => http::run(&arguments),
+        Command::Folders(arguments) => folders::run(&arguments),
         Command::Node(arguments) => node::run(&arguments),
         Command::Manual { out } => manual(&out),
     };

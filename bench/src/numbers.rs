@@ -39,6 +39,12 @@ pub fn percentiles_json(histogram: &Histogram<u64>) -> Value {
     Value::Object(value)
 }
 
+/// The middle one of some rates.
+pub fn median(rates: &mut [f64]) -> f64 {
+    rates.sort_by(f64::total_cmp);
+    rates[rates.len() / 2]
+}
+
 /// Rounds to one decimal: measurements are no more precise.
 pub fn round(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
