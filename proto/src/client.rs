@@ -224,6 +224,9 @@ pub enum ClientRequest {
         after: InboxSeq,
         /// The node first applies everything that was committed before the question. It needs a leader for that.
         is_fresh: bool,
+        /// If no image is past `after`, the node waits this many milliseconds for a change of the inbox; more than
+        /// `RECEIVED_WAIT_MS_MAX` has no effect. A node of the first release answers at once.
+        wait_ms: u32,
     },
     /// Reads a piece of an image that waits in an inbox, and leaves it there. Its receiver does not notice. Answered by `Peeked`.
     #[wire(kind = 0x0117)]
@@ -703,6 +706,27 @@ pub struct NodeStatus {
     /// The version of each member, as it last reported it. Empty from a node of the first release.
     #[wire(with = sparse)]
     pub versions: Vec<(NodeId, Version)>,
+    /// Nodes that are much slower than the others. They get no new images, receivers or leadership.
+    #[wire(with = sparse)]
+    pub slow: Vec<NodeId>,
+    /// The directories in which this node stores images. Empty from a node of the first release.
+    #[wire(with = sparse)]
+    pub drives: Vec<DriveStatus>,
+    /// How long reading all images of this node takes, if that is longer than its setting `scrub_seconds`; else 0.
+    pub scrub_seconds: u64,
+}
+
+/// A directory in which a node stores images.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Wire)]
+#[wire(table = reply::DriveStatus)]
+pub struct DriveStatus {
+    /// Where it is, on the node's machine.
+    #[wire(with = text)]
+    pub path: String,
+    /// Image bytes in it.
+    pub image_bytes: u64,
+    /// Bytes that images can still take there.
+    pub room_bytes: u64,
 }
 
 /// How the images of an outbox get to the other cluster.

@@ -89,6 +89,8 @@ pub const ZONE_BYTES_MAX: usize = 32;
 pub const GUIDE_NEXT: usize = 4;
 /// Cores of one node.
 pub const CORES_MAX: usize = 256;
+/// Directories in which one node stores images.
+pub const DRIVES_MAX: usize = 64;
 /// Entries of one raft message.
 pub const RAFT_ENTRIES_MAX: usize = 4096;
 /// Bytes of entries in one raft message.

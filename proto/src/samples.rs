@@ -8,7 +8,8 @@ use crate::grants::{Grant, GrantPage, KeyId};
 use std::sync::Arc;
 
 use crate::client::{
-    Begin, ChunkHead, ClientReply, ClientRequest, CoreStatus, ImageHead, NodeStatus, RelayStatus, RoleKind, Target,
+    Begin, ChunkHead, ClientReply, ClientRequest, CoreStatus, DriveStatus, ImageHead, NodeStatus, RelayStatus,
+    RoleKind, Target,
 };
 use crate::codec::{self, DecodeError, Encoder};
 use crate::counts::{Counts, Histogram};
@@ -281,7 +282,20 @@ pub fn client_requests() -> Vec<ClientRequest> {
         ClientRequest::Links { request: REQUEST, is_fresh: true },
         ClientRequest::Grants { request: REQUEST, after: None },
         ClientRequest::Grants { request: REQUEST, after: Some(KeyId([9; 32])) },
-        ClientRequest::Waiting { request: REQUEST, name: "gallery".to_owned(), after: InboxSeq(15), is_fresh: true },
+        ClientRequest::Waiting {
+            request: REQUEST,
+            name: "gallery".to_owned(),
+            after: InboxSeq(15),
+            is_fresh: true,
+            wait_ms: 0,
+        },
+        ClientRequest::Waiting {
+            request: REQUEST,
+            name: "gallery".to_owned(),
+            after: InboxSeq(15),
+            is_fresh: false,
+            wait_ms: 900,
+        },
         ClientRequest::Seals { request: REQUEST, names: names(&["gallery", "b@east"]) },
         ClientRequest::Peek { request: REQUEST, name: "gallery".to_owned(), seq: InboxSeq(16), offset: CHUNK_OFFSET },
         ClientRequest::ChangeCluster { request: REQUEST, change: ClusterChange::Grant(grant()) },
@@ -350,6 +364,7 @@ pub fn client_replies() -> Vec<ClientReply> {
         ClientReply::ProbeDone { request: REQUEST, index: LogIndex(1235) },
         ClientReply::Status { request: REQUEST, status: Box::new(node_status()) },
         ClientReply::Status { request: REQUEST, status: Box::default() },
+        ClientReply::Status { request: REQUEST, status: Box::new(troubled_status()) },
         ClientReply::Pong,
         ClientReply::Guide(ring().guide("archive")),
         ClientReply::Failure { request: Some(REQUEST), refusal: Refusal::NotHome, text: "go to n3".to_owned() },
@@ -411,6 +426,12 @@ fn inbox_dropped() -> InboxDropped {
     InboxDropped { images: 18, bytes: 19 << 32, left: inbox_status("gallery") }
 }
 
+/// The status of a node that knows a slow node, and whose scrub is late.
+fn troubled_status() -> NodeStatus {
+    let drives = vec![DriveStatus { path: "/srv/a".to_owned(), image_bytes: 28, room_bytes: 29 }];
+    NodeStatus { slow: vec![NodeId(2)], drives, scrub_seconds: 30, ..node_status() }
+}
+
 /// A leader's status.
 pub fn node_status() -> NodeStatus {
     let core = |core: u16| CoreStatus {
@@ -461,6 +482,9 @@ pub fn node_status() -> NodeStatus {
         enabled: Version(8),
         is_enabling: false,
         versions: vec![(NodeId(1), Version(9)), (NodeId(2), Version(8))],
+        slow: Vec::new(),
+        drives: Vec::new(),
+        scrub_seconds: 0,
         stored: vec![(NodeId(1), 19), (NodeId(2), 20)],
         counts: Counts {
             accepted_images: 21,

@@ -373,9 +373,13 @@ impl RequestSession {
                 Question::Inboxes(prefix, after) => {
                     ClientRequest::Inboxes { request, prefix: prefix.clone(), after: after.clone() }
                 }
-                Question::Waiting(name, after, is_fresh) => {
-                    ClientRequest::Waiting { request, name: name.clone(), after: *after, is_fresh: *is_fresh }
-                }
+                Question::Waiting(name, after, is_fresh) => ClientRequest::Waiting {
+                    request,
+                    name: name.clone(),
+                    after: *after,
+                    is_fresh: *is_fresh,
+                    wait_ms: 0,
+                },
                 Question::Peek(name, seq, offset) => {
                     ClientRequest::Peek { request, name: name.clone(), seq: *seq, offset: *offset }
                 }

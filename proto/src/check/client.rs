@@ -9,8 +9,8 @@ use crate::client::{Begin, ClientReply, ClientRequest, ImageHead, NodeStatus, Ta
 use crate::frame::Kept;
 use crate::inboxes::{InboxStatus, WaitingImage};
 use crate::limits::{
-    CORES_MAX, CREDENTIALS_BYTES_MAX, FRAME_BODY_BYTES_MAX, GRANTS_PAGE, HOLDERS_MAX, INBOXES_MAX, LINKS_MAX,
-    NODES_MAX, PROBE_BYTES_MAX, RECEIVERS_MAX, WAITING_PAGE,
+    CORES_MAX, CREDENTIALS_BYTES_MAX, DRIVES_MAX, FRAME_BODY_BYTES_MAX, GRANTS_PAGE, HOLDERS_MAX, INBOXES_MAX,
+    LINKS_MAX, NODES_MAX, PROBE_BYTES_MAX, RECEIVERS_MAX, WAITING_PAGE,
 };
 use crate::links::OUTBOXES;
 use crate::name::check_prefix;
@@ -46,7 +46,7 @@ impl ClientRequest {
                     |(field, name): (_, &String)| check_prefix(name).map_err(|error| CheckError::Name { field, error });
                 names.into_iter().try_for_each(check)
             }
-            ClientRequest::Waiting { request: _, name, after: _, is_fresh: _ } => inner_name("name", name),
+            ClientRequest::Waiting { request: _, name, after: _, is_fresh: _, wait_ms: _ } => inner_name("name", name),
             ClientRequest::Peek { request: _, name, seq, offset } => {
                 inner_name("name", name)?;
                 at_least_one("seq", seq.0)?;
@@ -210,6 +210,8 @@ impl NodeStatus {
         length("cores", self.cores.len(), 0, CORES_MAX)?;
         self.cores.iter().try_for_each(|status| core("cores.core", status.core))?;
         length("versions", self.versions.len(), 0, NODES_MAX)?;
+        length("slow", self.slow.len(), 0, NODES_MAX)?;
+        length("drives", self.drives.len(), 0, DRIVES_MAX)?;
         length("relays", self.relays.len(), 0, LINKS_MAX * OUTBOXES as usize)?;
         self.relays.iter().try_for_each(|relay| inner_name("relays.outbox", &relay.outbox))
     }

@@ -2700,6 +2700,7 @@ impl<'a> Waiting<'a> {
   pub const VT_NAME: ::flatbuffers::VOffsetT = 6;
   pub const VT_AFTER: ::flatbuffers::VOffsetT = 8;
   pub const VT_FRESH: ::flatbuffers::VOffsetT = 10;
+  pub const VT_WAIT_MS: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2713,6 +2714,7 @@ impl<'a> Waiting<'a> {
     let mut builder = WaitingBuilder::new(_fbb);
     builder.add_after(args.after);
     builder.add_request(args.request);
+    builder.add_wait_ms(args.wait_ms);
     if let Some(x) = args.name { builder.add_name(x); }
     builder.add_fresh(args.fresh);
     builder.finish()
@@ -2747,6 +2749,13 @@ impl<'a> Waiting<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Waiting::VT_FRESH, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn wait_ms(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Waiting::VT_WAIT_MS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Waiting<'_> {
@@ -2759,6 +2768,7 @@ impl ::flatbuffers::Verifiable for Waiting<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
      .visit_field::<u64>("after", Self::VT_AFTER, false)?
      .visit_field::<bool>("fresh", Self::VT_FRESH, false)?
+     .visit_field::<u32>("wait_ms", Self::VT_WAIT_MS, false)?
      .finish();
     Ok(())
   }
@@ -2768,6 +2778,7 @@ pub struct WaitingArgs<'a> {
     pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub after: u64,
     pub fresh: bool,
+    pub wait_ms: u32,
 }
 impl<'a> Default for WaitingArgs<'a> {
   #[inline]
@@ -2777,6 +2788,7 @@ impl<'a> Default for WaitingArgs<'a> {
       name: None, // required field
       after: 0,
       fresh: false,
+      wait_ms: 0,
     }
   }
 }
@@ -2803,6 +2815,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WaitingBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Waiting::VT_FRESH, fresh, false);
   }
   #[inline]
+  pub fn add_wait_ms(&mut self, wait_ms: u32) {
+    self.fbb_.push_slot::<u32>(Waiting::VT_WAIT_MS, wait_ms, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WaitingBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     WaitingBuilder {
@@ -2825,6 +2841,7 @@ impl ::core::fmt::Debug for Waiting<'_> {
       ds.field("name", &self.name());
       ds.field("after", &self.after());
       ds.field("fresh", &self.fresh());
+      ds.field("wait_ms", &self.wait_ms());
       ds.finish()
   }
 }
@@ -5953,6 +5970,137 @@ impl ::core::fmt::Debug for Counts<'_> {
       ds.finish()
   }
 }
+pub enum DriveStatusOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct DriveStatus<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for DriveStatus<'a> {
+  type Inner = DriveStatus<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> DriveStatus<'a> {
+  pub const VT_PATH: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGE_BYTES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ROOM_BYTES: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    DriveStatus { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args DriveStatusArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<DriveStatus<'bldr>> {
+    let mut builder = DriveStatusBuilder::new(_fbb);
+    builder.add_room_bytes(args.room_bytes);
+    builder.add_image_bytes(args.image_bytes);
+    if let Some(x) = args.path { builder.add_path(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn path(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(DriveStatus::VT_PATH, None).unwrap()}
+  }
+  #[inline]
+  pub fn image_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DriveStatus::VT_IMAGE_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn room_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DriveStatus::VT_ROOM_BYTES, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for DriveStatus<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("path", Self::VT_PATH, true)?
+     .visit_field::<u64>("image_bytes", Self::VT_IMAGE_BYTES, false)?
+     .visit_field::<u64>("room_bytes", Self::VT_ROOM_BYTES, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct DriveStatusArgs<'a> {
+    pub path: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub image_bytes: u64,
+    pub room_bytes: u64,
+}
+impl<'a> Default for DriveStatusArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    DriveStatusArgs {
+      path: None, // required field
+      image_bytes: 0,
+      room_bytes: 0,
+    }
+  }
+}
+
+pub struct DriveStatusBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DriveStatusBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_path(&mut self, path: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(DriveStatus::VT_PATH, path);
+  }
+  #[inline]
+  pub fn add_image_bytes(&mut self, image_bytes: u64) {
+    self.fbb_.push_slot::<u64>(DriveStatus::VT_IMAGE_BYTES, image_bytes, 0);
+  }
+  #[inline]
+  pub fn add_room_bytes(&mut self, room_bytes: u64) {
+    self.fbb_.push_slot::<u64>(DriveStatus::VT_ROOM_BYTES, room_bytes, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DriveStatusBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    DriveStatusBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<DriveStatus<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, DriveStatus::VT_PATH,"path");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for DriveStatus<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("DriveStatus");
+      ds.field("path", &self.path());
+      ds.field("image_bytes", &self.image_bytes());
+      ds.field("room_bytes", &self.room_bytes());
+      ds.finish()
+  }
+}
 pub enum RelayStatusOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -6184,6 +6332,9 @@ impl<'a> NodeStatus<'a> {
   pub const VT_ENABLED: ::flatbuffers::VOffsetT = 62;
   pub const VT_VERSIONS: ::flatbuffers::VOffsetT = 64;
   pub const VT_ENABLING: ::flatbuffers::VOffsetT = 66;
+  pub const VT_SLOW: ::flatbuffers::VOffsetT = 68;
+  pub const VT_DRIVES: ::flatbuffers::VOffsetT = 70;
+  pub const VT_SCRUB_SECONDS: ::flatbuffers::VOffsetT = 72;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -6195,6 +6346,7 @@ impl<'a> NodeStatus<'a> {
     args: &'args NodeStatusArgs<'args>
   ) -> ::flatbuffers::WIPOffset<NodeStatus<'bldr>> {
     let mut builder = NodeStatusBuilder::new(_fbb);
+    builder.add_scrub_seconds(args.scrub_seconds);
     builder.add_undecided(args.undecided);
     builder.add_few_copies(args.few_copies);
     builder.add_snapshot_bytes(args.snapshot_bytes);
@@ -6210,6 +6362,8 @@ impl<'a> NodeStatus<'a> {
     builder.add_leader(args.leader);
     builder.add_term(args.term);
     builder.add_node(args.node);
+    if let Some(x) = args.drives { builder.add_drives(x); }
+    if let Some(x) = args.slow { builder.add_slow(x); }
     if let Some(x) = args.versions { builder.add_versions(x); }
     if let Some(x) = args.counts { builder.add_counts(x); }
     if let Some(x) = args.stored { builder.add_stored(x); }
@@ -6455,6 +6609,27 @@ impl<'a> NodeStatus<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(NodeStatus::VT_ENABLING, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn slow(&self) -> Option<::flatbuffers::Vector<'a, u64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(NodeStatus::VT_SLOW, None)}
+  }
+  #[inline]
+  pub fn drives(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<DriveStatus<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<DriveStatus>>>>(NodeStatus::VT_DRIVES, None)}
+  }
+  #[inline]
+  pub fn scrub_seconds(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(NodeStatus::VT_SCRUB_SECONDS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for NodeStatus<'_> {
@@ -6495,6 +6670,9 @@ impl ::flatbuffers::Verifiable for NodeStatus<'_> {
      .visit_field::<u16>("enabled", Self::VT_ENABLED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, MemberVersion>>>("versions", Self::VT_VERSIONS, false)?
      .visit_field::<bool>("enabling", Self::VT_ENABLING, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("slow", Self::VT_SLOW, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<DriveStatus>>>>("drives", Self::VT_DRIVES, false)?
+     .visit_field::<u64>("scrub_seconds", Self::VT_SCRUB_SECONDS, false)?
      .finish();
     Ok(())
   }
@@ -6532,6 +6710,9 @@ pub struct NodeStatusArgs<'a> {
     pub enabled: u16,
     pub versions: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, MemberVersion>>>,
     pub enabling: bool,
+    pub slow: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub drives: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<DriveStatus<'a>>>>>,
+    pub scrub_seconds: u64,
 }
 impl<'a> Default for NodeStatusArgs<'a> {
   #[inline]
@@ -6569,6 +6750,9 @@ impl<'a> Default for NodeStatusArgs<'a> {
       enabled: 0,
       versions: None,
       enabling: false,
+      slow: None,
+      drives: None,
+      scrub_seconds: 0,
     }
   }
 }
@@ -6707,6 +6891,18 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> NodeStatusBuilder<'a, 'b, A> 
     self.fbb_.push_slot::<bool>(NodeStatus::VT_ENABLING, enabling, false);
   }
   #[inline]
+  pub fn add_slow(&mut self, slow: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(NodeStatus::VT_SLOW, slow);
+  }
+  #[inline]
+  pub fn add_drives(&mut self, drives: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<DriveStatus<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(NodeStatus::VT_DRIVES, drives);
+  }
+  #[inline]
+  pub fn add_scrub_seconds(&mut self, scrub_seconds: u64) {
+    self.fbb_.push_slot::<u64>(NodeStatus::VT_SCRUB_SECONDS, scrub_seconds, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> NodeStatusBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     NodeStatusBuilder {
@@ -6759,6 +6955,9 @@ impl ::core::fmt::Debug for NodeStatus<'_> {
       ds.field("enabled", &self.enabled());
       ds.field("versions", &self.versions());
       ds.field("enabling", &self.enabling());
+      ds.field("slow", &self.slow());
+      ds.field("drives", &self.drives());
+      ds.field("scrub_seconds", &self.scrub_seconds());
       ds.finish()
   }
 }

@@ -103,7 +103,7 @@ impl Rude {
             },
             14 => {
                 let (after, is_fresh) = (InboxSeq(number), random.chance(50));
-                ClientRequest::Waiting { request, name: PEEKED.to_owned(), after, is_fresh }
+                ClientRequest::Waiting { request, name: PEEKED.to_owned(), after, is_fresh, wait_ms: 0 }
             }
             15 => {
                 let (seq, offset) = (InboxSeq(number.max(1)), random.within(0, 3) * CHUNK_BYTES_MAX as u64);
