@@ -174,6 +174,7 @@ impl Core {
             upload_idle_us: 1_000_000,
             session_idle_ms: 1_000,
             scrub_pass_us: 0,
+            copy_bytes_per_second: 0,
             beginning: Beginning::Forms,
             version: Version::OWN,
         };

@@ -323,13 +323,13 @@ impl Group {
     /// A note of a core of this node.
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match (&mut self.phase, note) {
-            (phase, CoreNote::Report(report, relays, counts)) => {
+            (phase, CoreNote::Report(report, relays, counts, store)) => {
                 let (node, now) = (self.config.address.node, cx.now);
                 let status = || match &phase {
                     Phase::Running(running) => with_own_addresses(running.status(now), &self.config),
                     _ => NodeStatus { node, version: self.config.version, ..NodeStatus::default() },
                 };
-                self.reports.on_report(cx, (from, (report, relays, counts)), status);
+                self.reports.on_report(cx, (from, (report, relays, counts, store)), status);
             }
             (_, CoreNote::StatusAsk { conn, request }) => {
                 self.reports.ask(cx, self.config.cores, (from, conn, request));
@@ -374,6 +374,7 @@ impl Group {
             }
             Phase::Running(running) => {
                 running.on_tick(cx, &self.heard);
+                self.reports.tell_pace(cx, running.accepted_us);
                 if is_due {
                     running.ask_to_return(cx, &self.config);
                 }

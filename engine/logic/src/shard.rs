@@ -21,15 +21,15 @@ use crate::image::holder::{Holder, is_of_repair};
 use crate::image::ingest::Ingest;
 use crate::image::relays::Relays;
 use crate::image::store::chunks::{Chunks, ReadPurpose, Unread};
-use crate::image::store::space::Space;
+use crate::image::store::drives::Drives;
 use crate::seam::backlogs::Backlogs;
 use crate::seam::context::{Context, Suspects, Tickets};
-use crate::seam::io::{Body, ConnId, CoreNote, DiskError, Effect, Input, Now, Room, Ticket, View};
+use crate::seam::io::{Body, ConnId, CoreNote, DiskError, DriveId, Effect, Input, Now, StoreStatus, Ticket, View};
 use crate::seam::limits::REPORT_US;
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose, Requests};
-use crate::seam::start::{ChunkFileStart, GroupStart, ShardConfig, ShardStart, StartError};
+use crate::seam::start::{ChunkFileStart, DriveStart, GroupStart, ShardConfig, ShardStart, StartError};
 
 /// One core's logic.
 pub struct Shard {
@@ -49,14 +49,14 @@ pub struct RecoveredStore {
 }
 
 impl RecoveredStore {
-    /// Recovers the store from `files`. `room` is left for new ones.
+    /// Recovers the store from the `files` on the `drives`. Both are ascending.
     pub fn new(
         config: &ShardConfig,
         files: impl IntoIterator<Item = ChunkFileStart>,
-        room: Room,
+        drives: Vec<DriveStart>,
         now: Now,
     ) -> RecoveredStore {
-        let (space, slots) = Space::recover(files, room, config.reserve_bytes);
+        let (space, slots) = Drives::recover(files, drives, config.reserve_bytes);
         let chunks = Chunks::new(space, config.cache_bytes);
         RecoveredStore { holder: Holder::new(chunks, slots, config, now.mono_us) }
     }
@@ -98,7 +98,8 @@ impl Shard {
             }
             None => None,
         };
-        let store = RecoveredStore::new(&config, start.files, start.room, now);
+        let drive = DriveStart { drive: DriveId(0), path: String::new(), room: start.room };
+        let store = RecoveredStore::new(&config, start.files, vec![drive], now);
         Ok(Shard::of(&config, store, group))
     }
 
@@ -270,7 +271,7 @@ impl Stages {
             Input::FileCreated { file, result } => self.holder.chunks.space.on_file_created(file, result),
             Input::FileOpened { file } => self.holder.chunks.space.on_file_opened(file),
             Input::FileClosed { file } => self.holder.chunks.space.on_file_closed(file),
-            Input::Space { room } => self.holder.chunks.space.on_room(room),
+            Input::Space { drive, room } => self.holder.chunks.space.on_room(drive, room),
             Input::LogFlushed { .. }
             | Input::SegmentPrepared { .. }
             | Input::LogRead { .. }
@@ -507,6 +508,7 @@ impl Stages {
             CoreNote::Peek { conn, request, offset, entry } => {
                 self.delivery.on_peek(cx, &mut self.holder, (conn, request), &entry, offset)
             }
+            CoreNote::Pace(pace) => self.holder.on_pace(pace),
             CoreNote::LookOn => self.delivery.look(cx),
             CoreNote::ReportAsk => self.report(cx),
             CoreNote::Unclaimed { .. }
@@ -581,7 +583,8 @@ impl Stages {
             room_bytes: space.room_bytes(),
             repairs: self.holder.repairs(),
         };
-        cx.tell(CoreId(0), CoreNote::Report(report, self.relays.statuses(), Box::new(cx.counts.clone())));
+        let store = StoreStatus { drives: space.statuses(), scrub_seconds: self.holder.scrub.late_seconds() };
+        cx.tell(CoreId(0), CoreNote::Report(report, self.relays.statuses(), Box::new(cx.counts.clone()), store));
         let images = self.holder.next_unclaimed();
         self.ask_finished(cx, images);
     }

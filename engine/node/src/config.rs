@@ -44,6 +44,8 @@ pub const CACHE_BYTES_MAX: u64 = 64 << 30;
 pub const IDLE_SECONDS_MAX: u64 = 10 * 366 * 24 * 3600;
 /// Upper limit of `NodeConfig::connections_max`, given by the ports and descriptors of one process.
 pub const CONNECTIONS_MAX_BOUND: u32 = 1 << 20;
+/// Smallest cap on copying. A smaller number most likely lacks its unit.
+const COPY_BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 
 const _: () = assert!(SEGMENT_BYTES_DEFAULT >= SEGMENT_BYTES_MIN);
 
@@ -135,10 +137,14 @@ pub struct NodeConfig {
     #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
     #[serde(deserialize_with = "units::seconds_key")]
     pub session_idle_seconds: u64,
-    /// Shortest time between two checks of all stored data; 0 for never [default: 1d]
+    /// Time in which all stored data is read and checked once; 0 for never [default: 1d]
     #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
     #[serde(deserialize_with = "units::seconds_key")]
     pub scrub_seconds: u64,
+    /// Most image bytes that this node fetches per second for new copies and repairs; 0 for what senders leave [default: 0]
+    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    #[serde(deserialize_with = "units::size_key")]
+    pub copy_bytes_per_second: u64,
     /// Maximum client connections at a time [default: 4096]
     #[arg(long, value_name = "N")]
     pub connections_max: u32,
@@ -251,6 +257,7 @@ impl Default for NodeConfig {
             upload_idle_seconds: 3600,
             session_idle_seconds: 7 * 24 * 3600,
             scrub_seconds: 24 * 3600,
+            copy_bytes_per_second: 0,
             connections_max: 4096,
             client_percent: 25,
             key: PathBuf::new(),
@@ -350,6 +357,10 @@ impl NodeConfig {
         within("upload_idle_seconds", self.upload_idle_seconds, 1, IDLE_SECONDS_MAX)?;
         within("session_idle_seconds", self.session_idle_seconds, 1, IDLE_SECONDS_MAX)?;
         within("scrub_seconds", self.scrub_seconds, 0, IDLE_SECONDS_MAX)?;
+        if (1..COPY_BYTES_PER_SECOND_MIN).contains(&self.copy_bytes_per_second) {
+            let rule = "must be at least 64K, or 0 for no cap; a plain number counts bytes";
+            return Err(value("copy_bytes_per_second", self.copy_bytes_per_second, rule));
+        }
         within("client_percent", self.client_percent.into(), 1, 100)?;
         within("connections_max", self.connections_max.into(), 1, CONNECTIONS_MAX_BOUND.into())
     }

@@ -68,6 +68,7 @@ fn values_have_bounds_and_a_remedy() {
     check(&with("segment_bytes = 1048577"), "segment_bytes = 1048577: must be a multiple");
     check(&with("segment_bytes = 1048576"), "ok");
     check(&with("upload_idle_seconds = 0"), "upload_idle_seconds = 0: must be 1 to");
+    check(&with("copy_bytes_per_second = 50"), "copy_bytes_per_second = 50: must be at least 64K");
     check(&with("connections_max = 0"), "connections_max = 0: must be 1 to");
 }
 

@@ -315,6 +315,7 @@ fn shard_config(config: &NodeConfig, core: u16, cores: u16) -> Result<ShardConfi
         session_idle_ms: config.session_idle_seconds * 1_000,
         version: Version::OWN,
         scrub_pass_us: config.scrub_seconds * 1_000_000,
+        copy_bytes_per_second: config.copy_bytes_per_second,
         beginning: match (config.rejoin, config.join.is_empty()) {
             (true, _) => Beginning::Rejoins,
             (false, true) => Beginning::Forms,

@@ -14,7 +14,7 @@ use glommio::timer::sleep;
 use link::breathe;
 
 use logic::image::store::layout::SLOT_BYTES;
-use logic::seam::io::{BufId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};
+use logic::seam::io::{BufId, DriveId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};
 use proto::checksum::Sums;
 use proto::ids::ClusterId;
 use proto::limits::SECTOR_BYTES;
@@ -205,7 +205,7 @@ pub(crate) async fn watch_space(core: Rc<Core>) {
                     );
                 }
                 lacks_descriptors = has_none;
-                core.inputs.push(Input::Space { room });
+                core.inputs.push(Input::Space { drive: DriveId(0), room });
             }
             Err(error) => tracing::error!(core = core.me.core.0, %error, "free space cannot be read"),
         }

@@ -33,6 +33,7 @@ pub fn shard_config(plan: &Plan, address: Address, members: &[InitialMember], en
         upload_idle_us: plan.upload_idle_us,
         session_idle_ms: plan.session_idle_ms,
         scrub_pass_us: SCRUB_PASS_US,
+        copy_bytes_per_second: 0,
         beginning: Beginning::Forms,
         version: Version::OWN,
     }

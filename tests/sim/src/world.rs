@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use logic::group::consensus::{Dropped, RaftManager};
 use logic::group::membership::identity::Identity;
 use logic::image::store::slot::Slot;
-use logic::seam::io::{Body, BufId, ConnId, Effect, Input, Room};
+use logic::seam::io::{Body, BufId, ConnId, DriveId, Effect, Input, Room};
 use logic::seam::limits::TICK_US;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{Address, CoreId, Fingerprint, Holder, ImageId, Incarnation, NodeId, ObjectId};
@@ -344,7 +344,7 @@ impl World {
             Event::Space { node, .. } => {
                 let room = Room { free_bytes: self.nodes[&node].room(), files: u64::MAX };
                 for core in 0..self.plan.cores {
-                    self.input(Address { node, core: CoreId(core) }, Input::Space { room });
+                    self.input(Address { node, core: CoreId(core) }, Input::Space { drive: DriveId(0), room });
                 }
             }
             Event::Turn { at, .. } => {

@@ -101,6 +101,7 @@ pub(crate) fn config(node: NodeId, cores: u16) -> ShardConfig {
         upload_idle_us: TICK_US,
         session_idle_ms: 1,
         scrub_pass_us: 0,
+        copy_bytes_per_second: 0,
         beginning: Beginning::Forms,
         version: Version::OWN,
     }

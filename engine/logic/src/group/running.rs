@@ -50,6 +50,7 @@ pub(super) struct Running {
     pub queries: Queries,
     pub snapshots: Snapshots,
     pub gate: Gate,
+    pub accepted_us: Option<u64>, // when the record of a new image was applied last
     claims: Claims,
     revoking: Revoking,
     is_removed: bool, // this node: its process ends
@@ -86,6 +87,7 @@ impl Running {
             snapshots,
             gate: Gate::new(Span { floor: identity.floor, runs: config.version }),
             claims: Claims { node: identity.node, incarnation: membership.incarnation },
+            accepted_us: None,
             is_removed: false,
         };
         if let Some(text) = running.replaced(identity.node) {
@@ -282,6 +284,9 @@ impl Running {
         self.claims.tell_new(cx, &self.state, index, (record, outcome));
         self.queries.on_applied(cx, &self.state, outcome);
         self.claims.tell_freed(cx, outcome);
+        if matches!(outcome, Outcome::Ready(_)) {
+            self.accepted_us = Some(cx.now.mono_us);
+        }
         if let (RecordBody::RingChange { node, .. }, Outcome::RingChanged) = (record, outcome) {
             self.manager.add_member(*node);
         }

@@ -14,6 +14,7 @@ mod object;
 mod repair;
 mod repair_queue;
 mod scrub;
+mod throttle;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -73,7 +74,7 @@ impl Holder {
             claims_complete: false,
             look_us: 0,
             asked_upto: ObjectId::default(),
-            repairs: Repairs::new(config.entropy[3]),
+            repairs: Repairs::new(config.entropy[3], config.copy_bytes_per_second),
             scrub: Scrub::new(config.scrub_pass_us, now_us),
         };
         found.sort_unstable_by_key(|slot| (slot.object, slot.chunk, slot.birth));
@@ -160,6 +161,7 @@ impl Holder {
     /// Asks for what the inputs so far made due.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
         self.chunks.turn(cx);
+        self.scrub.turn(cx, &self.objects, &mut self.chunks);
         if Mutant::ConfirmBeforeSync.is_planted() {
             self.chunks.under_way().into_iter().for_each(|(id, slot)| self.confirm(cx, id, slot));
         }
@@ -317,7 +319,7 @@ impl Holder {
     /// Time passes: repairs, reads again, drops what nobody continues.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.repair(cx);
-        self.scrub.on_tick(cx, &self.objects, &mut self.chunks);
+        self.scrub.on_tick(cx.now.mono_us, self.objects.len(), self.image_bytes);
         self.chunks.expire_cached(cx);
         let hopeless = self.chunks.take_hopeless(cx);
         self.refuse_for_space(cx, hopeless);

@@ -20,7 +20,7 @@
 use std::sync::Arc;
 
 use proto::class::Freshness;
-use proto::client::{ClientReply, ClientRequest, CoreStatus, RelayStatus};
+use proto::client::{ClientReply, ClientRequest, CoreStatus, DriveStatus, RelayStatus};
 use proto::counts::Counts;
 use proto::description::Description;
 use proto::error::Refusal;
@@ -67,6 +67,9 @@ number!(
 number!(
     /// A chunk file of one core.
     FileId);
+number!(
+    /// A directory for chunk files. The data directory is drive 0.
+    DriveId);
 
 /// Received image bytes. The shell computed the checksums from the bytes in the buffer. It drops a frame whose own
 /// checksum differs.
@@ -107,7 +110,7 @@ pub enum DiskError {
 /// Room for new chunk files of a core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Room {
-    /// Free bytes on the filesystem of the data directory.
+    /// Free bytes on the filesystem of the drive.
     pub free_bytes: u64,
     /// Number of files for which there are descriptors left.
     pub files: u64,
@@ -221,6 +224,8 @@ pub enum Input {
     },
     /// Room for new chunk files, measured about once a second.
     Space {
+        /// Where.
+        drive: DriveId,
         /// The current room.
         room: Room,
     },
@@ -664,7 +669,9 @@ pub enum CoreNote {
     /// From core 0: send a report now.
     ReportAsk,
     /// To core 0: the status of a core. Sent every `REPORT_US`, and when core 0 asks.
-    Report(CoreStatus, Vec<RelayStatus>, Box<Counts>),
+    Report(CoreStatus, Vec<RelayStatus>, Box<Counts>, StoreStatus),
+    /// From core 0: how fast missing chunks may be fetched from now on.
+    Pace(Pace),
     /// To core 0: a client asks for the node's status.
     StatusAsk {
         /// Who asks.
@@ -681,6 +688,24 @@ pub enum CoreNote {
         /// The node's state.
         status: Box<proto::client::NodeStatus>,
     },
+}
+
+/// What a core reports about its store.
+#[derive(Clone, Debug)]
+pub struct StoreStatus {
+    /// Its part of each drive, in the same order on every core.
+    pub drives: Vec<DriveStatus>,
+    /// How long its scrub takes, if that is too long; else 0.
+    pub scrub_seconds: u64,
+}
+
+/// What a core that fetches missing chunks must leave room for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pace {
+    /// The cluster has accepted no image lately.
+    pub is_idle: bool,
+    /// Cores of this node that fetch.
+    pub cores: u16,
 }
 
 /// A record names a core as holder of an image's bytes.

@@ -27,7 +27,7 @@ pub const COPY_LOOK_US: u64 = 500_000;
 pub const COPY_LOOKS_MAX: usize = 1024;
 /// A node that lost bytes, or had no room for them, gets no new copies for this long.
 pub const COPY_AVOID_US: u64 = 30_000_000;
-/// Image bytes that each node gets per second as new copies, on average.
+/// Image bytes that each node gets per second as new copies, on average, when it has no time for more.
 pub const COPY_BYTES_PER_SECOND: u64 = 32 << 20;
 /// Inbox entries handed to a delivering core at once.
 pub const INBOX_PULL_ENTRIES: usize = 64;
@@ -128,15 +128,11 @@ pub const FETCH_AGAIN_US: u64 = 500_000;
 /// Missing bytes that a record claims are fetched after this long: right after a start, later records may free them.
 pub const REPAIR_AFTER_US: u64 = 500_000;
 /// Images whose bytes are fetched again at the same time.
-pub const REPAIRS_MAX: usize = 8;
+pub const REPAIRS_MAX: usize = 32;
 /// Records per tick in which a leader looks for holders of former lives.
 pub const FORMER_LOOKS_MAX: usize = 4096;
 /// Images per tick that are checked for whether their repair can begin.
 pub const REPAIR_LOOKS_MAX: usize = 256;
-/// Bytes of stored chunks that a core scrubs per tick.
-pub const SCRUB_TICK_BYTES: u64 = 256 << 10;
-/// Least number of these bytes that a chunk counts for.
-pub const SCRUB_CHUNK_BYTES_MIN: u64 = 16 << 10;
 /// Bytes of the log and of snapshots that core 0 scrubs per tick.
 pub const SCRUB_GROUP_TICK_BYTES: u32 = 256 << 10;
 /// Bytes of one scrub read of the log; more if a single entry is longer.

@@ -3,7 +3,7 @@
 use proto::ids::{Address, LogIndex, NodeId};
 use proto::versions::Version;
 
-use crate::seam::io::{FileId, Room, SegmentId};
+use crate::seam::io::{DriveId, FileId, Room, SegmentId};
 
 /// An initial member as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +44,8 @@ pub struct ShardConfig {
     pub session_idle_ms: u64,
     /// Least time between two scrubs of all stored chunks, the log and the snapshots; 0 for no scrubs.
     pub scrub_pass_us: u64,
+    /// Most image bytes per second that this node fetches for new copies and repairs; 0 for no cap.
+    pub copy_bytes_per_second: u64,
     /// How this node gets a cluster if it has none.
     pub beginning: Beginning,
     /// The version of the program: `Version::OWN`. Only the simulator runs others.
@@ -70,6 +72,17 @@ pub struct ShardStart<'a> {
     pub room: Room,
     /// Files of the consensus group, on core 0; `None` on every other core.
     pub group: Option<GroupStart<'a>>,
+}
+
+/// A directory for chunk files as found.
+#[derive(Clone, Debug)]
+pub struct DriveStart {
+    /// Which one.
+    pub drive: DriveId,
+    /// What the node's status calls it.
+    pub path: String,
+    /// Room for new chunk files in it.
+    pub room: Room,
 }
 
 /// A chunk file as found.

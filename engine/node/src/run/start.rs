@@ -19,8 +19,8 @@ use link::{Bound, Keys, Listener, MeshSeat, PeerEvent, PeerIdentity, Peers, Task
 use logic::group::consensus::Outlook;
 use logic::group::forecast::Forecast;
 use logic::group::snapshot::Preloaded;
-use logic::seam::io::{Effect, Input, Now, Room};
-use logic::seam::start::{Beginning, ChunkFileStart, ShardConfig};
+use logic::seam::io::{DriveId, Effect, Input, Now, Room};
+use logic::seam::start::{Beginning, ChunkFileStart, DriveStart, ShardConfig};
 use logic::shard::{RecoveredGroup, RecoveredStore, Shard};
 use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreId, Incarnation, NodeId};
@@ -270,7 +270,9 @@ impl StoreFound {
             }
         });
         let count = dir.view().chunk_files(core).map_or(0, |files| files.len() as u64);
-        let store = RecoveredStore::new(config, files, room(dir.view(), count)?, now);
+        let path = dir.view().path().display().to_string();
+        let drive = DriveStart { drive: DriveId(0), path, room: room(dir.view(), count)? };
+        let store = RecoveredStore::new(config, files, vec![drive], now);
         match bad {
             Some(error) => Err(refuses(error)),
             None => Ok(StoreFound { store, repairs, open }),

@@ -1,6 +1,9 @@
 //! The leader's care for copies: it notices which nodes are gone, and gives images that lack a copy new holders, oldest first.
 //!
 //! Everything that matters is in the records. A new leader begins its search at the oldest image.
+//!
+//! A new holder chooses its own pace, so it gets orders at once until it has `COMING_MAX`. Further ones come at a fixed rate, because those
+//! that it has may wait for a node that never returns. So do all orders while nodes of the first release, which fetch at once, may run.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +11,15 @@ use proto::ids::{Holder, LogIndex, NodeId};
 use proto::limits::LOST_MAX;
 use proto::record::{Copies, RecordBody};
 use proto::ring::Member;
+use proto::versions::Version;
 
 use crate::group::leader::admission::Admission;
 use crate::group::state::{State, Wanting};
 use crate::seam::io::Now;
 use crate::seam::limits::{COPY_AVOID_US, COPY_BYTES_PER_SECOND, COPY_LOOK_US, COPY_LOOKS_MAX};
+
+/// Images that a node is told to fetch ahead.
+const COMING_MAX: u64 = 2048;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
@@ -54,6 +61,7 @@ impl Copying {
         let mut orders: BTreeMap<Holder, Vec<LogIndex>> = BTreeMap::new();
         let ring = state.ring();
         let up = ring.members().iter().filter(|member| member.up).count() as u64;
+        let mut coming = if wanting.is_empty() { BTreeMap::new() } else { state.coming() };
         for Wanting { index, length, receiver, served } in wanting {
             if self.paid_us > now.mono_us + COPY_LOOK_US {
                 late = Some(*index);
@@ -63,7 +71,11 @@ impl Copying {
             let Some(member) = ring.next_holder(receiver, served, is_free) else { continue };
             let address = member.core_for(receiver);
             orders.entry(Holder { address, incarnation: member.incarnation }).or_default().push(*index);
-            self.paid_us += length * 1_000_000 / (COPY_BYTES_PER_SECOND * up.max(1));
+            let coming = coming.entry(member.node).or_default();
+            *coming += 1;
+            if *coming > COMING_MAX || state.enabled() == Version::FIRST {
+                self.paid_us += length * 1_000_000 / (COPY_BYTES_PER_SECOND * up.max(1));
+            }
         }
         for (holder, records) in orders {
             for records in records.chunks(LOST_MAX) {

@@ -1,22 +1,26 @@
-//! Status reports of this node's cores, and the clients that wait for them.
+//! Status reports of this node's cores, the clients that wait for them, and the pace of the cores that lack chunks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::client::{CoreStatus, NodeStatus, RelayStatus};
+use proto::client::{CoreStatus, DriveStatus, NodeStatus, RelayStatus};
 use proto::counts::Counts;
 use proto::ids::{CoreId, RequestId};
 
 use crate::seam::context::Context;
-use crate::seam::io::{ConnId, CoreNote};
+use crate::seam::io::{ConnId, CoreNote, Pace, StoreStatus};
+
+/// The cluster counts as idle when it has accepted no image for this long.
+const IDLE_US: u64 = 3_000_000;
 
 /// What a core tells.
-type Report = (CoreStatus, Vec<RelayStatus>, Box<Counts>);
+type Report = (CoreStatus, Vec<RelayStatus>, Box<Counts>, StoreStatus);
 
 /// The last report of each core, and who asked for new ones.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     last: BTreeMap<CoreId, Report>,
     asked: Vec<Asked>,
+    pace: Pace, // as last told to the cores
 }
 
 /// A client that waits for the node's status.
@@ -50,11 +54,33 @@ impl Reports {
         }
         for Asked { core, conn, request, .. } in self.asked.extract_if(.., |asked| asked.missing.is_empty()) {
             let cores = self.last.values().map(|(core, ..)| *core).collect();
-            let relays = self.last.values().flat_map(|(_, relays, _)| relays.iter().cloned()).collect();
+            let relays = self.last.values().flat_map(|(_, relays, ..)| relays.iter().cloned()).collect();
             let mut counts = Counts::default();
-            self.last.values().for_each(|(.., of_core)| counts.merge(of_core));
-            let status = Box::new(NodeStatus { cores, relays, counts, ..status() });
+            self.last.values().for_each(|(.., of_core, _)| counts.merge(of_core));
+            let stores = self.last.values().map(|(.., store)| store);
+            let scrub_seconds = stores.clone().map(|store| store.scrub_seconds).max().unwrap_or(0);
+            let drives = stores.map(|store| store.drives.clone()).reduce(add_drives).unwrap_or_default();
+            let status = Box::new(NodeStatus { cores, relays, counts, drives, scrub_seconds, ..status() });
             cx.tell(core, CoreNote::StatusTold { conn, request, status });
         }
     }
+
+    /// Tells the cores when the pace of fetching changes. Any image counts, since the node that serves the chunks may have to store it.
+    pub fn tell_pace(&mut self, cx: &mut Context<'_>, accepted_us: Option<u64>) {
+        let cores = self.last.values().filter(|(core, ..)| core.repairs > 0).count() as u16;
+        let is_idle = cores > 0 && accepted_us.is_none_or(|accepted_us| cx.now.mono_us >= accepted_us + IDLE_US);
+        let pace = Pace { is_idle, cores };
+        if std::mem::replace(&mut self.pace, pace) != pace {
+            self.last.keys().for_each(|&core| cx.tell(core, CoreNote::Pace(pace)));
+        }
+    }
+}
+
+/// The drives of two cores together. Each counts the free space of the filesystem as its own room.
+fn add_drives(mut sum: Vec<DriveStatus>, other: Vec<DriveStatus>) -> Vec<DriveStatus> {
+    for (drive, other) in sum.iter_mut().zip(other) {
+        drive.image_bytes += other.image_bytes;
+        drive.room_bytes = drive.room_bytes.max(other.room_bytes);
+    }
+    sum
 }

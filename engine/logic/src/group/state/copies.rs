@@ -78,6 +78,15 @@ impl State {
         stored.into_iter().collect()
     }
 
+    /// How many images each node is getting as new copies.
+    pub fn coming(&self) -> BTreeMap<NodeId, u64> {
+        let mut coming = BTreeMap::new();
+        for (holders, count) in self.holder_sets.in_use() {
+            holders.coming.iter().for_each(|holder| *coming.entry(holder.address.node).or_default() += count);
+        }
+        coming
+    }
+
     /// Looks at up to `count` undelivered images from `from` on. Returns those to which too few nodes have or get a copy, and where to
     /// continue, if images are left.
     pub fn wanting(&self, from: LogIndex, count: usize) -> (Vec<Wanting>, Option<LogIndex>) {

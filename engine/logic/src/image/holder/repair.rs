@@ -1,7 +1,7 @@
 //! Chunks that a record says are here and that are missing or corrupt: they are fetched from the other holders.
 //!
 //! ```text
-//! missing chunk -> core 0 names the other holders -> Fetch, one chunk at a time -> written, durable
+//! missing chunk -> the throttle allows it -> core 0 names the other holders -> Fetch -> written, durable
 //! all chunks of a new copy are here -> Copied, a record: this core is a holder
 //! every other holder answered that it does not have it -> Lost, a record: this core is no holder any more
 //! ```
@@ -20,8 +20,8 @@ use crate::image::store::chunks::ChunkId;
 use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::blocks_for;
 use crate::seam::context::Context;
-use crate::seam::io::{Body, CoreNote};
-use crate::seam::limits::{FETCH_TIMEOUT_US, REPAIRS_MAX};
+use crate::seam::io::{Body, CoreNote, Pace};
+use crate::seam::limits::FETCH_TIMEOUT_US;
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
 
@@ -37,6 +37,11 @@ impl Holder {
     /// Objects that wait for bytes of other holders.
     pub fn repairs(&self) -> u64 {
         self.repairs.lacking.len() as u64
+    }
+
+    /// Core 0 tells what the fetching must leave room for.
+    pub fn on_pace(&mut self, pace: Pace) {
+        self.repairs.throttle.pace = pace;
     }
 
     /// Continues what is late, begins what is due, and tells the leader what is lost.
@@ -66,13 +71,20 @@ impl Holder {
             return; // What the leader is told to be lost must not come back meanwhile.
         }
         let now_us = cx.now.mono_us;
-        while self.repairs.busy.len() < REPAIRS_MAX
+        while self.repairs.may_begin(now_us)
             && let Some(object) = self.repairs.take_due(now_us)
         {
             let index = self.objects[&object].claim;
-            self.repairs.busy.insert(object, Repair { holders: None, tried: 0, refused: 0, since_us: now_us });
+            let offset = self.first_missing(object).unwrap_or(0);
+            self.repairs.begin(object, chunk_length(object.fingerprint.length, offset), now_us);
             cx.tell(CoreId(0), CoreNote::HoldersAsk { image: object.image, index });
         }
+    }
+
+    /// The offset of the first chunk that an object lacks.
+    fn first_missing(&self, object: ObjectId) -> Option<u64> {
+        let number = self.objects[&object].chunks.iter().position(|chunk| matches!(chunk, Chunk::Missing))?;
+        Some(number as u64 * CHUNK_BYTES_MAX as u64)
     }
 
     /// Core 0 knows who has the bytes of a record; nobody if none of its receivers waits any more.
@@ -91,7 +103,7 @@ impl Holder {
     fn fetch_next(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         let now_us = cx.now.mono_us;
         let Some(known) = self.objects.get(&object) else { return };
-        let Some(number) = known.chunks.iter().position(|chunk| matches!(chunk, Chunk::Missing)) else {
+        let Some(offset) = self.first_missing(object) else {
             return self.verify(cx, object); // What was found at start may be right.
         };
         let Some(repair) = self.repairs.busy.get_mut(&object) else { return };
@@ -102,7 +114,6 @@ impl Holder {
             }
             return self.repairs.pause(object, now_us);
         };
-        let offset = number as u64 * CHUNK_BYTES_MAX as u64;
         let blocks = blocks_for(chunk_length(object.fingerprint.length, offset) as u32);
         let has_room = self.chunks.space.has_room_for(u64::from(blocks));
         if !has_room || !self.chunks.can_write() {
@@ -154,11 +165,15 @@ impl Holder {
     pub(super) fn on_repaired(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         if let Some(sum) = self.objects[&object].sum() {
             if sum == object.fingerprint {
+                self.repairs.finish(object, cx.now.mono_us);
                 self.repairs.end(object);
                 if self.objects[&object].is_coming {
                     self.repairs.note_copied(object);
                 } else {
                     tracing::info!(image = %object.image, "repaired from another holder");
+                }
+                if self.repairs.copied.len() >= LOST_MAX {
+                    self.tell_copied(cx);
                 }
                 return self.begin_due(cx);
             }
@@ -173,10 +188,11 @@ impl Holder {
             self.chunks.forget(cx, object);
             return self.repairs.pause(object, cx.now.mono_us);
         }
-        if let Some(repair) = self.repairs.busy.get_mut(&object) {
-            (repair.tried, repair.refused) = (0, 0);
+        if self.first_missing(object).is_none() {
+            return self.verify(cx, object); // What was found at start may be right.
         }
-        self.fetch_next(cx, object);
+        self.repairs.finish(object, cx.now.mono_us);
+        self.begin_due(cx);
     }
 
     /// The leader noted what is lost, or could not.

@@ -5,7 +5,8 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use proto::ids::{Address, ObjectId, RequestId};
 
-use crate::seam::limits::{FETCH_AGAIN_US, REPAIR_LOOKS_MAX};
+use super::throttle::Throttle;
+use crate::seam::limits::{FETCH_AGAIN_US, REPAIR_LOOKS_MAX, REPAIRS_MAX};
 
 /// See the top of this file.
 #[derive(Debug, Default)]
@@ -13,7 +14,9 @@ pub(super) struct Repairs {
     pub lacking: BTreeMap<ObjectId, u64>, // claimed objects with missing chunks, and when to try next
     pub hopeless: BTreeSet<ObjectId>,     // no other holder has the chunks of these
     pub busy: BTreeMap<ObjectId, Repair>, // at most `REPAIRS_MAX`
-    pub at: ObjectId,                     // where the search for the next one continues
+    pub throttle: Throttle,
+    begun: BTreeSet<ObjectId>, // got a chunk, and are next; at most `REPAIRS_MAX`
+    pub at: ObjectId,          // where the search for the next one continues
     pub by_request: BTreeMap<RequestId, ObjectId>,
     pub last_request: u64,
     pub is_told: bool,              // the leader was told of lost copies, and has not answered
@@ -21,19 +24,43 @@ pub(super) struct Repairs {
     pub is_copied_told: bool,       // the leader was told of new copies, and has not answered
 }
 
-/// A repair under way.
+/// The fetching of one chunk.
 #[derive(Debug)]
 pub(super) struct Repair {
     pub holders: Option<Vec<Address>>, // the other ones, once core 0 has answered
     pub tried: usize,                  // of `holders`, for this chunk
     pub refused: usize,                // of these, how many do not have it
     pub since_us: u64,                 // of the question, request or write that is under way
+    begun_us: u64,
+    bytes: u64,
 }
 
 impl Repairs {
     /// Requests are numbered from a random start, so that an answer to an earlier process is ignored.
-    pub fn new(entropy: u64) -> Repairs {
-        Repairs { last_request: entropy >> 1, ..Repairs::default() }
+    pub fn new(entropy: u64, bytes_per_second: u64) -> Repairs {
+        Repairs { last_request: entropy >> 1, throttle: Throttle::new(bytes_per_second), ..Repairs::default() }
+    }
+
+    /// Whether another chunk may be fetched now.
+    pub fn may_begin(&self, now_us: u64) -> bool {
+        let under_way = self.busy.values().map(|repair| (repair.bytes, repair.since_us));
+        self.busy.len() < REPAIRS_MAX && self.throttle.allows(now_us, under_way)
+    }
+
+    /// A chunk of so many bytes is fetched for the object.
+    pub fn begin(&mut self, object: ObjectId, bytes: u64, now_us: u64) {
+        self.throttle.on_begun(now_us, bytes);
+        let repair = Repair { holders: None, tried: 0, refused: 0, since_us: now_us, begun_us: now_us, bytes };
+        self.busy.insert(object, repair);
+    }
+
+    /// That chunk is durable. The object's next one comes before those of other objects.
+    pub fn finish(&mut self, object: ObjectId, now_us: u64) {
+        if let Some(repair) = self.busy.remove(&object) {
+            self.by_request.retain(|_, other| *other != object);
+            self.throttle.on_done(now_us, repair.bytes, now_us - repair.begun_us);
+            self.begun.insert(object);
+        }
     }
 
     /// A claimed object lacks a chunk, which is fetched from then on.
@@ -51,6 +78,7 @@ impl Repairs {
     pub fn end(&mut self, object: ObjectId) {
         self.lacking.remove(&object);
         self.hopeless.remove(&object);
+        self.begun.remove(&object);
         self.copied.remove(&object);
         if self.busy.remove(&object).is_some() {
             self.by_request.retain(|_, other| *other != object);
@@ -67,6 +95,9 @@ impl Repairs {
 
     /// The next object whose time has come. Looks at a bounded number.
     pub fn take_due(&mut self, now_us: u64) -> Option<ObjectId> {
+        if let Some(object) = self.begun.pop_first() {
+            return Some(object);
+        }
         for _ in 0..REPAIR_LOOKS_MAX {
             let next = self.lacking.range((Excluded(self.at), Unbounded)).next();
             let Some((&object, &again_us)) = next else {

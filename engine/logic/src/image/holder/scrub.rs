@@ -1,53 +1,96 @@
-//! Reads stored chunks again, pass after pass, at a bounded rate: what reads wrong is repaired while another holder has it.
+//! Reads stored chunks again, pass after pass: what reads wrong is repaired while another holder has it.
+//!
+//! A pass reads as fast as it must to end in time, a few chunks at once. Its work is counted in bytes, plus `OBJECT_COST` for each image.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
 use proto::ids::{LogIndex, ObjectId};
+use proto::limits::CHUNK_BYTES_MAX;
 
 use super::object::{Chunk, Object};
 use crate::image::store::chunks::{Chunks, ReadPurpose};
 use crate::seam::context::Context;
-use crate::seam::limits::{SCRUB_CHUNK_BYTES_MIN, SCRUB_TICK_BYTES};
 
-/// The progress of a pass.
+/// Work per second of a pass that has time to spare.
+const RATE_MIN: u64 = 5 << 20;
+/// What an image costs beside its bytes.
+const OBJECT_COST: u64 = 16 << 10;
+/// Reads under way.
+const READS_MAX: usize = 16;
+/// Their bytes, for each drive.
+const READING_BYTES_MAX: u64 = CHUNK_BYTES_MAX as u64;
+/// Chunks and images that are looked at in one turn.
+const LOOKS_MAX: usize = 256;
+/// A pass that was held up makes up for at most this much time.
+const CATCH_UP_US: u64 = 1_000_000;
+/// The speed is measured over this time.
+const SAMPLE_US: u64 = 10_000_000;
+
+/// The passes of one core.
 #[derive(Debug)]
 pub(crate) struct Scrub {
-    pass_us: u64,                // time between the beginnings of two passes, at least; 0 if there are none
-    next_us: u64,                // when the next pass begins
-    at: Option<(ObjectId, u32)>, // the next chunk, during a pass
-    reading: u64,                // bytes
+    pass_us: u64, // time between the beginnings of two passes, at least; 0 if there are none
+    next_us: u64, // when the next pass begins
+    pass: Option<Pass>,
+    reads: usize,
+    reading: u64, // bytes
+    late_us: u64, // how long a pass takes, if that is longer than `pass_us`; else 0
+}
+
+#[derive(Debug)]
+struct Pass {
+    at: (ObjectId, u32), // the next chunk
+    begun_us: u64,
+    rate: u64,    // work per second; it never falls
+    paid_us: u64, // the work so far was due by then
+    sample: Sample,
+}
+
+/// A stretch of a pass.
+#[derive(Debug)]
+struct Sample {
+    begun_us: u64,
+    total: u64, // the work of a whole pass at that time
+    done: u64,
 }
 
 impl Scrub {
     pub fn new(pass_us: u64, now_us: u64) -> Scrub {
-        Scrub { pass_us, next_us: now_us + pass_us, at: None, reading: 0 }
+        Scrub { pass_us, next_us: now_us + pass_us, pass: None, reads: 0, reading: 0, late_us: 0 }
     }
 
-    /// Reads the next chunks of a pass.
-    pub(super) fn on_tick(&mut self, cx: &mut Context<'_>, objects: &BTreeMap<ObjectId, Object>, chunks: &mut Chunks) {
-        if self.at.is_none() {
-            if self.pass_us == 0 || cx.now.mono_us < self.next_us {
-                return;
-            }
-            self.next_us = cx.now.mono_us + self.pass_us;
-            self.at = Some((ObjectId::default(), 0));
-        }
-        let mut budget = SCRUB_TICK_BYTES.saturating_sub(self.reading);
-        while budget > 0 {
-            let Some((object, number)) = self.at else { return };
+    /// Seconds that a pass takes, if that is longer than it should; else 0.
+    pub fn late_seconds(&self) -> u64 {
+        self.late_us.div_ceil(1_000_000)
+    }
+
+    /// Begins a pass when it is due, and adapts its rate to what is stored.
+    pub(super) fn on_tick(&mut self, now_us: u64, objects: usize, image_bytes: u64) {
+        self.plan(now_us, image_bytes + objects as u64 * OBJECT_COST);
+    }
+
+    /// Reads the chunks that are due.
+    pub(super) fn turn(&mut self, cx: &mut Context<'_>, objects: &BTreeMap<ObjectId, Object>, chunks: &mut Chunks) {
+        let now_us = cx.now.mono_us;
+        for _ in 0..LOOKS_MAX {
+            let has_room = self.reads < READS_MAX && self.reading < READING_BYTES_MAX * chunks.space.count() as u64;
+            let Some(pass) = self.pass.as_mut().filter(|pass| has_room && pass.paid_us <= now_us) else { return };
+            let (object, number) = pass.at;
             let known = objects.get(&object).filter(|known| known.claim != LogIndex(0));
             let Some(chunk) = known.and_then(|known| known.chunks.get(number as usize)) else {
-                let next = objects.range((Excluded(object), Unbounded)).next();
-                self.at = next.map(|(&next, _)| (next, 0));
-                budget = budget.saturating_sub(1024);
+                let Some((&next, _)) = objects.range((Excluded(object), Unbounded)).next() else {
+                    return self.end(now_us);
+                };
+                pass.at = (next, 0);
+                pass.pay(now_us, OBJECT_COST);
                 continue;
             };
-            self.at = Some((object, number + 1));
+            pass.at = (object, number + 1);
             if let Chunk::Durable(slot) = chunk {
-                let cost = u64::from(slot.length).max(SCRUB_CHUNK_BYTES_MIN);
-                self.reading += cost;
-                budget = budget.saturating_sub(cost);
+                let cost = u64::from(slot.length);
+                pass.pay(now_us, cost);
+                (self.reads, self.reading) = (self.reads + 1, self.reading + cost);
                 chunks.read(cx, *slot, ReadPurpose::Scrub { cost });
             }
         }
@@ -55,6 +98,102 @@ impl Scrub {
 
     /// A chunk was read for the pass.
     pub fn on_read(&mut self, cost: u64) {
-        self.reading -= cost;
+        (self.reads, self.reading) = (self.reads - 1, self.reading - cost);
+    }
+
+    /// `total` is the work of a whole pass now.
+    fn plan(&mut self, now_us: u64, total: u64) {
+        let sample = Sample { begun_us: now_us, total, done: 0 };
+        // A quarter faster than needed, for images that arrive meanwhile.
+        let rate = scale(total, 1_250_000, self.pass_us).max(RATE_MIN);
+        let Some(pass) = &mut self.pass else {
+            if self.pass_us > 0 && now_us >= self.next_us {
+                self.next_us = now_us + self.pass_us;
+                self.pass = Some(Pass { at: Default::default(), begun_us: now_us, rate, paid_us: now_us, sample });
+            }
+            return;
+        };
+        pass.rate = pass.rate.max(rate);
+        if now_us >= pass.sample.begun_us + SAMPLE_US {
+            let Sample { begun_us, total: before, done } = std::mem::replace(&mut pass.sample, sample);
+            let takes_us = scale(now_us - begun_us, total.min(before), done).max(now_us - pass.begun_us);
+            self.judge(takes_us);
+        }
+    }
+
+    fn end(&mut self, now_us: u64) {
+        let pass = self.pass.take().expect("the caller is in a pass");
+        self.judge(now_us - pass.begun_us);
+    }
+
+    /// Tells the operator when passes become late, and when they are in time again.
+    fn judge(&mut self, takes_us: u64) {
+        let (was_late, is_late) = (self.late_us > 0, takes_us > self.pass_us);
+        self.late_us = if is_late { takes_us } else { 0 };
+        let scrub_seconds = self.pass_us / 1_000_000;
+        if is_late && !was_late {
+            tracing::warn!(
+                "checking all stored images takes about {} s, not {scrub_seconds} s: the drives are too slow or too busy. Raise \
+                 `scrub_seconds`, or add drives",
+                self.late_seconds()
+            );
+        } else if was_late && !is_late {
+            tracing::info!("all stored images are checked within {scrub_seconds} s again");
+        }
+    }
+}
+
+impl Pass {
+    fn pay(&mut self, now_us: u64, work: u64) {
+        self.paid_us = self.paid_us.max(now_us.saturating_sub(CATCH_UP_US)) + scale(work, 1_000_000, self.rate);
+        self.sample.done += work;
+    }
+}
+
+/// `value * times / by`, without overflow. A `by` of 0 counts as 1.
+fn scale(value: u64, times: u64, by: u64) -> u64 {
+    u64::try_from(u128::from(value) * u128::from(times) / u128::from(by.max(1))).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::seam::limits::TICK_US;
+
+    const DAY_US: u64 = 86_400_000_000;
+    const TEN_TB: u64 = 10_000_000_000_000;
+
+    /// Runs a pass over 10 TB for a minute from `from_us`, on a disk that reads so many MiB a tick. Returns the bytes read.
+    fn minute(scrub: &mut Scrub, from_us: u64, chunks_a_tick: u64) -> u64 {
+        let mut read = 0;
+        for now_us in (from_us..from_us + 60_000_000).step_by(TICK_US as usize) {
+            scrub.plan(now_us, TEN_TB);
+            for _ in 0..chunks_a_tick {
+                if let Some(pass) = scrub.pass.as_mut().filter(|pass| pass.paid_us <= now_us) {
+                    pass.pay(now_us, 1 << 20);
+                    read += 1 << 20;
+                }
+            }
+        }
+        read
+    }
+
+    #[test]
+    fn ten_terabytes_are_read_in_a_day_and_no_faster_than_needed() {
+        let mut scrub = Scrub::new(DAY_US, 0);
+        assert_eq!(minute(&mut scrub, 0, 100), 0, "it is not due");
+        let hours = TEN_TB / minute(&mut scrub, DAY_US, 100) / 60;
+        assert_eq!((hours, scrub.late_seconds()), (19, 0));
+    }
+
+    #[test]
+    fn slow_disk_is_reported_within_a_minute_and_so_is_its_recovery() {
+        let mut scrub = Scrub::new(DAY_US, 0);
+        minute(&mut scrub, DAY_US, 2);
+        assert_eq!(scrub.late_seconds() / 3600, TEN_TB / (40 << 20) / 3600);
+        minute(&mut scrub, DAY_US + 60_000_000, 100);
+        assert_eq!(scrub.late_seconds(), 0);
+        scrub.end(2 * DAY_US + 1_000_000);
+        assert_eq!(scrub.late_seconds(), 86_401);
     }
 }

@@ -16,8 +16,9 @@ use proto::ids::{Address, ObjectId, RequestId};
 use proto::limits::CHUNK_BYTES_MAX;
 
 use crate::image::store::cache::Cache;
+use crate::image::store::drives::Drives;
 use crate::image::store::slot::{Slot, blocks_for};
-use crate::image::store::space::{FileStep, Space};
+use crate::image::store::space::FileStep;
 use crate::seam::context::Context;
 use crate::seam::io::{Body, BufId, DiskError, Effect, Extent, FileId, Ticket};
 use crate::seam::limits::{SMALL_CHUNK_BLOCKS, SMALL_WRITE_BLOCKS, SMALL_WRITES_MAX, WAITING_CHUNKS_MAX};
@@ -65,7 +66,7 @@ impl Unread {
 /// The chunk store of one core.
 #[derive(Debug)]
 pub(crate) struct Chunks {
-    pub space: Space,
+    pub space: Drives,
     cache: Cache,
     waiting: VecDeque<(ChunkId, Body)>, // for their turn, or for a file with room
     writing: BTreeMap<Ticket, Vec<(ChunkId, Slot)>>,
@@ -81,7 +82,7 @@ struct Pin {
 }
 
 impl Chunks {
-    pub fn new(space: Space, cache_bytes: u64) -> Chunks {
+    pub fn new(space: Drives, cache_bytes: u64) -> Chunks {
         Chunks {
             space,
             cache: Cache::new(cache_bytes),
@@ -251,7 +252,8 @@ impl Chunks {
             if needed > SMALL_CHUNK_BLOCKS {
                 return !self.start(cx, &[(id, body)]);
             }
-            let is_next = self.small_writes < SMALL_WRITES_MAX && blocks + needed <= SMALL_WRITE_BLOCKS;
+            let is_next =
+                self.small_writes < SMALL_WRITES_MAX * self.space.count() && blocks + needed <= SMALL_WRITE_BLOCKS;
             if is_next {
                 blocks += needed;
                 small.push((id, body));

@@ -11,6 +11,8 @@
 pub use proto::limits::SLOT_BYTES;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 
+use crate::seam::io::{DriveId, FileId};
+
 /// Blocks of the data region of one chunk file.
 pub const FILE_BLOCKS: u32 = 16_384;
 /// Where the slot table begins.
@@ -21,8 +23,20 @@ pub const TABLE_BYTES: usize = FILE_BLOCKS as usize * SLOT_BYTES;
 pub const DATA_OFFSET: u64 = TABLE_OFFSET + TABLE_BYTES as u64;
 /// Length of a chunk file.
 pub const FILE_BYTES: u64 = DATA_OFFSET + FILE_BLOCKS as u64 * BLOCK_BYTES as u64;
+/// File ids of one drive. The first four of the 16 digits in a file's name are the number of its drive.
+const DRIVE_FILES: u64 = 1_000_000_000_000;
 
 const _: () = assert!(TABLE_BYTES.is_multiple_of(BLOCK_BYTES) && DATA_OFFSET.is_multiple_of(BLOCK_BYTES as u64));
+
+/// The drive on which a chunk file lies.
+pub fn drive_of(file: FileId) -> DriveId {
+    DriveId(file.0 / DRIVE_FILES)
+}
+
+/// The id of the first chunk file on a drive.
+pub fn first_file(drive: DriveId) -> FileId {
+    FileId(drive.0 * DRIVE_FILES + 1)
+}
 
 /// Bytes of the chunk at `offset` of an image of `length` bytes.
 pub(crate) fn chunk_length(length: u64, offset: u64) -> u64 {

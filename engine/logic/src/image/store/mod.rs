@@ -2,6 +2,7 @@
 
 pub mod cache;
 pub(crate) mod chunks;
+pub(crate) mod drives;
 pub mod layout;
 pub mod slot;
 pub mod space;

@@ -1,4 +1,4 @@
-//! Which blocks of the chunk files are free, and which files take new chunks.
+//! Which blocks of the chunk files on one drive are free, and which files take new chunks.
 //!
 //! ```text
 //! Closed --Open--> Opening --> Open --another file is open--> Retiring --its writes are done: Close--> Closing --> Closed
@@ -10,8 +10,6 @@
 //! Large chunks are taken from the beginning of a file and small ones from its end, so that they leave each other room.
 
 use std::collections::BTreeMap;
-
-use proto::limits::BLOCK_BYTES;
 
 use crate::image::store::layout::{FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES};
 use crate::image::store::slot::Slot;
@@ -58,7 +56,7 @@ pub enum FileStep {
     Close(FileId, Vec<u8>),
 }
 
-/// Free and used space of one core's store.
+/// Free and used space of one core on one drive.
 #[derive(Debug)]
 pub struct Space {
     files: BTreeMap<FileId, File>,
@@ -73,7 +71,8 @@ pub struct Space {
     reserve_bytes: u64,
     log_growth_bytes: u64, // what log and snapshots may come to take beside what they have
     free_blocks: u64,      // over all files
-    promised_blocks: u64,  // to uploads begun, not yet allocated
+    writing_blocks: u64,   // allocated, and neither written nor given back
+    image_bytes: u64,      // payload of the written ones
 }
 
 impl Space {
@@ -96,7 +95,8 @@ impl Space {
             reserve_bytes,
             log_growth_bytes: 0,
             free_blocks: 0,
-            promised_blocks: 0,
+            writing_blocks: 0,
+            image_bytes: 0,
         };
         for ChunkFileStart { file, signature, table } in files {
             space.add_file(file, signature, Stage::Closed);
@@ -116,39 +116,34 @@ impl Space {
         }
         let mut used = Vec::with_capacity(space.files.values().map(|file| file.live.len()).sum());
         used.extend(space.files.values().flat_map(|file| file.live.values()));
+        space.image_bytes = used.iter().map(|slot: &Slot| u64::from(slot.length)).sum();
         (space, used)
     }
 
-    /// Whether `blocks` more could be promised.
-    pub fn has_room_for(&self, blocks: u64) -> bool {
-        blocks <= self.room_blocks()
+    /// New files get ids from `first` on, past those that exist.
+    pub fn number_files_from(&mut self, first: FileId) {
+        self.next_file = self.next_file.max(first.0);
     }
 
-    /// Blocks that could still be promised, files not yet made included.
+    /// Blocks that could still be allocated, files not yet made included.
     pub fn room_blocks(&self) -> u64 {
         let new_files = if self.refused.is_some() { 0 } else { self.new_files() };
-        (self.free_blocks + new_files * u64::from(FILE_BLOCKS)).saturating_sub(self.promised_blocks)
+        self.free_blocks + new_files * u64::from(FILE_BLOCKS)
     }
 
-    /// Bytes that could still be promised.
-    pub fn room_bytes(&self) -> u64 {
-        self.room_blocks() * BLOCK_BYTES as u64
+    /// Blocks that are being written.
+    pub fn writing_blocks(&self) -> u64 {
+        self.writing_blocks
+    }
+
+    /// Payload bytes of the durable chunks.
+    pub fn image_bytes(&self) -> u64 {
+        self.image_bytes
     }
 
     /// Chunk files on disk.
     pub fn file_count(&self) -> u64 {
         self.files.len() as u64
-    }
-
-    /// Sets blocks aside for an upload that begins.
-    pub fn promise(&mut self, blocks: u64) {
-        self.promised_blocks += blocks;
-    }
-
-    /// Takes back what was set aside and not allocated.
-    pub fn unpromise(&mut self, blocks: u64) {
-        assert!(blocks <= self.promised_blocks, "unpromise {blocks} of {}", self.promised_blocks);
-        self.promised_blocks -= blocks;
     }
 
     /// An extent of `blocks`, for one large chunk or for small ones, or `None` until another file is open.
@@ -159,6 +154,7 @@ impl Space {
                 && let Some(block) = file.take(blocks, is_small)
             {
                 self.free_blocks -= u64::from(blocks);
+                self.writing_blocks += u64::from(blocks);
                 return Some(Extent { file: id, block, blocks });
             }
         }
@@ -171,10 +167,14 @@ impl Space {
     /// Gives an extent back. Its slot stays on disk until its blocks are used again.
     pub fn free(&mut self, extent: Extent) {
         let file = self.file(extent.file);
-        if let Some(slot) = file.live.remove(&extent.block) {
-            file.live_blocks -= slot.extent.blocks;
-        }
         file.give_back(extent);
+        match file.live.remove(&extent.block) {
+            Some(slot) => {
+                file.live_blocks -= slot.extent.blocks;
+                self.image_bytes -= u64::from(slot.length);
+            }
+            None => self.writing_blocks -= u64::from(extent.blocks),
+        }
         self.free_blocks += u64::from(extent.blocks);
         self.is_stuck = false;
     }
@@ -199,6 +199,8 @@ impl Space {
     pub fn note_written(&mut self, slot: Slot) {
         assert!(slot.birth <= POSITION_MAX, "birth {}", slot.birth);
         self.file(slot.extent.file).settle(slot);
+        self.writing_blocks -= u64::from(slot.extent.blocks);
+        self.image_bytes += u64::from(slot.length);
     }
 
     /// What is to be done about the files now. Ask until there is nothing.
@@ -282,8 +284,12 @@ impl Space {
 
     /// Gives up on what is lacking if there is no hope for it now. Returns how many blocks in a row there are nowhere.
     pub fn give_up(&mut self) -> Option<u32> {
-        let is_hopeless = self.lacking > 0 && self.is_stuck;
-        is_hopeless.then(|| std::mem::take(&mut self.lacking))
+        self.is_hopeless().then(|| std::mem::take(&mut self.lacking))
+    }
+
+    /// Whether a chunk found no room, and no file can give it any now.
+    pub fn is_hopeless(&self) -> bool {
+        self.lacking > 0 && self.is_stuck
     }
 
     fn file(&mut self, id: FileId) -> &mut File {
@@ -558,8 +564,7 @@ mod tests {
     #[test]
     fn a_full_filesystem_takes_no_promises_beyond_its_files() {
         let (mut space, _) = Space::recover([], room(FILE_BYTES * 2 + 5), 0);
-        assert!(space.has_room_for(u64::from(FILE_BLOCKS) * 2));
-        assert!(!space.has_room_for(u64::from(FILE_BLOCKS) * 2 + 1));
+        assert_eq!(space.room_blocks(), u64::from(FILE_BLOCKS) * 2);
         assert_eq!(space.take_step(), Some(FileStep::Create(FileId(1))), "an empty store wants a file");
         assert_eq!(space.take_step(), None, "one at a time");
         space.on_file_created(FileId(1), Err(DiskError::NoSpace));
@@ -574,7 +579,7 @@ mod tests {
     fn without_descriptors_for_more_files_nothing_is_promised_beyond_those_there_are() {
         let two = Room { free_bytes: u64::MAX, files: 2 };
         let (mut space, _) = Space::recover([], two, 0);
-        assert!(space.has_room_for(u64::from(FILE_BLOCKS) * 2) && !space.has_room_for(u64::from(FILE_BLOCKS) * 2 + 1));
+        assert_eq!(space.room_blocks(), u64::from(FILE_BLOCKS) * 2);
         assert_eq!(space.take_step(), Some(FileStep::Create(FileId(1))));
         space.on_file_created(FileId(1), Ok(SIGNATURE));
         assert_eq!(space.room_blocks(), u64::from(FILE_BLOCKS) * 2, "one is there, one may be made");

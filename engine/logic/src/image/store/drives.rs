@@ -1,0 +1,272 @@
+//! Which drive gets a chunk: the one with the fewest blocks being written, and equal ones in turn. So a slow drive gets less, and a
+//! full one is passed over.
+//!
+//! The id of a chunk file tells its drive. Promises and birth numbers are those of the whole store.
+
+use proto::client::DriveStatus;
+use proto::limits::BLOCK_BYTES;
+
+use crate::image::store::layout::{SLOT_BYTES, drive_of, first_file};
+use crate::image::store::slot::Slot;
+use crate::image::store::space::{FileStep, Space};
+use crate::seam::io::{DiskError, DriveId, Extent, FileId, Room};
+use crate::seam::start::{ChunkFileStart, DriveStart};
+
+/// Free and used space of one core's store.
+#[derive(Debug)]
+pub(crate) struct Drives {
+    drives: Vec<Drive>, // ascending, at least one
+    turns: Vec<usize>,  // places in `drives`; the one that got a chunk last is at the end
+    next_birth: u64,
+    promised_blocks: u64, // to uploads begun, not yet allocated
+}
+
+#[derive(Debug)]
+struct Drive {
+    id: DriveId,
+    path: String,
+    space: Space,
+}
+
+impl Drives {
+    /// Takes over the files found on the drives; both are ascending. Returns the slots in use.
+    pub fn recover(
+        files: impl IntoIterator<Item = ChunkFileStart>,
+        found: Vec<DriveStart>,
+        reserve_bytes: u64,
+    ) -> (Drives, Vec<Slot>) {
+        let mut files = files.into_iter().peekable();
+        let (mut drives, mut used, mut next_birth) = (Vec::new(), Vec::new(), 0);
+        for DriveStart { drive: id, path, room } in found {
+            let own = std::iter::from_fn(|| files.next_if(|start| drive_of(start.file) == id));
+            let (mut space, slots) = Space::recover(own, room, reserve_bytes);
+            space.number_files_from(first_file(id));
+            next_birth = next_birth.max(space.next_birth());
+            if used.is_empty() {
+                used = slots; // A copy would double the memory of a start.
+            } else {
+                used.extend(slots);
+            }
+            drives.push(Drive { id, path, space });
+        }
+        assert!(files.next().is_none(), "a chunk file of no drive");
+        (Drives { turns: (0..drives.len()).collect(), drives, next_birth, promised_blocks: 0 }, used)
+    }
+
+    /// How many drives there are.
+    pub fn count(&self) -> usize {
+        self.drives.len()
+    }
+
+    /// Whether `blocks` more could be promised.
+    pub fn has_room_for(&self, blocks: u64) -> bool {
+        blocks <= self.room_blocks()
+    }
+
+    /// Bytes that could still be promised.
+    pub fn room_bytes(&self) -> u64 {
+        self.room_blocks().saturating_mul(BLOCK_BYTES as u64)
+    }
+
+    /// Chunk files on disk.
+    pub fn file_count(&self) -> u64 {
+        self.spaces().map(Space::file_count).sum()
+    }
+
+    /// What each drive holds, and its room.
+    pub fn statuses(&self) -> Vec<DriveStatus> {
+        let status = |Drive { path, space, .. }: &Drive| DriveStatus {
+            path: path.clone(),
+            image_bytes: space.image_bytes(),
+            room_bytes: space.room_blocks().saturating_mul(BLOCK_BYTES as u64),
+        };
+        self.drives.iter().map(status).collect()
+    }
+
+    /// Sets blocks aside for an upload that begins.
+    pub fn promise(&mut self, blocks: u64) {
+        self.promised_blocks += blocks;
+    }
+
+    /// Takes back what was set aside and not allocated.
+    pub fn unpromise(&mut self, blocks: u64) {
+        assert!(blocks <= self.promised_blocks, "unpromise {blocks} of {}", self.promised_blocks);
+        self.promised_blocks -= blocks;
+    }
+
+    /// An extent of `blocks`, or `None` until another file is open on some drive.
+    pub fn allocate(&mut self, blocks: u32, is_small: bool) -> Option<Extent> {
+        let Drives { drives, turns, .. } = self;
+        turns.sort_by_key(|&at| drives[at].space.writing_blocks());
+        let mut tries = turns.iter().enumerate();
+        let (turn, extent) =
+            tries.find_map(|(turn, &at)| Some((turn, drives[at].space.allocate(blocks, is_small)?)))?;
+        turns[turn..].rotate_left(1);
+        Some(extent)
+    }
+
+    /// See `Space::free`.
+    pub fn free(&mut self, extent: Extent) {
+        self.space_of(extent.file).free(extent);
+    }
+
+    /// A birth number for a new slot.
+    pub fn next_birth(&mut self) -> u64 {
+        self.next_birth += 1;
+        self.next_birth - 1
+    }
+
+    /// The signature of a file's slots.
+    pub fn signature(&self, file: FileId) -> u64 {
+        self.drives[self.place(drive_of(file))].space.signature(file)
+    }
+
+    /// The slot as it lies in front of its chunk.
+    pub fn encode(&self, slot: &Slot) -> [u8; SLOT_BYTES] {
+        slot.encode(self.signature(slot.extent.file))
+    }
+
+    /// The chunk is durable.
+    pub fn note_written(&mut self, slot: Slot) {
+        self.space_of(slot.extent.file).note_written(slot);
+    }
+
+    /// What is to be done about the files now. Ask until there is nothing.
+    pub fn take_step(&mut self) -> Option<FileStep> {
+        self.drives.iter_mut().find_map(|drive| drive.space.take_step())
+    }
+
+    /// See `Space::on_file_created`.
+    pub fn on_file_created(&mut self, file: FileId, result: Result<u64, DiskError>) {
+        self.space_of(file).on_file_created(file, result);
+    }
+
+    /// See `Space::on_file_opened`.
+    pub fn on_file_opened(&mut self, file: FileId) {
+        self.space_of(file).on_file_opened(file);
+    }
+
+    /// See `Space::on_file_closed`.
+    pub fn on_file_closed(&mut self, file: FileId) {
+        self.space_of(file).on_file_closed(file);
+    }
+
+    /// Log and snapshots may come to take so much more. Any drive may share its filesystem with them.
+    pub fn on_log_growth(&mut self, bytes: u64) {
+        self.drives.iter_mut().for_each(|drive| drive.space.on_log_growth(bytes));
+    }
+
+    /// Room for new files on a drive now.
+    pub fn on_room(&mut self, drive: DriveId, room: Room) {
+        let at = self.place(drive);
+        self.drives[at].space.on_room(room);
+    }
+
+    /// Gives up on what is lacking if no drive has hope for it. Returns how many blocks in a row there are nowhere.
+    pub fn give_up(&mut self) -> Option<u32> {
+        if !self.spaces().all(Space::is_hopeless) {
+            return None;
+        }
+        self.drives.iter_mut().filter_map(|drive| drive.space.give_up()).max()
+    }
+
+    fn room_blocks(&self) -> u64 {
+        self.spaces().map(Space::room_blocks).sum::<u64>().saturating_sub(self.promised_blocks)
+    }
+
+    fn spaces(&self) -> impl Iterator<Item = &Space> {
+        self.drives.iter().map(|drive| &drive.space)
+    }
+
+    fn place(&self, id: DriveId) -> usize {
+        self.drives.binary_search_by_key(&id, |drive| drive.id).expect("only the drives of the start are named")
+    }
+
+    fn space_of(&mut self, file: FileId) -> &mut Space {
+        let at = self.place(drive_of(file));
+        &mut self.drives[at].space
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::ids::{Fingerprint, ObjectId};
+
+    use super::*;
+    use crate::image::store::layout::{FILE_BLOCKS, FILE_BYTES, TABLE_BYTES};
+
+    /// Drives 0 and 5, with room for so many files.
+    fn drives(files: Vec<ChunkFileStart>, rooms: [u64; 2]) -> (Drives, Vec<Slot>) {
+        let start = |(drive, files): (u64, u64)| DriveStart {
+            drive: DriveId(drive),
+            path: format!("/{drive}"),
+            room: Room { free_bytes: files * FILE_BYTES, files },
+        };
+        let (mut drives, used) = Drives::recover(files, [0, 5].into_iter().zip(rooms).map(start).collect(), 0);
+        settle(&mut drives);
+        (drives, used)
+    }
+
+    fn settle(drives: &mut Drives) {
+        while let Some(step) = drives.take_step() {
+            match step {
+                FileStep::Create(file) => drives.on_file_created(file, Ok(7)),
+                FileStep::Open(file) => drives.on_file_opened(file),
+                FileStep::Close(file, _) => drives.on_file_closed(file),
+            }
+        }
+    }
+
+    fn slot(extent: Extent, birth: u64) -> Slot {
+        let length = extent.blocks * 4096 - 512;
+        let object =
+            ObjectId { fingerprint: Fingerprint { length: length.into(), checksum: 1 }, ..ObjectId::default() };
+        Slot { object, chunk: 0, length, crc32: 0, crc64: 0, extent, birth }
+    }
+
+    /// Writes a chunk, and returns its drive.
+    fn write(drives: &mut Drives) -> Option<u64> {
+        let extent = drives.allocate(256, false);
+        extent.into_iter().for_each(|extent| drives.note_written(slot(extent, 1)));
+        settle(drives);
+        extent.map(|extent| drive_of(extent.file).0)
+    }
+
+    #[test]
+    fn drives_take_turns_unless_one_is_still_writing() {
+        let (mut drives, _) = drives(Vec::new(), [1, 1]);
+        assert_eq!([(); 4].map(|()| write(&mut drives)), [0, 5, 0, 5].map(Some));
+        let slow = drives.allocate(256, false).expect("room");
+        assert_eq!([(); 3].map(|()| write(&mut drives)), [Some(5); 3]);
+        drives.note_written(slot(slow, 1));
+        assert_eq!(write(&mut drives), Some(0));
+        let chunks = drives.statuses().into_iter().map(|drive| drive.image_bytes / (256 * 4096 - 512));
+        assert_eq!(chunks.collect::<Vec<_>>(), [4, 5]);
+    }
+
+    #[test]
+    fn chunks_are_refused_only_when_every_drive_is_full() {
+        let (mut drives, _) = drives(Vec::new(), [1, 2]);
+        assert!(
+            drives.has_room_for(3 * u64::from(FILE_BLOCKS)) && !drives.has_room_for(3 * u64::from(FILE_BLOCKS) + 1)
+        );
+        for chunk in 0..3 * FILE_BLOCKS / 256 {
+            assert!(write(&mut drives).is_some() && drives.give_up().is_none(), "chunk {chunk}");
+        }
+        assert_eq!((write(&mut drives), drives.give_up(), drives.room_bytes()), (None, Some(256), 0));
+        drives.free(Extent { file: FileId(1), block: 0, blocks: 256 });
+        assert_eq!(write(&mut drives), Some(0));
+    }
+
+    /// Of two slots for one chunk the younger one counts, whichever drives they are on.
+    #[test]
+    fn births_continue_after_the_youngest_slot_of_any_drive() {
+        let file = |file, birth| {
+            let mut table = vec![0; TABLE_BYTES];
+            table[..SLOT_BYTES].copy_from_slice(&slot(Extent { file, block: 0, blocks: 1 }, birth).encode(7));
+            ChunkFileStart { file, signature: 7, table }
+        };
+        let (mut drives, used) = drives(vec![file(FileId(1), 4), file(first_file(DriveId(5)), 9)], [0, 0]);
+        assert_eq!((used.len(), drives.next_birth(), drives.statuses()[1].image_bytes), (2, 10, 3584));
+    }
+}
