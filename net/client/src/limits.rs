@@ -21,6 +21,10 @@ pub(crate) const BATCH_IMAGES_MAX: usize = 128;
 pub(crate) const BATCH_BYTES_MAX: u64 = 32 << 20;
 /// How long they wait for the next one.
 pub(crate) const BATCH_PATIENCE: Duration = Duration::from_millis(2);
+/// From so many files on, their whole filesystem is synced instead.
+pub(crate) const SYNC_TOGETHER_FILES_MIN: usize = 16;
+/// But not while the machine has more than this to write: most of that belongs to other programs.
+pub(crate) const SYNC_TOGETHER_DIRTY_BYTES_MAX: u64 = 3 * BATCH_BYTES_MAX;
 /// Files that are synced at the same time.
 pub(crate) const SYNC_THREADS_MAX: usize = 8;
 /// Acknowledgements leave at most this often; those between are covered by the next one.
@@ -55,8 +59,10 @@ pub const CONNECT_SLOW_US_MAX: u64 = 12_000_000;
 pub const CONNECT_SLOW_EVERY: u32 = 5;
 /// A sender repeats the `Begin` of an image that had no news for this long.
 pub const ASK_AFTER_US: u64 = 6_000_000;
-/// How often a sender checks waits and deadlines while something is unfinished.
+/// How often a sender checks its waits while something is to be tried again.
 pub const SENDER_TICK_US: u64 = 10_000;
+/// How often it checks for silence and deadlines while something is unfinished.
+pub(crate) const SENDER_QUIET_TICK_US: u64 = 250_000;
 /// A request without answer for this long is asked again, at another node. A node answers "no leader" sooner.
 pub const REQUEST_AGAIN_US: u64 = 7_000_000;
 /// After this many transient refusals in a row, without a success between, another node is tried.
@@ -65,6 +71,8 @@ pub const REFUSALS_PER_NODE_MAX: u32 = 3;
 pub const HOME_LOOK_US_MAX: u64 = 100_000;
 /// A client believes an older ring than it knows once nodes have shown it nothing else for this long.
 pub const GUIDE_UNCONFIRMED_US_MAX: u64 = 2_000_000;
+/// A sender whose receivers change connects to the next one's home only for an image of this size. Any node takes smaller ones.
+pub(crate) const MOVE_FOR_BYTES: u64 = 4 << 20;
 /// A sender avoids a home that failed this often in a row.
 pub const HOME_FAILURES_MAX: u32 = 3;
 /// It tries such a home again after this time.

@@ -10,17 +10,17 @@ use std::collections::HashSet;
 use std::fs::{File, FileTimes};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
-use std::thread;
 use std::time::{Duration, SystemTime};
 
 use proto::client::ImageHead;
 use proto::ids::Fingerprint;
 
 use crate::error::ClientError;
-use crate::limits::{FILE_NAMES_TRIED_MAX, SYNC_THREADS_MAX};
+use crate::limits::FILE_NAMES_TRIED_MAX;
 use crate::shell::directory::{Directory, may_be_of_name};
 use crate::shell::naming::{self, Naming};
 use crate::shell::record::{Entry, FILE_BYTES_MAX, RECORD, Record};
+use crate::shell::syncing::sync_all;
 
 /// Some filesystems round times by up to this.
 const TIME_STEP_MAX: Duration = Duration::from_secs(2);
@@ -183,22 +183,6 @@ impl Batch<'_> {
         let files = naming::file_names(&name, head.seq.0).map(|name| format!("{folder}{name}"));
         Ok(files.filter(|file| file.len() <= FILE_BYTES_MAX).collect())
     }
-}
-
-/// Syncs several files at the same time, so that the filesystem joins their commits and the disk their flushes.
-fn sync_all(files: &[File]) -> io::Result<()> {
-    let sync = |share: &[File]| share.iter().try_for_each(File::sync_all);
-    let mut shares = files.chunks(files.len().div_ceil(SYNC_THREADS_MAX).max(1));
-    let own = shares.next().unwrap_or_default();
-    thread::scope(|scope| {
-        let others: Vec<_> =
-            shares.map(|share| (share, thread::Builder::new().spawn_scoped(scope, || sync(share)))).collect();
-        sync(own)?;
-        others.into_iter().try_for_each(|(share, thread)| match thread {
-            Ok(thread) => thread.join().expect("a sync does not panic"),
-            Err(_) => sync(share), // The process may have no more threads.
-        })
-    })
 }
 
 /// Fails also if the filesystem takes another time instead, as FAT does for those before 1980.

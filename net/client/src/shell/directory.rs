@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
+use std::ops::Deref;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -16,6 +17,23 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 use crate::error::ClientError;
+
+/// The directory itself, or a folder in it.
+enum Folder<'a> {
+    Top(&'a File),
+    Inner(File),
+}
+
+impl Deref for Folder<'_> {
+    type Target = File;
+
+    fn deref(&self) -> &File {
+        match self {
+            Folder::Top(file) => file,
+            Folder::Inner(file) => file,
+        }
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Directory {
@@ -71,9 +89,12 @@ impl Directory {
 
     /// Creates an empty file at the top, to write and read. A file that has the name is removed.
     pub fn create(&self, name: &str) -> io::Result<File> {
-        self.remove(name)?;
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
-        Ok(openat(&self.handle, name, flags, Mode::from_raw_mode(0o666))?.into())
+        let create = || Ok(openat(&self.handle, name, flags, Mode::from_raw_mode(0o666))?.into());
+        create().or_else(|error: io::Error| match error.kind() {
+            ErrorKind::AlreadyExists => self.remove(name).and_then(|()| create()),
+            _ => Err(error),
+        })
     }
 
     /// Opens a regular file for reading and, with `OFlags::RDWR`, for writing. `None` if there is none.
@@ -81,7 +102,7 @@ impl Directory {
         let (folder, name) = self.folder_of(name)?;
         // Opening a pipe would wait for its other end.
         let flags = access | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let file: File = match openat(&folder, name, flags, Mode::empty()) {
+        let file: File = match openat(&*folder, name, flags, Mode::empty()) {
             Ok(file) => file.into(),
             Err(Errno::NOENT) => return Ok(None),
             Err(error) => return Err(error.into()),
@@ -98,7 +119,7 @@ impl Directory {
     /// Finds or creates a folder in a folder, and so on. Each level gets the first of its names that works. Returns the path,
     /// with a '/' after each folder. New folders are durable only after `sync`.
     pub fn make_folders(&self, levels: impl Iterator<Item = impl Iterator<Item = String>>) -> io::Result<String> {
-        let (mut folder, mut path) = (self.handle.try_clone()?, String::new());
+        let (mut folder, mut path) = (Folder::Top(&self.handle), String::new());
         for names in levels {
             let mut made = Err(ErrorKind::NotFound.into());
             for name in names {
@@ -108,7 +129,7 @@ impl Directory {
                 }
             }
             let (inner, name) = made?;
-            (folder, path) = (inner, path + &name + "/");
+            (folder, path) = (Folder::Inner(inner), path + &name + "/");
         }
         Ok(path)
     }
@@ -126,7 +147,7 @@ impl Directory {
     /// Removes the file, if there is one.
     pub fn remove(&self, name: &str) -> io::Result<()> {
         let (folder, name) = self.folder_of(name)?;
-        match unlinkat(&folder, name, AtFlags::empty()) {
+        match unlinkat(&*folder, name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -174,16 +195,16 @@ impl Directory {
     }
 
     /// The folder that has the file, and the file's name in it.
-    fn folder_of<'a>(&self, name: &'a str) -> io::Result<(File, &'a str)> {
+    fn folder_of<'a>(&self, name: &'a str) -> io::Result<(Folder<'_>, &'a str)> {
         self.walk(name, |_| Ok(()))
     }
 
     /// As `folder_of`, and shows `on_the_way` each folder above that one.
-    fn walk<'a>(&self, name: &'a str, on_the_way: fn(&File) -> io::Result<()>) -> io::Result<(File, &'a str)> {
-        let (mut folder, mut rest) = (self.handle.try_clone()?, name);
+    fn walk<'a>(&self, name: &'a str, on_the_way: fn(&File) -> io::Result<()>) -> io::Result<(Folder<'_>, &'a str)> {
+        let (mut folder, mut rest) = (Folder::Top(&self.handle), name);
         while let Some((first, after)) = rest.split_once('/') {
             on_the_way(&folder)?;
-            (folder, rest) = (open_folder(&folder, first)?, after);
+            (folder, rest) = (Folder::Inner(open_folder(&folder, first)?), after);
         }
         Ok((folder, rest))
     }

@@ -26,4 +26,5 @@ pub mod store;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod store_test;
+mod syncing;
 mod wire;
