@@ -71,6 +71,7 @@ pub fn run(arguments: &StateArguments) -> Result<(), String> {
             receivers: vec![inboxes[(number % inboxes.len() as u64) as usize]],
             holders: holders(number),
             origin: None,
+            after: None,
         };
         let outcome = growing.apply(RecordBody::Ready(ready));
         if !matches!(&outcome, Outcome::Ready(_)) {

@@ -286,6 +286,9 @@ pub struct Begin {
     pub origin: Option<ImageId>,
     /// For which public keys its bytes are sealed: see `seals::number_of`.
     pub seals: u64,
+    /// An image of another session that must be accepted first. If that one fails, this one waits until it is announced
+    /// again without it.
+    pub after: Option<ImageId>,
 }
 
 /// What accompanies a chunk's bytes.

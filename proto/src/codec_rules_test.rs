@@ -256,6 +256,7 @@ fn broken_rules_of_other_peer_messages_are_named() {
             receivers,
             origin: None,
             seals: 0,
+            after: None,
         }))
     };
     refuse(intent(0, &["a"]), "fingerprint.length is 0, expected 1 to 1073741824");

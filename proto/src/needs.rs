@@ -5,6 +5,7 @@
 
 use crate::description::Details;
 use crate::error::Refusal;
+use crate::ids::ImageId;
 use crate::members::ClusterChange;
 use crate::peer::LeaderRequest;
 use crate::record::RecordBody;
@@ -15,7 +16,7 @@ impl RecordBody {
     pub fn needs(&self) -> Version {
         match self {
             RecordBody::Enable { version } => *version,
-            RecordBody::Ready(ready) => ready.description.details().needs(),
+            RecordBody::Ready(ready) => ready.description.details().needs().max(needs_of_order(ready.after)),
             RecordBody::Refused { refusal, .. } => refusal.needs(),
             RecordBody::Genesis { .. }
             | RecordBody::Register { .. }
@@ -48,7 +49,7 @@ impl LeaderRequest {
     pub fn needs(&self) -> Version {
         match self {
             LeaderRequest::ChangeCluster(change) => change.needs(),
-            LeaderRequest::Intent(intent) => intent.description.details().needs(),
+            LeaderRequest::Intent(intent) => intent.description.details().needs().max(needs_of_order(intent.after)),
             LeaderRequest::Withdraw { refusal, .. } => refusal.needs(),
             LeaderRequest::Register { .. }
             | LeaderRequest::OpenSession { .. }
@@ -89,4 +90,8 @@ impl Refusal {
     fn needs(self) -> Version {
         self.added().map_or(Version::FIRST, |(version, _)| version)
     }
+}
+
+fn needs_of_order(after: Option<ImageId>) -> Version {
+    after.map_or(Version::FIRST, |_| Version::ORDER)
 }

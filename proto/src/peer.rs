@@ -495,6 +495,8 @@ pub struct Intent {
     pub origin: Option<Origin>,
     /// See `Begin::seals`.
     pub seals: u64,
+    /// See `Begin::after`.
+    pub after: Option<ImageId>,
 }
 
 /// An answer of the leader.

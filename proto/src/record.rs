@@ -230,4 +230,6 @@ pub struct Ready {
     /// Where it was sent first, if it came over a link.
     #[wire(parts(origin_sender, origin_image))]
     pub origin: Option<Origin>,
+    /// The record counts only if this image of another session was accepted before.
+    pub after: Option<ImageId>,
 }

@@ -248,6 +248,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
             resumes: true,
             origin: None,
             seals: 0xfeed,
+            after: None,
         }),
         ClientRequest::Begin(Begin {
             key: 5,
@@ -261,6 +262,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
             resumes: false,
             origin: Some(origin().image),
             seals: 0,
+            after: None,
         }),
         ClientRequest::Chunk(ChunkHead { image: IMAGE, offset: CHUNK_OFFSET, crc32: 0x89ab_cdef }),
         ClientRequest::OpenInbox {
@@ -688,6 +690,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
             receivers: names(&["gallery", "archive"]),
             origin: Some(origin()),
             seals: 0xfeed,
+            after: None,
         }),
         LeaderRequest::Withdraw {
             image: IMAGE,
@@ -799,7 +802,14 @@ pub fn records() -> Vec<Record> {
     let with_time =
         |(position, body)| Record { time_ms: 1_763_803_380_000 + position as u64, behind_s: position as i32 - 1, body };
     let detailed = |details| RecordBody::Ready(Ready { description: described(details), ..ready() });
-    bodies.into_iter().chain(details().into_iter().map(detailed)).enumerate().map(with_time).collect()
+    let following = RecordBody::Ready(Ready { after: Some(origin().image), ..ready() });
+    bodies
+        .into_iter()
+        .chain(details().into_iter().map(detailed))
+        .chain([following])
+        .enumerate()
+        .map(with_time)
+        .collect()
 }
 
 /// Pieces of a snapshot.
@@ -871,5 +881,6 @@ pub fn ready() -> Ready {
         receivers: vec![INBOX],
         holders: holders(),
         origin: None,
+        after: None,
     }
 }

@@ -16,6 +16,8 @@ impl Version {
     pub const GATE: Version = Version(8);
     /// The first one that keeps the `Details` of an image.
     pub const DETAILS: Version = Version(8);
+    /// The first one that keeps the order of images in different sessions: `Begin::after`.
+    pub const ORDER: Version = Version(8);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

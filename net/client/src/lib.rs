@@ -72,7 +72,7 @@ pub use shell::links::find_link;
 pub use shell::naming::Naming;
 pub use shell::options::{Options, SealOptions};
 pub use shell::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample};
-pub use shell::sender::{PendingImage, Recalled, Receipt, Sender};
+pub use shell::sender::{OpenKey, PendingImage, PendingKey, Recalled, Receipt, Sender};
 pub use shell::source::{FileSource, ImageSource, MemorySource};
 pub use shell::store::StoredFile;
 pub use troubles::Troubles;

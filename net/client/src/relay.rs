@@ -290,6 +290,7 @@ impl RelaySession {
             resumes,
             origin: Some(head.image),
             seals: 0, // It was judged in the own cluster.
+            after: None,
         };
         actions.push(Action::Send { link: up.link, request: ClientRequest::Begin(begin) });
     }

@@ -124,7 +124,8 @@ impl Links {
                 Some(match request {
                     ClientRequest::Begin(begin) => {
                         assert_eq!(begin.cluster, CLUSTER);
-                        format!("begin {} low {} to {}", begin.image, begin.low_water, begin.receivers.join(","))
+                        let after = begin.after.map(|after| format!(" after {after}")).unwrap_or_default();
+                        format!("begin {} low {} to {}{after}", begin.image, begin.low_water, begin.receivers.join(","))
                     }
                     ClientRequest::OpenSession { request, sender, .. } => format!("open session {request} of {sender}"),
                     ClientRequest::OpenInbox { name, resume_from: 0, .. } => format!("open inbox of {name}"),

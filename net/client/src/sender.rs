@@ -1,6 +1,7 @@
 //! Sending images: the inputs and events of the session. The session itself is in `sender/session.rs`.
 
 mod flight;
+mod openings;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod sender_test;
@@ -11,7 +12,7 @@ pub(crate) use session::too_large;
 
 use proto::description::Details;
 use proto::error::Refusal;
-use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, SessionId};
+use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, Sequence, SessionId};
 use proto::versions::Version;
 
 use crate::session::{Key, LinkId, LinkInput, SessionFailure};
@@ -32,6 +33,17 @@ pub struct ImageJob {
     pub seals: u64,
 }
 
+/// The place of an image in the session of an idempotency key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Keyed {
+    /// Its id: that session, and the sequence `next` of `SenderEvent::KeyOpened`.
+    pub image: ImageId,
+    /// With which that session was opened.
+    pub secret: u128,
+    /// The id is the one before `next`. The cluster is only asked whether this image was accepted under it.
+    pub is_recall: bool,
+}
+
 /// An input of a sender session.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SenderInput {
@@ -43,6 +55,15 @@ pub enum SenderInput {
     Submit(ImageJob),
     /// Send this image with details. It is refused unless the cluster is known to keep them: `SenderSession::enabled`.
     SubmitWith(ImageJob, Details),
+    /// Open the session of an idempotency key. It ends with `KeyOpened`, `Refused` or `GaveUp`.
+    OpenKey {
+        /// The user's name for this request; no image has it.
+        key: Key,
+        /// See `proto::checksum::session_key`.
+        secret: u128,
+    },
+    /// Send this image in the session of an idempotency key. Such images are accepted in the order of their submission.
+    SubmitKeyed(ImageJob, Details, Keyed),
     /// A node has said that the cluster has enabled this version.
     Enabled(Version),
     /// Forget this image: its bytes cannot be read any more. No later event names it.
@@ -76,6 +97,15 @@ pub enum SenderEvent {
     SessionOpened {
         /// Its id.
         session: SessionId,
+    },
+    /// The session of an idempotency key is open.
+    KeyOpened {
+        /// From `SenderInput::OpenKey`.
+        key: Key,
+        /// Its id.
+        session: SessionId,
+        /// Its first image that is neither accepted nor refused.
+        next: Sequence,
     },
     /// The image has its id, which it keeps for ever.
     Begun {

@@ -27,7 +27,8 @@ pub struct Key(pub u64);
 /// Which node a sender goes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Routing {
-    /// The home node and core of the next image's first receiver; any other node if that one does not answer.
+    /// The home node and core of the next image's first receiver; any other node if that one does not answer. A sender
+    /// does not move for a small image whose receiver differs from the last one.
     #[default]
     Home,
     /// The given nodes in their order, then those that the cluster names; stays as long as one works.

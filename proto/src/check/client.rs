@@ -93,7 +93,7 @@ impl Begin {
         image(self.image)?;
         client_name("sender", &self.sender)?;
         receiver_names(&self.receivers, self.origin.is_some())?;
-        self.origin.map_or(Ok(()), image)?;
+        self.origin.into_iter().chain(self.after).try_for_each(image)?;
         file_name(self.description.name())
     }
 }

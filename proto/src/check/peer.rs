@@ -161,6 +161,7 @@ impl LeaderRequest {
             LeaderRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
             LeaderRequest::Intent(intent) => {
                 image(intent.image)?;
+                intent.after.map_or(Ok(()), image)?;
                 fingerprint(intent.fingerprint)?;
                 file_name(intent.description.name())?;
                 origin(intent.origin.as_ref())?;

@@ -85,6 +85,7 @@ impl Copies {
 impl Ready {
     fn check(&self) -> Result<(), CheckError> {
         image(self.image)?;
+        self.after.map_or(Ok(()), image)?;
         fingerprint(self.fingerprint)?;
         file_name(self.description.name())?;
         length("receivers", self.receivers.len(), 1, READY_INBOXES_MAX)?;

@@ -598,6 +598,7 @@ impl<'a> Begin<'a> {
   pub const VT_KEY: ::flatbuffers::VOffsetT = 22;
   pub const VT_SEALS: ::flatbuffers::VOffsetT = 24;
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 26;
+  pub const VT_AFTER: ::flatbuffers::VOffsetT = 28;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -611,6 +612,7 @@ impl<'a> Begin<'a> {
     let mut builder = BeginBuilder::new(_fbb);
     builder.add_seals(args.seals);
     builder.add_low_water(args.low_water);
+    if let Some(x) = args.after { builder.add_after(x); }
     if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.key { builder.add_key(x); }
     if let Some(x) = args.origin { builder.add_origin(x); }
@@ -709,6 +711,13 @@ impl<'a> Begin<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(Begin::VT_DETAILS, None)}
   }
+  #[inline]
+  pub fn after(&self) -> Option<&'a super::ids::ImageId> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::ImageId>(Begin::VT_AFTER, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Begin<'_> {
@@ -729,6 +738,7 @@ impl ::flatbuffers::Verifiable for Begin<'_> {
      .visit_field::<super::ids::U128>("key", Self::VT_KEY, true)?
      .visit_field::<u64>("seals", Self::VT_SEALS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
+     .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
      .finish();
     Ok(())
   }
@@ -746,6 +756,7 @@ pub struct BeginArgs<'a> {
     pub key: Option<&'a super::ids::U128>,
     pub seals: u64,
     pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
+    pub after: Option<&'a super::ids::ImageId>,
 }
 impl<'a> Default for BeginArgs<'a> {
   #[inline]
@@ -763,6 +774,7 @@ impl<'a> Default for BeginArgs<'a> {
       key: None, // required field
       seals: 0,
       details: None,
+      after: None,
     }
   }
 }
@@ -821,6 +833,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BeginBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(Begin::VT_DETAILS, details);
   }
   #[inline]
+  pub fn add_after(&mut self, after: &super::ids::ImageId) {
+    self.fbb_.push_slot_always::<&super::ids::ImageId>(Begin::VT_AFTER, after);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BeginBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     BeginBuilder {
@@ -857,6 +873,7 @@ impl ::core::fmt::Debug for Begin<'_> {
       ds.field("key", &self.key());
       ds.field("seals", &self.seals());
       ds.field("details", &self.details());
+      ds.field("after", &self.after());
       ds.finish()
   }
 }

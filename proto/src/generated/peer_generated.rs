@@ -1226,6 +1226,7 @@ impl<'a> Intent<'a> {
   pub const VT_KEY: ::flatbuffers::VOffsetT = 18;
   pub const VT_SEALS: ::flatbuffers::VOffsetT = 20;
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 22;
+  pub const VT_AFTER: ::flatbuffers::VOffsetT = 24;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1239,6 +1240,7 @@ impl<'a> Intent<'a> {
     let mut builder = IntentBuilder::new(_fbb);
     builder.add_seals(args.seals);
     builder.add_low_water(args.low_water);
+    if let Some(x) = args.after { builder.add_after(x); }
     if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.key { builder.add_key(x); }
     if let Some(x) = args.origin_image { builder.add_origin_image(x); }
@@ -1321,6 +1323,13 @@ impl<'a> Intent<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(Intent::VT_DETAILS, None)}
   }
+  #[inline]
+  pub fn after(&self) -> Option<&'a super::ids::ImageId> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::ImageId>(Intent::VT_AFTER, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Intent<'_> {
@@ -1339,6 +1348,7 @@ impl ::flatbuffers::Verifiable for Intent<'_> {
      .visit_field::<super::ids::U128>("key", Self::VT_KEY, true)?
      .visit_field::<u64>("seals", Self::VT_SEALS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
+     .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
      .finish();
     Ok(())
   }
@@ -1354,6 +1364,7 @@ pub struct IntentArgs<'a> {
     pub key: Option<&'a super::ids::U128>,
     pub seals: u64,
     pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
+    pub after: Option<&'a super::ids::ImageId>,
 }
 impl<'a> Default for IntentArgs<'a> {
   #[inline]
@@ -1369,6 +1380,7 @@ impl<'a> Default for IntentArgs<'a> {
       key: None, // required field
       seals: 0,
       details: None,
+      after: None,
     }
   }
 }
@@ -1419,6 +1431,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> IntentBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(Intent::VT_DETAILS, details);
   }
   #[inline]
+  pub fn add_after(&mut self, after: &super::ids::ImageId) {
+    self.fbb_.push_slot_always::<&super::ids::ImageId>(Intent::VT_AFTER, after);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> IntentBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     IntentBuilder {
@@ -1451,6 +1467,7 @@ impl ::core::fmt::Debug for Intent<'_> {
       ds.field("key", &self.key());
       ds.field("seals", &self.seals());
       ds.field("details", &self.details());
+      ds.field("after", &self.after());
       ds.finish()
   }
 }

@@ -691,6 +691,7 @@ impl<'a> Ready<'a> {
   pub const VT_ORIGIN_SENDER: ::flatbuffers::VOffsetT = 16;
   pub const VT_ORIGIN_IMAGE: ::flatbuffers::VOffsetT = 18;
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 20;
+  pub const VT_AFTER: ::flatbuffers::VOffsetT = 22;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -703,6 +704,7 @@ impl<'a> Ready<'a> {
   ) -> ::flatbuffers::WIPOffset<Ready<'bldr>> {
     let mut builder = ReadyBuilder::new(_fbb);
     builder.add_low_water(args.low_water);
+    if let Some(x) = args.after { builder.add_after(x); }
     if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.origin_image { builder.add_origin_image(x); }
     if let Some(x) = args.origin_sender { builder.add_origin_sender(x); }
@@ -778,6 +780,13 @@ impl<'a> Ready<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(Ready::VT_DETAILS, None)}
   }
+  #[inline]
+  pub fn after(&self) -> Option<&'a super::ids::ImageId> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::ImageId>(Ready::VT_AFTER, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Ready<'_> {
@@ -795,6 +804,7 @@ impl ::flatbuffers::Verifiable for Ready<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("origin_sender", Self::VT_ORIGIN_SENDER, false)?
      .visit_field::<super::ids::ImageId>("origin_image", Self::VT_ORIGIN_IMAGE, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
+     .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
      .finish();
     Ok(())
   }
@@ -809,6 +819,7 @@ pub struct ReadyArgs<'a> {
     pub origin_sender: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub origin_image: Option<&'a super::ids::ImageId>,
     pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
+    pub after: Option<&'a super::ids::ImageId>,
 }
 impl<'a> Default for ReadyArgs<'a> {
   #[inline]
@@ -823,6 +834,7 @@ impl<'a> Default for ReadyArgs<'a> {
       origin_sender: None,
       origin_image: None,
       details: None,
+      after: None,
     }
   }
 }
@@ -869,6 +881,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReadyBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(Ready::VT_DETAILS, details);
   }
   #[inline]
+  pub fn add_after(&mut self, after: &super::ids::ImageId) {
+    self.fbb_.push_slot_always::<&super::ids::ImageId>(Ready::VT_AFTER, after);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReadyBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ReadyBuilder {
@@ -900,6 +916,7 @@ impl ::core::fmt::Debug for Ready<'_> {
       ds.field("origin_sender", &self.origin_sender());
       ds.field("origin_image", &self.origin_image());
       ds.field("details", &self.details());
+      ds.field("after", &self.after());
       ds.finish()
   }
 }

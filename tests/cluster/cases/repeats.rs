@@ -2,12 +2,14 @@
 
 use std::ffi::OsStr;
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::process::Stdio;
 
 use client::{Options, Routing, Sender};
 
-use crate::setup::{PATIENCE, names};
+use crate::setup::{HELIO, PATIENCE, cluster, names, register, wait_enabled};
 use crate::trees::{Desk, field};
 
 const SEND: &str = "send -r card --to gallery --idempotency-key seven";
@@ -92,4 +94,34 @@ fn what_the_last_release_accepted_is_not_sent_again() {
         }
         assert_eq!(arrived(&desk), ["new a", "new b"]);
     }
+}
+
+#[test]
+fn many_files_arrive_once_each_and_in_order_when_the_command_and_the_leader_are_killed() {
+    let mut cluster = cluster();
+    wait_enabled(&mut cluster, 1);
+    register(&cluster, &["gallery"]);
+    let mut desk = Desk { home: cluster.folder().join("home"), cluster };
+    // A large file now and then lets the later ones be whole before it.
+    let content = |number: usize| format!("{number:04}").repeat(if number.is_multiple_of(20) { 200_000 } else { 1 });
+    (0..400)
+        .for_each(|number| drop(desk.write(format!("card/{}/{:03}.jpg", number / 100, number % 100), content(number))));
+    for (lines, is_command_killed) in [(50, true), (150, true), (250, false)] {
+        let mut command = cluster::command(HELIO);
+        command.args(SEND.split(' ')).current_dir(&desk.home).env("HOME", &desk.home).stdout(Stdio::piped());
+        let mut child = command.env("HELIO_NODES", desk.cluster.client_addresses().join(",")).spawn().unwrap();
+        let mut said = BufReader::new(child.stdout.take().unwrap()).lines();
+        assert_eq!(said.by_ref().take(lines).count(), lines);
+        if is_command_killed {
+            child.kill().unwrap();
+            child.wait().unwrap();
+        } else {
+            let leader = desk.cluster.wait_leader(PATIENCE).unwrap().0;
+            desk.cluster.kill(leader).unwrap();
+            desk.cluster.start_node(leader).unwrap();
+            assert_eq!(said.count(), 400 - lines + 1);
+            assert!(child.wait().unwrap().success());
+        }
+    }
+    assert!(arrived(&desk) == (0..400).map(content).collect::<Vec<_>>());
 }

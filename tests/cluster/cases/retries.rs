@@ -79,6 +79,7 @@ fn attempt_on(connection: &mut Connection, id: ClusterId, image: ImageId, receiv
         sender: "camera".into(),
         origin: None,
         seals: 0,
+        after: None,
     };
     connection.send(&ClientRequest::Begin(begin), &[]).unwrap();
     connection.flush().unwrap();
@@ -198,6 +199,7 @@ fn upload_to_a_name_that_is_unregistered_is_refused_at_once_and_stays_refused() 
         sender: "camera".into(),
         origin: None,
         seals: 0,
+        after: None,
     };
     let announce = |connection: &mut Connection| {
         connection.send(&ClientRequest::Begin(begin.clone()), &[]).unwrap();

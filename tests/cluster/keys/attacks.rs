@@ -185,6 +185,7 @@ fn begin(session: u64, key: u128, sequence: u64, receiver: String, cluster: Clus
         resumes: true,
         origin: None,
         seals: 0,
+        after: None,
     })
 }
 

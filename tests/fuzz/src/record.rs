@@ -164,6 +164,7 @@ fn ready(script: &mut Script<'_>, model: &Model) -> Ready {
         receivers: (0..1 + script.below(3)).map(|_| model.some_inbox(script)).collect(),
         holders: (0..1 + script.below(2)).map(|_| some_holder(script.byte())).collect(),
         origin: None,
+        after: None,
     }
 }
 

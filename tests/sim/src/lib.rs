@@ -13,6 +13,7 @@ mod clock;
 mod credit;
 mod disk;
 pub mod faults;
+mod keyed;
 pub mod lines;
 pub mod links;
 mod members;

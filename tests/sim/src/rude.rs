@@ -160,6 +160,7 @@ impl Rude {
             sender: "rude".to_owned(),
             origin: None,
             seals: 0,
+            after: None,
         })
     }
 

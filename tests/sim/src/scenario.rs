@@ -186,7 +186,10 @@ impl Run {
         let rude = Rude::new(&mut world);
         let routings = [Routing::Home, Routing::Any, Routing::Rotate];
         let senders = (0..weather.within(1, 4))
-            .map(|number| SenderUser::new(&mut world, &format!("cam{number}"), routings[number as usize % 3]))
+            .map(|number| {
+                let sender = SenderUser::new(&mut world, &format!("cam{number}"), routings[number as usize % 3]);
+                if number == 2 { sender.with_keys() } else { sender }
+            })
             .collect();
         let inboxes = names.iter().map(|name| InboxUser::new(&mut world, name)).collect();
         let (book, restarts, endings) = (Book::default(), BTreeMap::new(), Vec::new());

@@ -18,6 +18,7 @@ use proto::versions::Version;
 
 use crate::disk::Facts;
 use crate::faults::Fault;
+use crate::keyed::Chain;
 use crate::world::{Heard, World};
 
 /// The connections of a user, by the link ids of its session.
@@ -36,6 +37,7 @@ pub struct SenderUser {
     images: BTreeMap<Key, u64>, // length; the key is the content
     begun: BTreeMap<Key, Begin>,
     changed: BTreeSet<Key>, // images whose file does not match its checksum
+    chain: Option<Chain>,   // if each image has an idempotency key
     /// The next image's file changes after its checksum was taken.
     pub changes_next: bool,
     /// Outcomes of images, not yet taken.
@@ -223,12 +225,19 @@ impl SenderUser {
             images: BTreeMap::new(),
             begun: BTreeMap::new(),
             changed: BTreeSet::new(),
+            chain: None,
             changes_next: false,
             outcomes: Vec::new(),
             accepted: None,
         };
         user.step(world, SenderInput::Start);
         user
+    }
+
+    /// Gives each of its images an idempotency key.
+    #[must_use]
+    pub fn with_keys(self) -> SenderUser {
+        SenderUser { chain: Some(Chain::default()), ..self }
     }
 
     /// Sends an image whose content is `content`.
@@ -244,7 +253,11 @@ impl SenderUser {
         let name = format!("{}{content}.img", if is_detailed { "0" } else { "" });
         let (fingerprint, details) = (fingerprint(content, length), details_of(&name));
         let job = ImageJob { key, receivers: receivers.to_vec(), fingerprint, name, seals: 0 };
-        self.step(world, SenderInput::SubmitWith(job, details));
+        let input = match &mut self.chain {
+            Some(chain) => chain.open(job, details),
+            None => SenderInput::SubmitWith(job, details),
+        };
+        self.step(world, input);
     }
 
     /// The newest image under way, with its content.
@@ -264,6 +277,7 @@ impl SenderUser {
         }
         self.outcomes.extend(self.images.keys().map(|key| Outcome::Unknown(key.0)));
         self.images.clear();
+        self.chain.iter_mut().for_each(|chain| *chain = Chain::default());
         self.session = SenderSession::new(options(world, self.routing), &self.name).expect("a valid name");
         self.step(world, SenderInput::Start);
     }
@@ -287,6 +301,9 @@ impl SenderUser {
         let mut actions = Vec::new();
         self.session.step(world.now_us, input, &mut actions);
         for action in actions {
+            if let (Some(chain), Action::Event(event)) = (&mut self.chain, &action) {
+                chain.on_event(event);
+            }
             match action {
                 Action::Connect { link, address, target, cluster } => {
                     self.links.connect(world, link, &address, target, cluster);
@@ -343,6 +360,8 @@ impl SenderUser {
         }
         if is_over {
             self.vanish(world);
+        } else if let Some(input) = self.chain.as_mut().and_then(Chain::next_opened) {
+            self.step(world, input);
         }
     }
 }

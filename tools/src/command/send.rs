@@ -1,4 +1,4 @@
-//! `helio send`: sends images with their paths, times and labels, many at once or each under its idempotency key.
+//! `helio send`: sends images with their paths, times and labels, many at once, and perhaps each under its idempotency key.
 
 mod arguments;
 mod image;
@@ -12,13 +12,13 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use client::{Description, Details, ImageSource, PendingImage, Recalled, Receipt, Sender};
+use client::{Description, Details, ImageSource, OpenKey, PendingImage, Receipt, Sender};
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_receiver};
 
 pub use self::arguments::SendArguments;
 use self::image::Image;
-use self::keyed::{Asker, Found, Keys};
+use self::keyed::{Found, IMAGES_AHEAD, Keys, Reserved};
 use self::tally::Tally;
 use self::writing::Writers;
 use crate::connect::{self, Watch};
@@ -54,11 +54,19 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         let bar = tally.bar.clone();
         let watch = Watch::start(&arguments.nodes, move |text| bar.suspend(|| note!("{text}")))?;
         let (writers, keeps_details) = (Writers::default(), Cell::new(None));
-        let mut sending = Sending { arguments, given, watch, writers, tally: &mut tally, keeps_details };
-        match &arguments.idempotency_key {
-            Some(key) => sending.send_keyed(Keys::new(key, &images), images),
-            None => sending.send_together(images)?,
-        }
+        let sender = match connect(arguments) {
+            Ok(sender) => sender,
+            // With a key, each image has a result of its own, whatever happens.
+            Err(failure) if arguments.idempotency_key.is_some() => {
+                images.iter().for_each(|image| tally.failed(&image.subject, &failure));
+                return tally.finish();
+            }
+            Err(failure) => return Err(failure),
+        };
+        watch.follow(&sender);
+        let keys = arguments.idempotency_key.as_ref().map(|key| Keys::new(&sender, key, &images));
+        let (sender, tally, under) = (&sender, &mut tally, VecDeque::new());
+        Sending { arguments, given, sender, keys, under, watch, writers, tally, keeps_details }.send(images.into());
     }
     let receipts = std::mem::take(&mut tally.receipts);
     let accepted = tally.finish();
@@ -70,6 +78,9 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
 struct Sending<'a, 't> {
     arguments: &'a SendArguments,
     given: Details, // by the user, for all images
+    sender: &'a Sender,
+    keys: Option<Keys<'a>>,
+    under: VecDeque<Under>,
     watch: Watch,
     writers: Writers,
     tally: &'a mut Tally<'t>,
@@ -87,67 +98,62 @@ struct Under {
     image: Image,
     description: Description,
     pending: PendingImage,
+    reserved: Option<Reserved>,
 }
 
 impl Sending<'_, '_> {
-    /// Sends the images in one session, several at a time.
-    fn send_together(&mut self, images: Vec<Image>) -> Result<(), Failure> {
-        let sender = self.connect(None)?;
-        let mut under: VecDeque<Under> = VecDeque::new();
-        for mut image in images {
-            if under.len() >= self.arguments.in_flight.max(1) {
-                self.settle(under.pop_front().expect("there is at least one"));
+    /// Sends the images in their order, several at a time.
+    fn send(&mut self, mut images: VecDeque<Image>) {
+        if let Some(keys) = &mut self.keys {
+            images.iter().take(IMAGES_AHEAD).for_each(|image| keys.prepare(image));
+        }
+        while let Some(image) = images.pop_front() {
+            self.settle_down_to(self.arguments.in_flight.max(1) - 1);
+            if let Some(keys) = &mut self.keys {
+                images.get(IMAGES_AHEAD - 1).into_iter().for_each(|later| keys.prepare(later));
+                // The number of an image with the same path may become free again.
+                if self.under.iter().any(|under| under.image.inner_path == image.inner_path) {
+                    self.settle_down_to(0);
+                }
             }
-            match self.open(&mut image).and_then(|opened| self.submit(&sender, opened)) {
-                Ok((description, pending)) => under.push_back(Under { image, description, pending }),
-                Err(failure) => self.tally.failed(&image.subject, &failure),
+            let subject = image.subject.clone();
+            if let Err(failure) = self.begin(image) {
+                self.tally.failed(&subject, &failure);
             }
         }
-        under.into_iter().for_each(|under| self.settle(under));
-        Ok(())
+        self.settle_down_to(0);
     }
 
-    /// Sends the images that were not accepted before, one after the other.
-    fn send_keyed(&mut self, mut keys: Keys<'_>, images: Vec<Image>) {
-        for mut image in images {
-            if let Err(failure) = self.send_once(&mut keys, &mut image) {
-                self.tally.failed(&image.subject, &failure);
+    /// Hands an image to the client, unless it was accepted under its key before.
+    fn begin(&mut self, mut image: Image) -> Result<(), Failure> {
+        let Opened { source, description } = self.open(&mut image)?;
+        let description = self.for_cluster(description)?;
+        let (sender, receivers) = (self.sender, &self.arguments.to);
+        let recall = |key: OpenKey, bare: Option<&Description>| {
+            let recalled = sender.recall_under(key, source.clone(), bare.unwrap_or(&description), receivers);
+            recalled.map_err(|error| send_failure(&error))
+        };
+        let (pending, reserved) = match self.keys.as_mut().map(|keys| keys.find(&image, &recall)).transpose()? {
+            None => (sender.submit_described(source, &description, receivers), None),
+            Some(Found::New(key, reserved)) => {
+                (sender.submit_under(key, source, &description, receivers), Some(reserved))
             }
-        }
-    }
-
-    fn send_once(&mut self, keys: &mut Keys<'_>, image: &mut Image) -> Result<(), Failure> {
-        let opened = self.open(image)?;
-        let (description, receipt) = match keys.find(image, &(&*self, &opened))? {
-            Found::Accepted(receipt) => {
-                self.tally.bar.inc(image.bytes());
-                (self.reduced(&opened.description), receipt)
+            Some(Found::Accepted(receipt)) => {
+                self.accepted_before(&image, &description, receipt);
+                return Ok(());
             }
-            Found::AcceptedBare(receipt) => {
-                self.tally.bar.inc(image.bytes());
-                self.tally
-                    .warn(&image.subject, "was accepted earlier without path, time and labels, and is not sent again");
-                (Description::named(&image.former_name), receipt)
-            }
-            Found::New(sender) => {
-                let (description, pending) = self.submit(&sender, opened)?;
-                let receipt = self.wait(image, pending)?;
-                keys.on_accepted(image);
-                (description, receipt)
+            Some(Found::AcceptedBare(receipt)) => {
+                let text = "was accepted earlier without path, time and labels, and is not sent again";
+                self.tally.warn(&image.subject, text);
+                self.accepted_before(&image, &Description::named(&image.former_name), receipt);
+                return Ok(());
             }
         };
-        self.accepted(image, &description, receipt);
+        match pending {
+            Ok(pending) => self.under.push_back(Under { image, description, pending, reserved }),
+            Err(error) => self.failed(&image, reserved, &send_failure(&error)),
+        }
         Ok(())
-    }
-
-    fn connect(&self, idempotency_key: Option<String>) -> Result<Sender, Failure> {
-        let mut options = client::Options { idempotency_key, ..connect::options(&self.arguments.nodes)? };
-        options.seals.pinned.clone_from(&self.arguments.receiver_key);
-        let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
-        let name = self.arguments.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
-        let sender = Sender::connect(options, &name)?;
-        self.watch.follow(&sender);
-        Ok(sender)
     }
 
     fn open(&mut self, image: &mut Image) -> Result<Opened, Failure> {
@@ -160,39 +166,44 @@ impl Sending<'_, '_> {
         Ok(Opened { source, description })
     }
 
-    fn submit(&self, sender: &Sender, opened: Opened) -> Result<(Description, PendingImage), Failure> {
-        let description = self.for_cluster(sender, &opened.description)?;
-        let pending = sender.submit_described(opened.source, &description, &self.arguments.to);
-        Ok((description, pending.map_err(|error| send_failure(&error))?))
-    }
-
-    /// What of a description is sent to the cluster of `sender`.
-    fn for_cluster(&self, sender: &Sender, description: &Description) -> Result<Description, Failure> {
+    /// What of a description is sent to this cluster.
+    fn for_cluster(&self, description: Description) -> Result<Description, Failure> {
         if self.keeps_details.get().is_none() {
             // What the user asked for is sent in any case, so that the cluster says why it cannot keep it.
             let keeps = !self.given.is_empty()
-                || sender.keeps_details(&self.arguments.to).map_err(|error| send_failure(&error))?;
+                || self.sender.keeps_details(&self.arguments.to).map_err(|error| send_failure(&error))?;
             self.keeps_details.set(Some(keeps));
             if !keeps {
                 let text = "paths, times and content types are not sent until every node of the cluster is upgraded";
                 self.tally.bar.suspend(|| note!("helio: {text}"));
             }
         }
-        Ok(self.reduced(description))
+        Ok(if self.keeps_details.get() == Some(false) { Description::named(description.name()) } else { description })
     }
 
-    fn reduced(&self, description: &Description) -> Description {
-        match self.keeps_details.get() {
-            Some(false) => Description::named(description.name()),
-            _ => description.clone(),
+    /// Waits for the oldest images until at most `count` are under way.
+    fn settle_down_to(&mut self, count: usize) {
+        while self.under.len() > count {
+            let Under { image, description, pending, reserved } = self.under.pop_front().expect("there are some");
+            match self.wait(&image, pending) {
+                Ok(receipt) => self.accepted(&image, &description, receipt),
+                Err(failure) => self.failed(&image, reserved, &failure),
+            }
         }
     }
 
-    fn settle(&mut self, Under { image, description, pending }: Under) {
-        match self.wait(&image, pending) {
-            Ok(receipt) => self.accepted(&image, &description, receipt),
-            Err(failure) => self.tally.failed(&image.subject, &failure),
+    fn failed(&mut self, image: &Image, reserved: Option<Reserved>, failure: &Failure) {
+        if let (Some(keys), Some(reserved)) = (&mut self.keys, reserved) {
+            keys.give_back(image, reserved);
         }
+        self.tally.failed(&image.subject, failure);
+    }
+
+    fn accepted_before(&mut self, image: &Image, description: &Description, receipt: Receipt) {
+        self.settle_down_to(0); // Results are printed in the order of the images.
+        self.watch.on_news();
+        self.tally.bar.inc(image.bytes());
+        self.accepted(image, description, receipt);
     }
 
     fn wait(&self, image: &Image, pending: PendingImage) -> Result<Receipt, Failure> {
@@ -215,17 +226,12 @@ impl Sending<'_, '_> {
     }
 }
 
-impl Asker for (&Sending<'_, '_>, &Opened) {
-    fn connect(&self, key: String) -> Result<Sender, Failure> {
-        self.0.connect(Some(key))
-    }
-
-    fn recall(&self, sender: Sender, description: Option<&Description>) -> Result<Recalled, Failure> {
-        let (sending, opened) = self;
-        let own = sending.for_cluster(&sender, &opened.description)?;
-        let recalled = sender.recall(opened.source.clone(), description.unwrap_or(&own), &sending.arguments.to);
-        recalled.map_err(|error| send_failure(&error))
-    }
+fn connect(arguments: &SendArguments) -> Result<Sender, Failure> {
+    let mut options = connect::options(&arguments.nodes)?;
+    options.seals.pinned.clone_from(&arguments.receiver_key);
+    let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
+    let name = arguments.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
+    Ok(Sender::connect(options, &name)?)
 }
 
 /// Checks the receivers before anything is sent: names that no cluster accepts are an error of the command line.

@@ -71,6 +71,7 @@ impl Feed {
             receivers: receivers.to_vec(),
             holders: holders.to_vec(),
             origin: None,
+            after: None,
         }));
         match outcome {
             Outcome::Ready(ready) => ready.len(),

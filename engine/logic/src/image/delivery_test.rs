@@ -229,6 +229,7 @@ fn image_without_room_is_withdrawn_once() {
         sender: "cam".to_owned(),
         origin: None,
         seals: 0,
+        after: None,
     };
     home.client(ClientRequest::Begin(begin));
     let from = Address { node: NodeId(1), core: CoreId(1) };

@@ -468,6 +468,7 @@ fn ask_leader(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
         receivers,
         origin,
         seals: begin.seals,
+        after: begin.after,
     });
     cx.requests.ask(cx.me, cx.now, Purpose::Image(ObjectId { image, fingerprint }), intent, cx.out)
 }

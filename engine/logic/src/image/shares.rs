@@ -18,6 +18,8 @@ use crate::seam::limits::{
 const BURST_US: u64 = 2_000_000;
 /// So many images may begin for one that may be refused.
 const REFUSAL_WEIGHT: u64 = 10;
+/// An image with an idempotency key needs a session, and `helio send` asks in a second one whether it was sent before.
+const SESSIONS_AN_IMAGE: u64 = 2;
 
 /// Whose account it is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -140,10 +142,11 @@ impl Shares {
         }
     }
 
-    /// An image was accepted: its client does not only begin.
+    /// An image was accepted: its client does not only begin, or only open sessions.
     pub fn on_accepted(&mut self, payer: Payer, bytes: u64) {
         if let Some(account) = self.accounts.get_mut(&payer) {
             account.abandoned = account.abandoned.saturating_sub(bytes);
+            (0..SESSIONS_AN_IMAGE).for_each(|_| account.records.give_back(RECORDS_PER_SECOND));
         }
     }
 

@@ -53,6 +53,7 @@ fn ready(sequence: u64, receivers: &[InboxId]) -> RecordBody {
         receivers: receivers.to_vec(),
         holders: vec![holder(1), holder(2)],
         origin: None,
+        after: None,
     })
 }
 
@@ -77,6 +78,7 @@ fn intent(key: u128) -> Intent {
         receivers: vec!["a".into()],
         origin: None,
         seals: 0,
+        after: None,
     }
 }
 

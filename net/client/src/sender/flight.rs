@@ -10,10 +10,10 @@
 //! ```
 
 use proto::description::Description;
-use proto::ids::Sequence;
+use proto::ids::ImageId;
 use proto::limits::CHUNK_BYTES_MAX;
 
-use crate::sender::ImageJob;
+use crate::sender::{ImageJob, Keyed};
 use crate::session::Trouble;
 
 const CHUNK: u64 = CHUNK_BYTES_MAX as u64;
@@ -51,6 +51,9 @@ impl Stage {
 pub(super) struct Flight {
     pub(super) job: ImageJob,
     pub(super) description: Description,
+    pub(super) image: ImageId,
+    pub(super) keyed: Option<Keyed>,
+    pub(super) is_decided: bool, // before it was begun here, so it gets its answer without its bytes
     stage: Stage,
     sent_end: u64,     // <= length; end of the bytes sent on this link
     durable_end: u64,  // <= length; as last told
@@ -72,10 +75,13 @@ pub(super) enum Moved {
 
 impl Flight {
     /// An image whose first `Begin` is sent now, followed by its bytes.
-    pub(super) fn new(job: ImageJob, description: Description, now_us: u64) -> Flight {
+    pub(super) fn new(job: ImageJob, description: Description, image: ImageId, now_us: u64) -> Flight {
         Flight {
             job,
             description,
+            image,
+            keyed: None,
+            is_decided: false,
             stage: Stage::Sending,
             sent_end: 0,
             durable_end: 0,
@@ -89,6 +95,11 @@ impl Flight {
 
     pub(super) fn length(&self) -> u64 {
         self.job.fingerprint.length
+    }
+
+    /// Whether it keeps its order by naming the image before it.
+    pub(super) fn is_chained(&self) -> bool {
+        self.keyed.is_some_and(|keyed| !keyed.is_recall)
     }
 
     pub(super) fn stage(&self) -> Stage {
@@ -167,9 +178,4 @@ impl Flight {
     pub(super) fn waits_for_credit(&self) -> bool {
         self.next_chunk().is_some()
     }
-}
-
-/// The lowest sequence that is not finished.
-pub(super) fn low_water<'f>(mut unfinished: impl Iterator<Item = &'f Sequence>, next: Sequence) -> Sequence {
-    unfinished.next().copied().unwrap_or(next)
 }

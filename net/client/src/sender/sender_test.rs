@@ -3,9 +3,10 @@
 use proto::client::{ClientReply, ImageHead};
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, RequestId, Sequence, SessionId};
 use proto::limits::{RECEIVERS_MAX, SESSION_WINDOW};
+use proto::versions::Version;
 
 use crate::scripted::{Links, bytes, client_of, compare, number, options, refusal};
-use crate::sender::{ImageJob, SenderEvent, SenderInput, SenderSession};
+use crate::sender::{ImageJob, Keyed, SenderEvent, SenderInput, SenderSession};
 use crate::session::{Action, Key, LinkInput, Routing, SessionOptions};
 
 const SESSION: SessionId = SessionId(7);
@@ -65,6 +66,7 @@ impl Script {
                 format!("chunk {image} @{} +{}", bytes(*offset), bytes(u64::from(*length)))
             }
             SenderEvent::SessionOpened { session } => format!("! session {session}"),
+            SenderEvent::KeyOpened { key, session, next } => format!("! key {} is {session} at {next}", key.0),
             SenderEvent::Begun { key, image } => format!("! {} is {image}", key.0),
             SenderEvent::Progress { key, durable_end } => format!("! {} durable {}", key.0, bytes(*durable_end)),
             SenderEvent::Accepted { key, records, .. } => format!("! {} accepted at {}", key.0, records[0]),
@@ -84,7 +86,9 @@ impl Script {
         if let Some(input) = self.links.input(words) {
             return SenderInput::Link(input);
         }
-        let image = |word: &str| ImageId { session: SESSION, sequence: Sequence(number(word)) };
+        let image = |word: &str| {
+            word.parse().unwrap_or_else(|_| ImageId { session: SESSION, sequence: Sequence(number(word)) })
+        };
         let reply = match words {
             ["start"] => return SenderInput::Start,
             ["tick"] => return SenderInput::Tick,
@@ -99,6 +103,12 @@ impl Script {
                     name: "x.jpg".to_owned(),
                     seals: 0,
                 });
+            }
+            ["key", key] => return SenderInput::OpenKey { key: Key(number(key)), secret: 9 },
+            [kind @ ("keyed" | "recall"), key, id] => {
+                let SenderInput::Submit(job) = self.input(&["submit", key, "9", "gallery"]) else { unreachable!() };
+                let keyed = Keyed { image: image(id), secret: 9, is_recall: *kind == "recall" };
+                return SenderInput::SubmitKeyed(job, Default::default(), keyed);
             }
             ["opened", next @ ..] => {
                 let next = Sequence(next.first().map_or(1, |next| number(next)));
@@ -194,6 +204,104 @@ fn image_that_is_sent_again_under_a_key_gets_the_first_answer_or_a_new_one_if_it
         &format!("{start}\n6 refused 2 DifferentBytes"),
         &format!("{begun}\n! 5 refused DifferentBytes"),
     );
+}
+
+#[test]
+fn image_with_a_key_names_the_one_before_it_and_is_announced_again_if_that_fails() {
+    check(
+        Script::open(Routing::Any),
+        "1 keyed 1 s11.1
+         1 recall 9 s19.1
+         1 keyed 2 s12.1
+         1 keyed 3 s13.2
+         2 refused s12.1 SessionUnknown
+         12 tick
+         13 accepted s11.1
+         13 keyed 4 s14.1",
+        "! 1 is s11.1
+         begin s11.1 low 1 to gallery
+         chunk s11.1 @0 +9
+         ! 9 is s19.1
+         begin s19.1 low 1 to gallery
+         ! 2 is s12.1
+         begin s12.1 low 1 to gallery after s11.1
+         chunk s12.1 @0 +9
+         ! 3 is s13.2
+         begin s13.2 low 2 to gallery after s12.1
+         chunk s13.2 @0 +9
+         ! 2 refused SessionUnknown
+         begin s13.2 low 2 to gallery after s11.1
+         ! 1 accepted at 99
+         ! 4 is s14.1
+         begin s14.1 low 1 to gallery after s13.2
+         chunk s14.1 @0 +9",
+    );
+}
+
+#[test]
+fn cluster_that_is_not_upgraded_gets_images_with_keys_one_at_a_time() {
+    let mut script = Script::new(options(&["a"], Routing::Any));
+    script.run("0 start");
+    let SenderInput::Link(LinkInput::Connected { link, mut welcome }) = script.input(&["up", "1"]) else { panic!() };
+    welcome.enabled = Version::FIRST;
+    script.step(0, SenderInput::Link(LinkInput::Connected { link, welcome }));
+    script.run("0 opened");
+    script.text.clear();
+    check(
+        script,
+        "1 keyed 1 s11.1
+         1 keyed 2 s12.1
+         2 accepted s11.1",
+        "! 1 is s11.1
+         begin s11.1 low 1 to gallery
+         chunk s11.1 @0 +9
+         ! 1 accepted at 99
+         ! 2 is s12.1
+         begin s12.1 low 1 to gallery
+         chunk s12.1 @0 +9",
+    );
+}
+
+#[test]
+fn key_is_asked_for_until_it_is_opened_or_refused_and_the_sender_goes_on() {
+    check(
+        Script::open(Routing::Any),
+        "1 key 1
+         2 closed Busy
+         300 tick
+         301 opened 2
+         302 key 2
+         303 closed NotPermitted
+         304 submit 3 9 gallery",
+        "open session q2 of sender
+         open session q3 of sender
+         ! key 1 is s7 at 2
+         open session q4 of sender
+         ! 2 refused NotPermitted
+         ! 3 is s7.1
+         begin s7.1 low 1 to gallery
+         chunk s7.1 @0 +9",
+    );
+}
+
+#[test]
+fn sender_whose_images_go_well_is_seldom_woken() {
+    let mut script = Script::open(Routing::Any);
+    script.run("1000 submit 1 9 gallery");
+    assert!(script.session.wake_at() >= Some(1_200_000));
+    script.run("1001 refused 1 Busy");
+    assert!(script.session.wake_at() <= Some(1_011_000));
+}
+
+#[test]
+fn sender_that_serves_many_receivers_in_turn_stays_where_it_is() {
+    let mut script = Script::open(Routing::Home);
+    script.run("1 submit 1 9 gallery");
+    assert_eq!(script.text, "find gallery\n");
+    script.run("2 withdraw 1 0\n 3 submit 2 9 archive");
+    assert!(script.text.ends_with("chunk s7.1 @0 +9\n") && !script.text.contains("find archive"), "{}", script.text);
+    script.run("4 accepted 1\n 5 submit 3 9 archive");
+    assert!(script.text.ends_with("find archive\n"), "{}", script.text);
 }
 
 #[test]

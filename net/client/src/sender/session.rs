@@ -2,6 +2,8 @@
 //!
 //! - The session is opened once (a log record). Each image gets the next sequence when its turn comes and keeps it for
 //!   ever, so a retry at any node has the same id.
+//! - An image with an idempotency key has a session of its own, on the same connection. To keep the order, it names the
+//!   unfinished one before it (`Begin::after`), and is announced again if that one fails.
 //! - A new image's `Begin` and bytes are sent together. A repeated `Begin` waits for the answer, which says where to
 //!   resume. Body bytes obey the credit of the link.
 //! - After a transient refusal or a lost link the image is tried again, after a wait and if need be at another node. A
@@ -10,7 +12,7 @@
 //! - On a slow line a window of bytes takes minutes, and every later message waits behind it. So bytes that have become useless
 //!   are dropped with their connection, and none are sent while an earlier image still has to be begun again.
 //!
-//! Invariants: `low_water <= every sequence in flight < next_sequence <= low_water + SESSION_WINDOW`; `spent <= credit`;
+//! Invariants: `low_water <= every own sequence in flight < next_sequence <= low_water + SESSION_WINDOW`; `spent <= credit`;
 //! an image in flight is in `sendable` exactly if it has a next chunk.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -24,11 +26,15 @@ use proto::links::queue_of;
 use proto::name::{NameError, check_file_name, check_name, check_receiver};
 use proto::versions::Version;
 
-use crate::limits::{ASK_AFTER_US, IMAGES_SUBMITTED_MAX, REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, SENDER_TICK_US};
+use crate::limits::{
+    ASK_AFTER_US, IMAGES_SUBMITTED_MAX, MOVE_FOR_BYTES, REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, SENDER_QUIET_TICK_US,
+    SENDER_TICK_US,
+};
 use crate::line::{Line, LineEvent};
 use crate::replies::replies_of;
-use crate::sender::flight::{Flight, Moved, Stage, low_water};
-use crate::sender::{ImageJob, SenderEvent, SenderInput};
+use crate::sender::flight::{Flight, Moved, Stage};
+use crate::sender::openings::{Opening, Openings};
+use crate::sender::{ImageJob, Keyed, SenderEvent, SenderInput};
 use crate::session::{Action, Key, LinkId, Routing, SessionFailure, SessionOptions, Welcome};
 use crate::troubles::Troubles;
 
@@ -37,6 +43,7 @@ use crate::troubles::Troubles;
 pub struct SenderSession {
     line: Line,
     routing: Routing,
+    receiver_last: String, // the first one of the image that was submitted last
     sender: String,
     key: u128,
     is_repeated: bool,          // the key may have been used before
@@ -44,11 +51,13 @@ pub struct SenderSession {
     only_recalls: bool,         // that image gets no new attempt
     deadline_us: Option<u64>,
     phase: Phase,
-    requests: u64,
+    openings: Openings,
     waiting: VecDeque<Waiting>,
-    flights: BTreeMap<Sequence, Flight>,
-    sendable: BTreeSet<Sequence>,
-    keys: BTreeMap<Key, Option<Sequence>>, // all unfinished; None while waiting
+    flights: BTreeMap<Turn, Flight>,
+    turns: BTreeMap<ImageId, Turn>, // of the flights
+    sendable: BTreeSet<Turn>,
+    next_turn: Turn,
+    keys: BTreeMap<Key, Option<Turn>>, // all unfinished; None while waiting
     next_sequence: Sequence,
     credit: u64,
     spent: u64,
@@ -58,15 +67,22 @@ pub struct SenderSession {
     accepted_at: u64,
     progressed_at: u64,
     credit_at: u64,
+    retries_end: u64, // no image pauses for longer
     tick_at: u64,
 }
+
+/// The order in which images were begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Turn(u64);
 
 /// An image that has no sequence yet.
 #[derive(Debug)]
 struct Waiting {
     job: ImageJob,
     description: Description,
+    keyed: Option<Keyed>,
     since: u64,
+    is_worth_moving: bool, // to the home of its receiver
 }
 
 /// How far the session itself is.
@@ -74,10 +90,8 @@ struct Waiting {
 enum Phase {
     /// Before `Start`.
     Idle,
-    /// No session yet; `OpenSession` is due at this time, on any link.
-    Closed { ask_at: u64, refusals: u32 },
-    /// `OpenSession` was sent on the present link.
-    Asked { request: RequestId, at: u64, refusals: u32 },
+    /// No session yet.
+    Opening,
     /// The session is open.
     Open(SessionId),
     /// Ended.
@@ -96,6 +110,7 @@ impl SenderSession {
         Ok(SenderSession {
             line: Line::new(&options, false),
             routing: options.routing,
+            receiver_last: String::new(),
             sender: sender.to_owned(),
             key: options.session_key,
             is_repeated: options.is_repeated,
@@ -103,10 +118,12 @@ impl SenderSession {
             only_recalls: false,
             deadline_us: options.deadline_us,
             phase: Phase::Idle,
-            requests: 0,
+            openings: Openings::default(),
             waiting: VecDeque::new(),
             flights: BTreeMap::new(),
+            turns: BTreeMap::new(),
             sendable: BTreeSet::new(),
+            next_turn: Turn(0),
             keys: BTreeMap::new(),
             next_sequence: Sequence(1),
             credit: 0,
@@ -117,6 +134,7 @@ impl SenderSession {
             accepted_at: 0,
             progressed_at: 0,
             credit_at: 0,
+            retries_end: 0,
             tick_at: u64::MAX,
         })
     }
@@ -125,16 +143,25 @@ impl SenderSession {
     pub fn step(&mut self, now_us: u64, input: SenderInput, actions: &mut Vec<Action<SenderEvent>>) {
         match input {
             SenderInput::Start if self.phase == Phase::Idle => {
-                self.phase = Phase::Closed { ask_at: now_us, refusals: 0 };
+                self.phase = Phase::Opening;
+                self.open(now_us, None, self.key);
                 self.progressed_at = now_us;
             }
-            SenderInput::Start | SenderInput::Tick => {}
-            SenderInput::Submit(job) => self.on_submit(now_us, job, Details::default(), actions),
-            SenderInput::SubmitWith(job, details) => self.on_submit(now_us, job, details, actions),
+            SenderInput::Start => {}
+            SenderInput::Tick => self.tick_at = now_us,
+            SenderInput::Submit(job) => self.on_submit(now_us, (job, Details::default(), None), actions),
+            SenderInput::SubmitWith(job, details) => self.on_submit(now_us, (job, details, None), actions),
+            SenderInput::SubmitKeyed(job, details, keyed) => {
+                self.on_submit(now_us, (job, details, Some(keyed)), actions)
+            }
+            SenderInput::OpenKey { key, secret } => match self.fault_of_more() {
+                Some((refusal, text)) => actions.push(Action::Event(SenderEvent::Refused { key, refusal, text })),
+                None => self.open(now_us, Some(key), secret),
+            },
             SenderInput::Enabled(version) => self.enabled = self.enabled.max(version),
             SenderInput::Withdraw { key, unsent } => {
                 self.spent -= unsent; // No node will give credit back for what it never got.
-                self.on_withdraw(key);
+                self.on_withdraw(now_us, key);
             }
             SenderInput::Link(input) => {
                 let event = self.line.on_input(now_us, input, actions);
@@ -147,7 +174,7 @@ impl SenderSession {
         if now_us >= self.tick_at {
             self.on_tick(now_us, actions);
         }
-        self.open_session(now_us, actions);
+        self.ask_for_sessions(now_us, actions);
         if self.is_at_its_node(now_us, actions) {
             self.pump(now_us, actions);
         }
@@ -221,45 +248,57 @@ impl SenderSession {
         assert!(self.spent <= self.credit || self.line.up().is_none(), "spent {} of {}", self.spent, self.credit);
         assert!(self.next_sequence.0 - low.0 <= SESSION_WINDOW, "low {low} next {}", self.next_sequence);
         assert_eq!(self.keys.len(), self.flights.len() + self.waiting.len());
-        for (sequence, flight) in &self.flights {
-            assert!(*sequence < self.next_sequence);
-            assert_eq!(self.keys.get(&flight.job.key), Some(&Some(*sequence)));
-            assert_eq!(self.sendable.contains(sequence), flight.next_chunk().is_some(), "{sequence}: {flight:?}");
+        assert_eq!(self.turns.len(), self.flights.len());
+        for (turn, flight) in &self.flights {
+            assert!(flight.keyed.is_some() || flight.image.sequence < self.next_sequence);
+            assert_eq!(self.keys.get(&flight.job.key), Some(&Some(*turn)));
+            assert_eq!(self.turns.get(&flight.image), Some(turn));
+            let has_next = !flight.is_decided && flight.next_chunk().is_some();
+            assert_eq!(self.sendable.contains(turn), has_next, "{flight:?}");
         }
     }
 
-    fn on_submit(&mut self, now_us: u64, job: ImageJob, details: Details, actions: &mut Actions) {
+    /// Why nothing more can be submitted.
+    fn fault_of_more(&self) -> Option<(Refusal, String)> {
+        if self.phase == Phase::Failed {
+            return Some((Refusal::SessionUnknown, "the session has ended: open a new one".to_owned()));
+        }
+        let is_full = self.keys.len().max(self.openings.count()) >= IMAGES_SUBMITTED_MAX;
+        is_full.then(|| (Refusal::Busy, format!("{IMAGES_SUBMITTED_MAX} images wait already")))
+    }
+
+    fn on_submit(
+        &mut self,
+        now_us: u64,
+        (job, details, keyed): (ImageJob, Details, Option<Keyed>),
+        actions: &mut Actions,
+    ) {
         if self.keys.contains_key(&job.key) {
             return; // Only the first submission under a key counts.
         }
-        let refusal = match self.phase {
-            Phase::Failed => Some((Refusal::SessionUnknown, "the session has ended: open a new one".to_owned())),
-            _ if self.keys.len() >= IMAGES_SUBMITTED_MAX => {
-                Some((Refusal::Busy, format!("{IMAGES_SUBMITTED_MAX} images wait already")))
-            }
-            _ => job_fault(&job),
-        };
+        let refusal = self.fault_of_more().or_else(|| job_fault(&job));
         let describe =
             || Description::new(&job.name, details).map_err(|error| (Refusal::NameInvalid, error.to_string()));
         match refusal.map_or_else(describe, Err) {
             Ok(description) => {
                 self.keys.insert(job.key, None);
-                self.waiting.push_back(Waiting { job, description, since: now_us });
+                let is_usual = self.receiver_last.is_empty() || self.receiver_last == job.receivers[0];
+                self.receiver_last.clone_from(&job.receivers[0]);
+                let is_worth_moving = is_usual || job.fingerprint.length >= MOVE_FOR_BYTES;
+                self.waiting.push_back(Waiting { job, description, keyed, since: now_us, is_worth_moving });
             }
             Err((refusal, text)) => actions.push(Action::Event(SenderEvent::Refused { key: job.key, refusal, text })),
         }
     }
 
-    fn on_withdraw(&mut self, key: Key) {
+    fn on_withdraw(&mut self, now_us: u64, key: Key) {
         match self.keys.get(&key).copied() {
             None => {}
             Some(None) => {
                 self.keys.remove(&key);
                 self.waiting.retain(|waiting| waiting.job.key != key);
             }
-            Some(Some(sequence)) => {
-                self.finish(sequence);
-            }
+            Some(Some(turn)) => drop(self.abandon(now_us, turn)),
         }
     }
 
@@ -279,11 +318,12 @@ impl SenderSession {
         self.enabled = self.enabled.max(welcome.enabled);
         self.accepted_here = 0;
         self.accepted_at = now_us;
+        self.retries_end = self.retries_end.max(now_us); // A pause may have ended while there was no link.
         let parked = |flight: &Flight| flight.stage() == Stage::Parked;
-        let again: Vec<Sequence> =
-            self.flights.iter().filter(|(_, flight)| parked(flight)).map(|(sequence, _)| *sequence).collect();
-        for sequence in again {
-            self.begin_again(now_us, sequence, actions);
+        let again: Vec<Turn> =
+            self.flights.iter().filter(|(_, flight)| parked(flight)).map(|(turn, _)| *turn).collect();
+        for turn in again {
+            self.begin_again(now_us, turn, actions);
         }
     }
 
@@ -295,9 +335,7 @@ impl SenderSession {
                 flight.become_stage(Stage::Parked, now_us);
             }
         }
-        if let Phase::Asked { refusals, .. } = self.phase {
-            self.phase = Phase::Closed { ask_at: now_us, refusals };
-        }
+        self.openings.ask_again();
     }
 
     fn on_reply(&mut self, now_us: u64, reply: ClientReply, actions: &mut Actions) {
@@ -320,7 +358,8 @@ impl SenderSession {
                 self.on_moved(now_us, image, actions, |flight| flight.on_progress(now_us, durable_end));
             }
             ClientReply::Accepted { image, records, holders, full: _ } => {
-                let Some(flight) = self.finish_image(image) else { return };
+                let Some(&turn) = self.turns.get(&image) else { return };
+                let flight = self.finish(turn);
                 self.line.on_success();
                 self.accepted_here += 1;
                 (self.accepted_at, self.progressed_at) = (now_us, now_us);
@@ -338,7 +377,7 @@ impl SenderSession {
 
     /// Whether a slow line is carrying bytes of that image from `offset` on, which the node does not take any more.
     fn is_wasting(&self, image: ImageId, offset: u64) -> bool {
-        let flight = self.flights.get(&image.sequence).filter(|_| self.session() == Some(image.session));
+        let flight = self.turns.get(&image).map(|turn| &self.flights[turn]);
         self.line.is_slow() && flight.is_some_and(|flight| flight.has_sent(offset))
     }
 
@@ -349,9 +388,9 @@ impl SenderSession {
         (session, next): (SessionId, Sequence),
         actions: &mut Actions,
     ) {
-        match self.phase {
-            Phase::Asked { request: asked, .. } if asked == request => {}
-            _ => return,
+        let Some(opening) = self.openings.take(request) else { return };
+        if let Some(key) = opening.key {
+            return actions.push(Action::Event(SenderEvent::KeyOpened { key, session, next }));
         }
         self.phase = Phase::Open(session);
         if self.is_repeated && next > Sequence(1) {
@@ -370,13 +409,11 @@ impl SenderSession {
         actions: &mut Actions,
         change: impl FnOnce(&mut Flight) -> Moved,
     ) {
-        if self.session() != Some(image.session) {
-            return;
-        }
-        let Some(flight) = self.flights.get_mut(&image.sequence) else { return };
+        let Some(&turn) = self.turns.get(&image) else { return };
+        let flight = self.flights.get_mut(&turn).expect("both change together");
         let moved = change(flight);
         let key = flight.job.key;
-        self.sort(image.sequence);
+        self.sort(turn);
         match moved {
             Moved::Nothing => {}
             Moved::Durable(durable_end) => {
@@ -391,28 +428,25 @@ impl SenderSession {
     }
 
     fn on_refused(&mut self, now_us: u64, image: ImageId, refusal: Refusal, text: String, actions: &mut Actions) {
-        if self.session() != Some(image.session) || !self.flights.contains_key(&image.sequence) {
-            return;
-        }
+        let Some(&turn) = self.turns.get(&image) else { return };
         let trouble = self.line.note_refusal(refusal, &text);
-        if refusal == Refusal::SessionUnknown {
+        if refusal == Refusal::SessionUnknown && self.flights[&turn].keyed.is_none() {
             self.fail(SessionFailure::SessionUnknown { text }, actions);
             return;
         }
         if !refusal.is_transient() {
-            let flight = self.finish_image(image).expect("it was there a moment ago");
-            let is_repeated = self.repeated.take() == Some(image.sequence);
-            if is_repeated && refusal != Refusal::DifferentBytes && !self.only_recalls {
+            let Flight { job, description, keyed, is_decided, .. } = self.abandon(now_us, turn);
+            if is_decided && keyed.is_none() && refusal != Refusal::DifferentBytes && !self.only_recalls {
                 // An earlier attempt was refused. This one gets an answer of its own.
-                self.keys.insert(flight.job.key, None);
-                self.waiting.push_front(Waiting { job: flight.job, description: flight.description, since: now_us });
+                self.keys.insert(job.key, None);
+                self.waiting.push_front(Waiting { job, description, keyed, since: now_us, is_worth_moving: false });
                 return;
             }
-            actions.push(Action::Event(SenderEvent::Refused { key: flight.job.key, refusal, text }));
+            actions.push(Action::Event(SenderEvent::Refused { key: job.key, refusal, text }));
             return;
         }
         let is_wasted = self.is_wasting(image, 0);
-        let flight = self.flights.get_mut(&image.sequence).expect("it was there a moment ago");
+        let flight = self.flights.get_mut(&turn).expect("it was there a moment ago");
         flight.trouble = Some(trouble);
         if matches!(flight.stage(), Stage::Parked | Stage::Pausing { .. }) {
             return; // It refuses an earlier `Begin`; the next one is already due.
@@ -420,8 +454,7 @@ impl SenderSession {
         flight.refusals = flight.refusals.saturating_add(1);
         let refusals = flight.refusals;
         let until = now_us + self.line.wait_us(refusals);
-        flight.become_stage(Stage::Pausing { until }, now_us);
-        self.sort(image.sequence);
+        self.pause(now_us, turn, until);
         let fruitless = now_us.saturating_sub(self.accepted_at) > ASK_AFTER_US || self.accepted_here == 0;
         if is_wasted || refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && fruitless && self.line.has_other(now_us) {
             self.leave(now_us, actions);
@@ -436,22 +469,20 @@ impl SenderSession {
         text: String,
         actions: &mut Actions,
     ) {
-        if request.is_none() {
-            self.leave(now_us, actions); // The connection ends.
-            return;
-        }
-        let Phase::Asked { request: asked, refusals, .. } = self.phase else { return };
-        if request != Some(asked) {
-            return;
-        }
+        let Some(request) = request else {
+            return self.leave(now_us, actions); // The connection ends.
+        };
+        let Some(opening) = self.openings.take(request) else { return };
         if !refusal.is_transient() {
             let address = self.line.up().map(|up| up.address.clone()).unwrap_or_default();
-            self.fail(SessionFailure::Refused { address, refusal, text }, actions);
-            return;
+            return match opening.key {
+                Some(key) => actions.push(Action::Event(SenderEvent::Refused { key, refusal, text })),
+                None => self.fail(SessionFailure::Refused { address, refusal, text }, actions),
+            };
         }
-        let refusals = refusals.saturating_add(1);
-        self.phase = Phase::Closed { ask_at: now_us + self.line.wait_us(refusals), refusals };
-        if refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && self.line.has_other(now_us) {
+        let refusals = opening.refusals.saturating_add(1);
+        self.openings.add(Opening { ask_at: now_us + self.line.wait_us(refusals), refusals, ..opening });
+        if refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && self.flights.is_empty() && self.line.has_other(now_us) {
             self.leave(now_us, actions);
         }
     }
@@ -459,10 +490,10 @@ impl SenderSession {
     /// Begins images again whose pause is over or that had no news for long, and gives up those past their deadline.
     fn on_tick(&mut self, now_us: u64, actions: &mut Actions) {
         self.give_up(now_us, actions);
-        if let Phase::Asked { at, refusals, .. } = self.phase
-            && now_us >= self.line.due_at(at, REQUEST_AGAIN_US)
-        {
-            self.phase = Phase::Closed { ask_at: now_us, refusals };
+        // On a slow line, a request waits behind the bytes of images.
+        let asked_at = self.openings.asked_at().map(|at| at.max(self.progressed_at));
+        if asked_at.is_some_and(|at| now_us >= self.line.due_at(at, REQUEST_AGAIN_US)) {
+            self.openings.ask_again();
             self.line.note_refusal(Refusal::NotReady, "the node does not answer the request for a session");
             if self.line.has_other(now_us) {
                 self.leave(now_us, actions);
@@ -481,10 +512,9 @@ impl SenderSession {
                 now_us >= self.line.due_at(since, ASK_AFTER_US)
             }
         };
-        let due: Vec<Sequence> =
-            self.flights.iter().filter(|(_, flight)| is_due(flight)).map(|(sequence, _)| *sequence).collect();
-        for sequence in due {
-            self.begin_again(now_us, sequence, actions);
+        let due: Vec<Turn> = self.flights.iter().filter(|(_, flight)| is_due(flight)).map(|(turn, _)| *turn).collect();
+        for turn in due {
+            self.begin_again(now_us, turn, actions);
         }
     }
 
@@ -493,7 +523,7 @@ impl SenderSession {
         let moved_at = self.line.moved_at();
         let is_over = |since: u64| now_us.saturating_sub(since.max(moved_at)) >= deadline_us;
         let moving = self.progressed_at;
-        let late: Vec<Sequence> = self
+        let late: Vec<Turn> = self
             .flights
             .iter()
             .filter(|(_, flight)| {
@@ -502,14 +532,17 @@ impl SenderSession {
                     if flight.waits_for_credit() { flight.progressed_at.max(moving) } else { flight.progressed_at };
                 is_over(since)
             })
-            .map(|(sequence, _)| *sequence)
+            .map(|(turn, _)| *turn)
             .collect();
-        for sequence in late {
-            let flight = self.finish(sequence).expect("it was found a moment ago");
+        for turn in late {
+            let flight = self.abandon(now_us, turn);
             let mut troubles = self.line.troubles();
             // The node may have served others since it refused this image.
             flight.trouble.into_iter().for_each(|trouble| troubles.note_unless_newer(trouble));
             actions.push(Action::Event(SenderEvent::GaveUp { key: flight.job.key, begun: true, troubles }));
+        }
+        for key in self.openings.take_late(|since| is_over(since.max(moving))) {
+            actions.push(Action::Event(SenderEvent::GaveUp { key, begun: false, troubles: self.line.troubles() }));
         }
         while self.waiting.front().is_some_and(|waiting| is_over(waiting.since.max(moving))) {
             let waiting = self.waiting.pop_front().expect("it was there a moment ago");
@@ -519,16 +552,16 @@ impl SenderSession {
         }
     }
 
-    fn open_session(&mut self, now_us: u64, actions: &mut Actions) {
-        let (Phase::Closed { ask_at, refusals }, Some(up)) = (self.phase, self.line.up()) else { return };
-        if ask_at > now_us {
-            return;
-        }
-        self.requests += 1;
-        let request = RequestId(self.requests);
-        self.phase = Phase::Asked { request, at: now_us, refusals };
-        let request = ClientRequest::OpenSession { request, sender: self.sender.clone(), key: self.key };
-        actions.push(Action::Send { link: up.link, request });
+    fn open(&mut self, now_us: u64, key: Option<Key>, secret: u128) {
+        self.openings.add(Opening { key, secret, since: now_us, ask_at: now_us, refusals: 0 });
+    }
+
+    fn ask_for_sessions(&mut self, now_us: u64, actions: &mut Actions) {
+        let Some(up) = self.line.up() else { return };
+        self.openings.ask(now_us, |request, key| {
+            let request = ClientRequest::OpenSession { request, sender: self.sender.clone(), key };
+            actions.push(Action::Send { link: up.link, request });
+        });
     }
 
     /// Whether images may be sent here. If something waits while nothing is in flight, it is the time to find a better node, and to
@@ -538,6 +571,7 @@ impl SenderSession {
             return true;
         }
         let moves = match self.routing {
+            Routing::Home if !self.waiting[0].is_worth_moving => false,
             Routing::Home => {
                 let receiver = self.next_receiver().expect("something waits");
                 if !self.line.finds(&receiver, actions) {
@@ -560,30 +594,30 @@ impl SenderSession {
         let (Some(link), Some(session)) = (self.line.up().map(|up| up.link), self.session()) else { return };
         loop {
             let left = self.credit.saturating_sub(self.spent);
-            let earlier = || self.flights.range(..self.sendable.first().unwrap_or(&self.next_sequence));
+            let earlier = || self.flights.range(..self.sendable.first().unwrap_or(&self.next_turn));
             if self.line.was_slow() && earlier().any(|(_, flight)| flight.stage() != Stage::Sending) {
                 return;
             }
-            if let Some(sequence) = self.sendable.first().copied() {
-                let flight = self.flights.get_mut(&sequence).expect("sendable are in flight");
+            if let Some(turn) = self.sendable.first().copied() {
+                let flight = self.flights.get_mut(&turn).expect("sendable are in flight");
                 let (offset, length) = flight.next_chunk().expect("sendable have a next chunk");
                 if length > left {
                     return;
                 }
                 flight.on_chunk_sent(now_us);
-                let (key, image) = (flight.job.key, ImageId { session, sequence });
+                let (key, image) = (flight.job.key, flight.image);
                 let length = u32::try_from(length).expect("a chunk is smaller than 4 GiB");
                 actions.push(Action::Event(SenderEvent::SendChunk { link, key, image, offset, length }));
                 self.spent += u64::from(length);
-                self.sort(sequence);
-            } else if !self.begin_next(now_us, left, actions) {
+                self.sort(turn);
+            } else if !self.begin_next(now_us, session, left, actions) {
                 return;
             }
         }
     }
 
     /// Gives the next waiting image its sequence and announces it, if window and credit allow; false if not.
-    fn begin_next(&mut self, now_us: u64, left: u64, actions: &mut Actions) -> bool {
+    fn begin_next(&mut self, now_us: u64, session: SessionId, left: u64, actions: &mut Actions) -> bool {
         let Some(waiting) = self.waiting.front() else { return false };
         let (key, length) = (waiting.job.key, waiting.job.fingerprint.length);
         let fault = if length > self.image_bytes_max {
@@ -599,42 +633,59 @@ impl SenderSession {
             actions.push(Action::Event(SenderEvent::Refused { key, refusal, text }));
             return true;
         }
-        let window_left = self.next_sequence.0 - self.low_water().0 < SESSION_WINDOW;
-        if !window_left || left < length.min(CHUNK_BYTES_MAX as u64) {
+        let own = ImageId { session, sequence: self.next_sequence };
+        let image = waiting.keyed.map_or(own, |keyed| keyed.image);
+        let has_room = match waiting.keyed {
+            None => self.next_sequence.0 - self.low_water().0 < SESSION_WINDOW,
+            // An older cluster would not keep the order.
+            Some(_) => self.flights.len() < if self.enabled >= Version::ORDER { SESSION_WINDOW as usize } else { 1 },
+        };
+        if !has_room || left < length.min(CHUNK_BYTES_MAX as u64) || self.turns.contains_key(&image) {
             return false;
         }
-        let waiting = self.waiting.pop_front().expect("it was there a moment ago");
-        let sequence = self.next_sequence;
-        self.next_sequence = Sequence(sequence.0 + 1);
-        self.keys.insert(key, Some(sequence));
-        self.flights.insert(sequence, Flight::new(waiting.job, waiting.description, now_us));
-        self.sort(sequence);
-        if let Some(session) = self.session() {
-            actions.push(Action::Event(SenderEvent::Begun { key, image: ImageId { session, sequence } }));
-        }
-        if self.repeated == Some(sequence) {
-            self.begin_again(now_us, sequence, actions);
+        let Waiting { job, description, keyed, .. } = self.waiting.pop_front().expect("it was there a moment ago");
+        let is_decided = keyed.map_or(self.repeated == Some(own.sequence), |keyed| keyed.is_recall);
+        let mut flight = Flight::new(job, description, image, now_us);
+        (flight.keyed, flight.is_decided) = (keyed, is_decided);
+        let turn = self.next_turn;
+        self.next_turn.0 += 1;
+        self.next_sequence.0 += u64::from(keyed.is_none());
+        self.keys.insert(key, Some(turn));
+        self.turns.insert(image, turn);
+        self.flights.insert(turn, flight);
+        self.sort(turn);
+        actions.push(Action::Event(SenderEvent::Begun { key, image }));
+        if is_decided {
+            self.begin_again(now_us, turn, actions);
         } else {
-            self.send_begin(sequence, false, actions);
+            self.send_begin(turn, false, actions);
         }
         true
     }
 
-    fn begin_again(&mut self, now_us: u64, sequence: Sequence, actions: &mut Actions) {
-        let flight = self.flights.get_mut(&sequence).expect("the caller found it in flight");
-        flight.become_stage(Stage::Asking, now_us);
-        self.sort(sequence);
-        self.send_begin(sequence, true, actions);
+    fn pause(&mut self, now_us: u64, turn: Turn, until: u64) {
+        let flight = self.flights.get_mut(&turn).expect("the caller found it in flight");
+        flight.become_stage(Stage::Pausing { until }, now_us);
+        self.sort(turn);
+        self.retries_end = self.retries_end.max(until);
     }
 
-    fn send_begin(&self, sequence: Sequence, resumes: bool, actions: &mut Actions) {
-        let (Some(up), Some(session)) = (self.line.up(), self.session()) else { return };
-        let Flight { job, description, .. } = &self.flights[&sequence];
+    fn begin_again(&mut self, now_us: u64, turn: Turn, actions: &mut Actions) {
+        let flight = self.flights.get_mut(&turn).expect("the caller found it in flight");
+        flight.become_stage(Stage::Asking, now_us);
+        self.sort(turn);
+        self.send_begin(turn, true, actions);
+    }
+
+    fn send_begin(&self, turn: Turn, resumes: bool, actions: &mut Actions) {
+        let Some(up) = self.line.up() else { return };
+        let flight @ Flight { job, description, image, keyed, .. } = &self.flights[&turn];
+        let before = || self.flights.range(..turn).rev().find(|(_, earlier)| earlier.is_chained());
         let begin = Begin {
-            key: self.key,
+            key: keyed.map_or(self.key, |keyed| keyed.secret),
             cluster: self.line.cluster(),
-            image: ImageId { session, sequence },
-            low_water: self.low_water(),
+            image: *image,
+            low_water: keyed.map_or_else(|| self.low_water(), |_| image.sequence),
             receivers: job.receivers.clone(),
             fingerprint: job.fingerprint,
             description: description.clone(),
@@ -642,6 +693,7 @@ impl SenderSession {
             sender: self.sender.clone(),
             origin: None,
             seals: job.seals,
+            after: flight.is_chained().then(before).flatten().map(|(_, earlier)| earlier.image),
         };
         actions.push(Action::Send { link: up.link, request: ClientRequest::Begin(begin) });
     }
@@ -657,51 +709,64 @@ impl SenderSession {
         let troubles = self.line.troubles();
         let flights = std::mem::take(&mut self.flights).into_values().map(|flight| (flight.job.key, true));
         let waiting = std::mem::take(&mut self.waiting).into_iter().map(|waiting| (waiting.job.key, false));
-        for (key, begun) in flights.chain(waiting) {
+        let openings = self.openings.take_late(|_| true).into_iter().map(|key| (key, false));
+        for (key, begun) in flights.chain(waiting).chain(openings) {
             actions.push(Action::Event(SenderEvent::GaveUp { key, begun, troubles: troubles.clone() }));
         }
         self.keys.clear();
+        self.turns.clear();
         self.sendable.clear();
         actions.push(Action::Event(SenderEvent::Failed(failure)));
     }
 
-    fn finish_image(&mut self, image: ImageId) -> Option<Flight> {
-        if self.session() != Some(image.session) {
-            return None;
-        }
-        self.finish(image.sequence)
+    fn finish(&mut self, turn: Turn) -> Flight {
+        let flight = self.flights.remove(&turn).expect("the caller found it in flight");
+        self.turns.remove(&flight.image);
+        self.sendable.remove(&turn);
+        self.keys.remove(&flight.job.key);
+        flight
     }
 
-    fn finish(&mut self, sequence: Sequence) -> Option<Flight> {
-        let flight = self.flights.remove(&sequence)?;
-        self.sendable.remove(&sequence);
-        self.keys.remove(&flight.job.key);
-        Some(flight)
+    /// Finishes an image that was not accepted. The one that names it is announced again.
+    fn abandon(&mut self, now_us: u64, turn: Turn) -> Flight {
+        let flight = self.finish(turn);
+        if flight.is_chained()
+            && let Some((&turn, next)) = self.flights.range(turn..).find(|(_, later)| later.is_chained())
+            && matches!(next.stage(), Stage::Asking | Stage::Sending)
+        {
+            self.pause(now_us, turn, now_us);
+        }
+        flight
     }
 
     /// Adds an image to `sendable`, or removes it, as its next chunk demands.
-    fn sort(&mut self, sequence: Sequence) {
-        // An image that was decided before gets its answer without its bytes.
-        let is_decided = self.repeated == Some(sequence);
-        let has_next = !is_decided && self.flights.get(&sequence).is_some_and(|flight| flight.next_chunk().is_some());
-        if has_next {
-            self.sendable.insert(sequence);
+    fn sort(&mut self, turn: Turn) {
+        if self.flights.get(&turn).is_some_and(|flight| !flight.is_decided && flight.next_chunk().is_some()) {
+            self.sendable.insert(turn);
         } else {
-            self.sendable.remove(&sequence);
+            self.sendable.remove(&turn);
         }
     }
 
+    /// Ticks are rare while all goes well, since a program may have thousands of senders.
     fn schedule(&mut self, now_us: u64) {
-        let idle = self.keys.is_empty() && matches!(self.phase, Phase::Open(_));
-        if idle {
+        if self.keys.is_empty() && self.openings.count() == 0 {
             self.tick_at = u64::MAX;
-        } else if self.tick_at == u64::MAX || self.tick_at <= now_us {
-            self.tick_at = now_us + SENDER_TICK_US;
+            return;
         }
+        let gap_us = if now_us <= self.retries_end || self.openings.has_unasked() {
+            SENDER_TICK_US
+        } else {
+            (self.deadline_us.unwrap_or(u64::MAX) / 16).clamp(SENDER_TICK_US, SENDER_QUIET_TICK_US)
+        };
+        self.tick_at = if self.tick_at <= now_us { now_us + gap_us } else { self.tick_at.min(now_us + gap_us) };
     }
 
+    /// The lowest sequence of the sender's own session that is not finished.
     fn low_water(&self) -> Sequence {
-        low_water(self.flights.keys(), self.next_sequence)
+        let Some(session) = self.session() else { return self.next_sequence };
+        let own = ImageId { session, sequence: Sequence(0) }..ImageId { session, sequence: self.next_sequence };
+        self.turns.range(own).next().map_or(self.next_sequence, |(image, _)| image.sequence)
     }
 
     /// The inbox or outbox of the first receiver of the oldest unfinished image, if the routing asks for its home.

@@ -11,7 +11,7 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::SystemTime;
 
 use proto::checksum::crc64;
@@ -27,7 +27,7 @@ use crate::shell::source::{FileSource, ImageSource, read_through};
 #[derive(Debug)]
 pub(super) struct Repeats {
     folder: Option<PathBuf>,
-    session: u128,
+    tidied: Once,
 }
 
 /// What is kept of one image.
@@ -53,13 +53,14 @@ struct Note {
 }
 
 impl Repeats {
-    pub fn new(options: &SealOptions, session: u128) -> Repeats {
-        Repeats { folder: options.kept.clone(), session }
+    pub fn new(options: &SealOptions) -> Repeats {
+        Repeats { folder: options.kept.clone(), tidied: Once::new() }
     }
 
     /// The sealed image: the one that was made before, or one that `seal` writes.
     pub fn prepare(
         &self,
+        session: u128,
         source: &dyn ImageSource,
         (description, receivers, seals): (&Description, &[String], u64),
         seal: impl FnOnce(&mut dyn Write) -> io::Result<()>,
@@ -72,11 +73,11 @@ impl Repeats {
         };
         let folder = self.folder.as_deref().ok_or_else(no_folder)?;
         fs::create_dir_all(folder)?;
-        remove_old(folder);
+        self.tidied.call_once(|| remove_old(folder));
         let plain = read_through(source)?.fingerprint;
         let (name, details) = (description.name(), description.details());
         let mut content = format!("{} {:x} {name} {}", plain.length, plain.checksum, receivers.join(" ")).into_bytes();
-        let note_of = |content: &[u8]| folder.join(format!("{:032x}-{:016x}", self.session, crc64(content)));
+        let note_of = |content: &[u8]| folder.join(format!("{:032x}-{:016x}", session, crc64(content)));
         let earlier = details.may_be_implied().then(|| note_of(&content));
         details.identify(&mut content);
         let note = note_of(&content);

@@ -40,7 +40,8 @@ pub(super) struct Outgoing {
 #[derive(Debug)]
 pub(super) struct Sealing {
     options: Options,
-    repeats: Option<Repeats>, // for senders whose images may be sent again by another process
+    secret: Option<u128>, // of the sender's session, if another process may send its images again
+    repeats: Repeats,
     state: Mutex<State>,
 }
 
@@ -52,19 +53,20 @@ struct State {
 
 impl Sealing {
     pub fn new(options: &Options, sender: &str) -> Sealing {
-        let repeats =
-            options.idempotency_key.as_ref().map(|key| Repeats::new(&options.seals, session_key(sender, key)));
+        let secret = options.idempotency_key.as_ref().map(|key| session_key(sender, key));
+        let repeats = Repeats::new(&options.seals);
         // A question gets its answer from any node, so it needs no session of its own kind.
         let options = Options { idempotency_key: None, ..options.clone() };
-        Sealing { options, repeats, state: Mutex::default() }
+        Sealing { options, secret, repeats, state: Mutex::default() }
     }
 
-    /// Makes an image ready to be sent: sealed if its receivers have keys.
+    /// Makes an image ready to be sent: sealed if its receivers have keys. `secret` is that of its own idempotency key.
     pub fn prepare(
         &self,
         source: Arc<dyn ImageSource>,
         description: &Description,
         receivers: &[String],
+        secret: Option<u128>,
     ) -> Result<Outgoing, SendError> {
         let failed = |error| SendError::source(description.shown(), error);
         let seals = self.seals_of(receivers)?;
@@ -92,8 +94,9 @@ impl Sealing {
             )
         };
         let outer = Description::named(seal::OUTER_NAME);
-        if let Some(repeats) = &self.repeats {
-            let kept = repeats.prepare(&*source, (description, receivers, number), seal).map_err(failed)?;
+        if let Some(secret) = secret.or(self.secret) {
+            let kept =
+                self.repeats.prepare(secret, &*source, (description, receivers, number), seal).map_err(failed)?;
             let Kept { source, fingerprint, seals, repeat } = kept;
             return Ok(Outgoing {
                 source,

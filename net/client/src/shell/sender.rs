@@ -4,10 +4,13 @@
 //! once for its checksum (`submit`). The driving thread reads it again, a chunk at a time, when credit allows: 1 MiB of
 //! memory for each sender, however large the images, and on a slow line as much as the credit.
 
+mod keys;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::thread::JoinHandle;
@@ -21,10 +24,11 @@ use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::versions::Version;
 
+pub use self::keys::{OpenKey, PendingKey};
 use crate::error::{ClientError, SendError};
 use crate::file_name::file_hint;
 use crate::limits::{SENDER_TURN_INPUTS_MAX, SHELL_IMAGES_MAX};
-use crate::sender::{ImageJob, SenderEvent, SenderInput, SenderSession, too_large};
+use crate::sender::{ImageJob, Keyed, SenderEvent, SenderInput, SenderSession, too_large};
 use crate::session::{Action, Key, LinkId, LinkInput, SessionFailure};
 use crate::shell::enabling::Enabling;
 use crate::shell::options::Options;
@@ -72,6 +76,13 @@ pub struct PendingImage {
 }
 
 impl PendingImage {
+    /// One that was accepted earlier.
+    fn accepted(receipt: Receipt) -> PendingImage {
+        let length = receipt.fingerprint.length;
+        let state = SlotState { durable_end: length, done: true, outcome: Some(Ok(receipt)), ..SlotState::default() };
+        PendingImage { slot: Arc::new(Slot { state: Mutex::new(state), changed: Condvar::new() }), length }
+    }
+
     /// Waits until the image is accepted or not.
     pub fn wait(self) -> Result<Receipt, SendError> {
         self.wait_with(|_, _| {})
@@ -128,6 +139,7 @@ impl Future for PendingImage {
 /// that are not accepted yet. May be shared by threads.
 #[derive(Debug)]
 pub struct Sender {
+    name: String,
     session: SessionId,
     commander: Commander<Command>,
     shared: Arc<Shared>,
@@ -156,6 +168,7 @@ impl Sender {
             session,
             shared: shared.clone(),
             running: BTreeMap::new(),
+            opening: BTreeMap::new(),
             buffer: Vec::new(),
             actions: Vec::new(),
             failure: None,
@@ -165,8 +178,8 @@ impl Sender {
             .name("heliograph-sender".to_owned())
             .spawn(move || driver.run())
             .map_err(ClientError::Resources)?;
-        let (session, key_last) = (SessionId(0), AtomicU64::new(0));
-        let mut sender = Sender { session, commander, shared, key_last, sealing, enabling, thread: Some(thread) };
+        let (name, session, key_last) = (sender.to_owned(), SessionId(0), AtomicU64::new(0));
+        let mut sender = Sender { name, session, commander, shared, key_last, sealing, enabling, thread: Some(thread) };
         sender.session = sender.shared.wait_opened(options.deadline, deadline_seconds)?;
         Ok(sender)
     }
@@ -233,8 +246,7 @@ impl Sender {
         description: &Description,
         receivers: &[String],
     ) -> Result<PendingImage, SendError> {
-        self.check_length(source.length())?;
-        self.hand_over(self.sealing().prepare(source, description, receivers)?, receivers)
+        self.submit_as(source, description, receivers, None)
     }
 
     /// As `submit`, for a source whose fingerprint is known, so that it is read only once. The bytes are sent as they are: for receivers
@@ -258,7 +270,11 @@ impl Sender {
         receivers: &[String],
     ) -> Result<PendingImage, SendError> {
         let (description, seals) = (description.clone(), self.sealing().number_for(&*source, receivers)?);
-        self.hand_over(Outgoing { source, fingerprint, chunks: None, description, seals, repeat: None }, receivers)
+        self.hand_over(
+            Outgoing { source, fingerprint, chunks: None, description, seals, repeat: None },
+            receivers,
+            None,
+        )
     }
 
     /// Whether an image for these receivers can have details. Unless it is sealed, all nodes must run a version that keeps them;
@@ -284,15 +300,23 @@ impl Sender {
             return Ok(Recalled::Nothing);
         }
         self.commander.send(Command::OnlyRecall);
-        let pending = self.submit_described(source, description, receivers)?;
-        // The cluster would not be asked about an image that sealing has made too large.
-        self.check_length(pending.length)?;
-        match pending.wait() {
-            Ok(receipt) => Ok(Recalled::Accepted(receipt)),
-            Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(Recalled::Other),
-            Err(SendError::Refused { refusal, .. }) if refusal != Refusal::VersionUnsupported => Ok(Recalled::Nothing),
-            Err(error) => Err(error),
-        }
+        recalled(&self, self.submit_described(source, description, receivers)?)
+    }
+
+    fn submit_as(
+        &self,
+        source: Arc<dyn ImageSource>,
+        description: &Description,
+        receivers: &[String],
+        keyed: Option<Keyed>,
+    ) -> Result<PendingImage, SendError> {
+        self.check_length(source.length())?;
+        let outgoing = self.sealing().prepare(source, description, receivers, keyed.map(|keyed| keyed.secret))?;
+        self.hand_over(outgoing, receivers, keyed)
+    }
+
+    fn next_key(&self) -> Key {
+        Key(self.key_last.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
     /// It asks for the receivers' keys again once an image was refused for them.
@@ -338,20 +362,49 @@ impl Sender {
         Err(SendError::Refused { refusal: Refusal::ImageTooLarge, text })
     }
 
-    fn hand_over(&self, image: Outgoing, receivers: &[String]) -> Result<PendingImage, SendError> {
+    fn hand_over(
+        &self,
+        image: Outgoing,
+        receivers: &[String],
+        keyed: Option<Keyed>,
+    ) -> Result<PendingImage, SendError> {
         let Outgoing { source, fingerprint, chunks, description, seals, repeat } = image;
         self.has_enabled(description.details().needs())?; // If not, the session refuses the image.
         self.shared.take_room()?;
-        let key = Key(self.key_last.fetch_add(1, Ordering::Relaxed) + 1);
+        let key = self.next_key();
         let slot = Arc::new(Slot { state: Mutex::default(), changed: Condvar::new() });
         let job =
             ImageJob { key, receivers: receivers.to_vec(), fingerprint, name: description.name().to_owned(), seals };
-        let image =
-            Image { source, chunks, description, fingerprint, begun: Instant::now(), slot: slot.clone(), repeat };
+        let image = Image {
+            source,
+            chunks,
+            description,
+            fingerprint,
+            begun: Instant::now(),
+            slot: slot.clone(),
+            repeat,
+            keyed,
+        };
         if !self.commander.send(Command::Submit(job, image)) {
             return Err(self.shared.end_error().into());
         }
         Ok(PendingImage { slot, length: fingerprint.length })
+    }
+}
+
+/// What the answer to an image that was only asked about means.
+fn recalled(sender: &Sender, pending: PendingImage) -> Result<Recalled, SendError> {
+    // The cluster would not be asked about an image that sealing has made too large.
+    sender.check_length(pending.length)?;
+    match pending.wait() {
+        Ok(receipt) => Ok(Recalled::Accepted(receipt)),
+        Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(Recalled::Other),
+        Err(SendError::Refused { refusal, .. })
+            if !matches!(refusal, Refusal::VersionUnsupported | Refusal::SessionUnknown) =>
+        {
+            Ok(Recalled::Nothing)
+        }
+        Err(error) => Err(error),
     }
 }
 
@@ -368,10 +421,14 @@ impl Drop for Sender {
 #[derive(Debug)]
 enum Command {
     Submit(ImageJob, Image),
+    OpenKey(Key, u128, KeyWaiter),
     Enabled(Version),
     OnlyRecall,
     Stop,
 }
+
+/// Gets the next image id in the session of an idempotency key.
+type KeyWaiter = SyncSender<Result<ImageId, SendError>>;
 
 /// What the driver keeps of an image until its outcome.
 struct Image {
@@ -382,6 +439,7 @@ struct Image {
     begun: Instant, // when it was handed over, later when it was begun
     slot: Arc<Slot>,
     repeat: Option<Box<Repeat>>, // files to be tidied once the image is decided
+    keyed: Option<Keyed>,
 }
 
 impl Image {
@@ -545,6 +603,7 @@ struct Driver {
     session: SenderSession,
     shared: Arc<Shared>,
     running: BTreeMap<Key, Image>,
+    opening: BTreeMap<Key, KeyWaiter>,
     buffer: Vec<u8>,
     actions: Vec<Action<SenderEvent>>,
     failure: Option<SessionFailure>,
@@ -582,9 +641,16 @@ impl Driver {
             }
             Told::Link(input) => self.step(SenderInput::Link(input)),
             Told::Command(Command::Submit(job, image)) => {
-                let details = image.description.details().clone();
+                let (details, keyed) = (image.description.details().clone(), image.keyed);
                 self.running.insert(job.key, image);
-                self.step(SenderInput::SubmitWith(job, details));
+                self.step(match keyed {
+                    Some(keyed) => SenderInput::SubmitKeyed(job, details, keyed),
+                    None => SenderInput::SubmitWith(job, details),
+                });
+            }
+            Told::Command(Command::OpenKey(key, secret, waiter)) => {
+                self.opening.insert(key, waiter);
+                self.step(SenderInput::OpenKey { key, secret });
             }
             Told::Command(Command::Enabled(version)) => self.step(SenderInput::Enabled(version)),
             Told::Command(Command::OnlyRecall) => self.session.only_recall(),
@@ -665,6 +731,10 @@ impl Driver {
                 let told = (Some(session), self.session.image_bytes_max(), self.session.enabled());
                 self.shared.change(|state| (state.opened, state.image_bytes_max, state.enabled) = told);
             }
+            SenderEvent::KeyOpened { key, session, next } => {
+                // Fails only if nobody wants to know any more.
+                let _ = self.opening.remove(&key).map(|waiter| waiter.send(Ok(ImageId { session, sequence: next })));
+            }
             SenderEvent::Progress { key, durable_end } => {
                 if let Some(image) = self.running.get(&key) {
                     image.slot.lock().durable_end = durable_end;
@@ -696,7 +766,12 @@ impl Driver {
     }
 
     fn finish(&mut self, key: Key, outcome: Result<Receipt, SendError>) {
-        let Some(image) = self.running.remove(&key) else { return };
+        let Some(image) = self.running.remove(&key) else {
+            if let (Some(waiter), Err(error)) = (self.opening.remove(&key), outcome) {
+                let _ = waiter.send(Err(error)); // Fails only if nobody wants to know any more.
+            }
+            return;
+        };
         self.shared.free_room();
         if let (Some(repeat), Ok(_) | Err(SendError::Refused { .. })) = (&image.repeat, &outcome) {
             repeat.settle(outcome.is_ok());

@@ -112,5 +112,6 @@ pub fn ready(session: u64, sequence: u64, receivers: &[u64]) -> RecordBody {
         receivers: receivers.iter().copied().map(InboxId).collect(),
         holders: vec![Holder { address, incarnation: Incarnation(1) }],
         origin: None,
+        after: None,
     })
 }

@@ -10,20 +10,23 @@
 //! was changed or the key was used for other files, and the image is refused.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
 
-use client::{Description, Recalled, Receipt, SendError, Sender};
+use client::{Description, OpenKey, PendingKey, Recalled, Receipt, SendError, Sender};
 use proto::error::Refusal;
 
 use super::image::Image;
 use crate::exit::{Failure, send_failure};
 
-/// What the search needs from the command.
-pub trait Asker {
-    /// Opens the session of this idempotency key.
-    fn connect(&self, key: String) -> Result<Sender, Failure>;
-    /// Asks whether the key of `sender` stands for the image: as it is sent today, or under the given description.
-    fn recall(&self, sender: Sender, description: Option<&Description>) -> Result<Recalled, Failure>;
-}
+/// Keys are opened so many images before they are needed, since each takes a commit.
+pub const IMAGES_AHEAD: usize = 32;
+/// At most so many keys are opened ahead.
+const KEYS_AHEAD_MAX: usize = 2 * IMAGES_AHEAD;
+/// One that was opened longer ago is opened again: the cluster may have forgotten it, or another process used it.
+const KEY_FRESH: Duration = Duration::from_secs(10);
+
+/// Asks whether a key stands for the image: as it is sent today, or under the given description.
+pub type Recall<'r> = &'r dyn Fn(OpenKey, Option<&Description>) -> Result<Recalled, Failure>;
 
 /// The result of a search.
 pub enum Found {
@@ -31,104 +34,114 @@ pub enum Found {
     Accepted(Receipt),
     /// The same, but under its former name and without any details.
     AcceptedBare(Receipt),
-    /// It is to be sent with this sender.
-    New(Box<Sender>),
+    /// It is to be sent under this key. If it is not accepted, its numbers must be given back.
+    New(OpenKey, Reserved),
 }
+
+/// The numbers that an image has taken: one of its path, and one of its former name if that differs.
+pub struct Reserved(Number, Option<Number>);
 
 /// The keys of one command.
 pub struct Keys<'a> {
-    key: &'a str,
+    opener: Opener<'a>,
     stems: BTreeMap<String, Numbers>,
 }
 
-/// What is known about the numbers of one stem. Those of this command's accepted images are in neither list.
+/// Opens keys, also ahead of their use.
+struct Opener<'a> {
+    sender: &'a Sender,
+    key: &'a str,
+    ahead: BTreeMap<String, (PendingKey, Instant)>,
+}
+
+/// What is known about the numbers of one stem. Those that this command's images have are in neither list.
 #[derive(Default)]
 struct Numbers {
-    images: u64,         // of this command
-    asked_upto: u64,     // every number up to here was looked at
-    is_complete: bool,   // no later one is in use
-    taken: Vec<u64>,     // by an image that was not recognised yet
-    free: VecDeque<u64>, // ascending, <= images
+    images: u64,            // of this command
+    asked_upto: u64,        // every number up to here was looked at
+    ahead_upto: u64,        // or is being opened
+    is_complete: bool,      // no later one is in use
+    taken: Vec<Number>,     // by an image that was not recognised yet
+    free: VecDeque<Number>, // ascending, <= images
 }
+
+/// A number of a stem, with its key if that may still be as it was at that moment.
+#[derive(Clone, Copy)]
+struct Number(u64, Option<(OpenKey, Instant)>);
 
 impl<'a> Keys<'a> {
     /// The keys for these images, under the user's key.
-    pub fn new(key: &'a str, images: &[Image]) -> Keys<'a> {
+    pub fn new(sender: &'a Sender, key: &'a str, images: &[Image]) -> Keys<'a> {
         let mut stems: BTreeMap<String, Numbers> = BTreeMap::new();
-        for image in images {
-            stems.entry(image.inner_path.clone()).or_default().images += 1;
-            if image.former_name != image.inner_path {
-                stems.entry(image.former_name.clone()).or_default().images += 1;
-            }
+        for stem in images.iter().flat_map(stems_of) {
+            stems.entry(stem.to_owned()).or_default().images += 1;
         }
-        Keys { key, stems }
+        Keys { opener: Opener { sender, key, ahead: BTreeMap::new() }, stems }
+    }
+
+    /// Begins to open the keys that the search for this image will need next, unless enough are being opened.
+    pub fn prepare(&mut self, image: &Image) {
+        for stem in stems_of(image) {
+            let numbers = self.stems.get_mut(stem).expect("`new` saw every image");
+            numbers.open_ahead(&mut self.opener, stem, numbers.asked_upto);
+        }
     }
 
     /// Looks for the image under every key that it may have. Sends nothing.
-    pub fn find(&mut self, image: &Image, asker: &impl Asker) -> Result<Found, Failure> {
-        let mut unused = None;
-        if let Some(receipt) = self.search(&image.inner_path, None, asker, &mut unused)? {
+    pub fn find(&mut self, image: &Image, recall: Recall<'_>) -> Result<Found, Failure> {
+        if let Some(receipt) = self.search(&image.inner_path, None, recall)? {
             return Ok(Found::Accepted(receipt));
         }
         let bare = Description::named(&image.former_name);
-        if let Some(receipt) = self.search(&image.former_name, Some(&bare), asker, &mut unused)? {
+        if let Some(receipt) = self.search(&image.former_name, Some(&bare), recall)? {
             return Ok(Found::AcceptedBare(receipt));
         }
-        let [Some(&number), Some(_)] =
+        let [Some(&(mut number)), Some(_)] =
             [&image.inner_path, &image.former_name].map(|stem| self.stems[stem].free.front())
         else {
             let text =
                 "other bytes, another path, other labels or other receivers; use a new image id or key".to_owned();
             return Err(send_failure(&SendError::Refused { refusal: Refusal::DifferentBytes, text }));
         };
-        let key = format!("{}/{number}/{}", self.key, image.inner_path);
-        let sender = match unused {
-            Some((opened, sender)) if opened == key => sender,
-            _ => asker.connect(key)?,
-        };
-        Ok(Found::New(Box::new(sender)))
+        let key = self.opener.fresh(&mut number, &image.inner_path)?;
+        self.numbers(&image.inner_path).free.pop_front();
+        let former = stems_of(image).nth(1).and_then(|stem| self.numbers(stem).free.pop_back());
+        Ok(Found::New(key, Reserved(number, former)))
     }
 
-    /// The image was accepted with the sender that `find` gave. The number of one that was not goes to the next, which leaves no gap.
-    pub fn on_accepted(&mut self, image: &Image) {
-        self.numbers(&image.inner_path).free.pop_front();
-        if image.former_name != image.inner_path {
-            self.numbers(&image.former_name).free.pop_back();
+    /// An image was not accepted. Its number goes to the next, which leaves no gap.
+    pub fn give_back(&mut self, image: &Image, Reserved(number, former): Reserved) {
+        for (stem, Number(number, _)) in stems_of(image).zip([number].into_iter().chain(former)) {
+            let free = &mut self.numbers(stem).free;
+            free.insert(free.partition_point(|other| other.0 < number), Number(number, None));
         }
     }
 
-    /// Asks under the numbers of one stem. `unused` keeps the first session that is new, since opening one costs a record.
+    /// Asks under the numbers of one stem.
     fn search(
         &mut self,
         stem: &str,
         description: Option<&Description>,
-        asker: &impl Asker,
-        unused: &mut Option<(String, Sender)>,
+        recall: Recall<'_>,
     ) -> Result<Option<Receipt>, Failure> {
-        let user_key = self.key;
-        let key_of = |number: u64| format!("{user_key}/{number}/{stem}");
-        let numbers = self.numbers(stem);
+        let numbers = self.stems.get_mut(stem).expect("`new` saw every image");
         for at in 0..numbers.taken.len() {
-            if let Recalled::Accepted(receipt) = asker.recall(asker.connect(key_of(numbers.taken[at]))?, description)? {
+            if let Recalled::Accepted(receipt) = recall(self.opener.fresh(&mut numbers.taken[at], stem)?, description)?
+            {
                 numbers.taken.remove(at);
                 return Ok(Some(receipt));
             }
         }
         while !numbers.is_complete {
-            let number = numbers.asked_upto + 1;
-            let sender = asker.connect(key_of(number))?;
-            let recalled = if sender.was_key_used() {
-                asker.recall(sender, description)?
-            } else {
-                numbers.is_complete = number >= numbers.images;
-                unused.get_or_insert((key_of(number), sender));
-                Recalled::Nothing
-            };
-            numbers.asked_upto = number;
+            let mut number = Number(numbers.asked_upto + 1, None);
+            let key = self.opener.fresh(&mut number, stem)?;
+            numbers.open_ahead(&mut self.opener, stem, number.0);
+            let recalled = recall(key, description)?;
+            (numbers.asked_upto, numbers.is_complete) = (number.0, !key.was_used() && number.0 >= numbers.images);
             match recalled {
                 Recalled::Accepted(receipt) => return Ok(Some(receipt)),
                 Recalled::Other => numbers.taken.push(number),
-                Recalled::Nothing => numbers.free.extend((number <= numbers.images).then_some(number)),
+                Recalled::Nothing => numbers.free.extend((number.0 <= numbers.images).then_some(number)),
             }
         }
         Ok(None)
@@ -137,4 +150,51 @@ impl<'a> Keys<'a> {
     fn numbers(&mut self, stem: &str) -> &mut Numbers {
         self.stems.get_mut(stem).expect("`new` saw every image")
     }
+}
+
+impl Numbers {
+    /// A search asks for all numbers of a stem, so those past `asked` are opened as far as there is room.
+    fn open_ahead(&mut self, opener: &mut Opener<'_>, stem: &str, asked: u64) {
+        self.ahead_upto = self.ahead_upto.max(asked);
+        while self.ahead_upto < self.images && opener.open_ahead(self.ahead_upto + 1, stem) {
+            self.ahead_upto += 1;
+        }
+    }
+}
+
+impl Opener<'_> {
+    /// Whether there was room. A failure shows when the key is needed.
+    fn open_ahead(&mut self, number: u64, stem: &str) -> bool {
+        if self.ahead.len() >= KEYS_AHEAD_MAX {
+            self.ahead.retain(|_, (_, opened)| opened.elapsed() < KEY_FRESH);
+        }
+        let text = text_of(self.key, number, stem);
+        let pending = (self.ahead.len() < KEYS_AHEAD_MAX).then(|| self.sender.open_key(&text).ok()).flatten();
+        pending.map(|pending| self.ahead.insert(text, (pending, Instant::now()))).is_some()
+    }
+
+    /// The key of a number, opened a short while ago.
+    fn fresh(&mut self, number: &mut Number, stem: &str) -> Result<OpenKey, Failure> {
+        if let Some((key, _)) = number.1.filter(|(_, opened)| opened.elapsed() < KEY_FRESH) {
+            return Ok(key);
+        }
+        let (text, failed) = (text_of(self.key, number.0, stem), |error| send_failure(&error));
+        let (pending, opened) = match self.ahead.remove(&text).filter(|(_, opened)| opened.elapsed() < KEY_FRESH) {
+            Some(ahead) => ahead,
+            None => (self.sender.open_key(&text).map_err(failed)?, Instant::now()),
+        };
+        let key = pending.wait().map_err(failed)?;
+        number.1 = Some((key, opened));
+        Ok(key)
+    }
+}
+
+/// Its path, and its former name if that differs.
+fn stems_of(image: &Image) -> impl Iterator<Item = &str> {
+    let former = (image.former_name != image.inner_path).then_some(image.former_name.as_str());
+    [image.inner_path.as_str()].into_iter().chain(former)
+}
+
+fn text_of(key: &str, number: u64, stem: &str) -> String {
+    format!("{key}/{number}/{stem}")
 }

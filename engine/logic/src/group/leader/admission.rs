@@ -126,8 +126,17 @@ impl Desk for LeaderDesk<'_> {
                 if key.is_some_and(|key| !self.state.is_key_of(image.session, key)) {
                     return refuse(self.out, asker, Refusal::NotPermitted, TEXT_OF_OTHERS);
                 }
-                let intent =
-                    Intent { key: 0, image, low_water, fingerprint, description, receivers, origin: None, seals: 0 };
+                let intent = Intent {
+                    key: 0,
+                    image,
+                    low_water,
+                    fingerprint,
+                    description,
+                    receivers,
+                    origin: None,
+                    seals: 0,
+                    after: None,
+                };
                 if key.is_none() && (self.admission.undecided.is_wanted(image) || self.is_of_link(image)) {
                     return answer(self.out, asker, LeaderAnswer::Noted);
                 }
@@ -494,6 +503,8 @@ impl Admission {
             for (asker, decided) in self.undecided.on_decided(state, image, reason) {
                 answer(out, asker, decided);
             }
+            // The record may be one of an earlier leader.
+            self.undecided.followers_of(image).into_iter().for_each(|session| self.advance(state, session));
         }
         self.advance(state, image.session);
     }

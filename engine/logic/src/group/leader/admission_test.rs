@@ -39,6 +39,7 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
         receivers: vec!["a".into()],
         origin: None,
         seals: 0,
+        after: None,
     };
     let withdraw = |if_abandoned: bool| LeaderRequest::Withdraw {
         image,
@@ -99,6 +100,7 @@ fn image_in_the_session_of_somebody_else_is_refused() {
         receivers: vec!["a".into()],
         origin: None,
         seals: 0,
+        after: None,
     };
     let is_refused = |key: u128| admit(LeaderRequest::Intent(intent(key))) == (Vec::new(), 1);
     assert!(!is_refused(1) && is_refused(2));

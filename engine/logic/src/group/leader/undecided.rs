@@ -5,7 +5,7 @@
 //! Stored (holders) -+--> enough copies, and it is the image's turn in its session --> Ready record
 //! ```
 //! Either may come first. Records of one session are proposed in order, without waiting for each other's commit: only the next
-//! image of a session counts when it is applied. All of this is memory. A new leader starts empty; ingests repeat their intents,
+//! image of a session counts when it is applied. The same holds for an image that follows one of another session (`Intent::after`). All of this is memory. A new leader starts empty; ingests repeat their intents,
 //! and holders report again.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,8 @@ pub(super) type Asker = (Address, RequestId);
 #[derive(Debug, Default)]
 pub(super) struct Undecided {
     images: BTreeMap<ImageId, Open>,
-    queues: BTreeMap<SessionId, Queue>, // of the sessions in `images`
+    queues: BTreeMap<SessionId, Queue>,        // of the sessions in `images`
+    followers: BTreeSet<(ImageId, SessionId)>, // an image, and a session in which one is to come after it
 }
 
 #[derive(Debug, Default)]
@@ -77,15 +78,16 @@ impl Undecided {
         let open = self.images.entry(image).or_default();
         open.heard_us = now_us;
         let is_same = |wanted: &&mut Wanted| {
-            let Intent { key: _, image: _, low_water: _, fingerprint, description, receivers, origin, seals } =
+            let Intent { key: _, image: _, low_water: _, after: _, fingerprint, description, receivers, origin, seals } =
                 &wanted.intent;
             (fingerprint, description, receivers, origin, seals)
                 == (&intent.fingerprint, &intent.description, &intent.receivers, &intent.origin, &intent.seals)
         };
         let count = open.wanted.len();
+        self.followers.extend(intent.after.map(|after| (after, image.session)));
         match open.wanted.iter_mut().find(is_same) {
             Some(wanted) => {
-                wanted.heard_us = now_us;
+                (wanted.heard_us, wanted.intent.after) = (now_us, intent.after);
                 if !wanted.askers.contains(&asker) {
                     // Each core has one open request for an image.
                     wanted.askers.retain(|(core, _)| *core != asker.0);
@@ -127,15 +129,32 @@ impl Undecided {
         !std::mem::replace(&mut open.is_proposed, true)
     }
 
-    /// Records for the images of a session whose turn it is.
+    /// Records for the images of a session whose turn it is, and for those that waited for them.
     pub fn advance(&mut self, state: &State, session: SessionId, out: &mut Vec<RecordBody>) {
+        let mut looked = out.len();
+        self.advance_session(state, session, out);
+        while let Some(record) = out.get(looked).filter(|_| !self.followers.is_empty()) {
+            looked += 1;
+            if let RecordBody::Ready(Ready { image, .. }) = *record {
+                self.followers_of(image).into_iter().for_each(|session| self.advance_session(state, session, out));
+            }
+        }
+    }
+
+    /// The sessions in which an image may wait for this one.
+    pub fn followers_of(&self, image: ImageId) -> Vec<SessionId> {
+        let followers = self.followers.range((image, SessionId(0))..=(image, SessionId(u64::MAX)));
+        followers.map(|&(_, session)| session).collect()
+    }
+
+    fn advance_session(&mut self, state: &State, session: SessionId, out: &mut Vec<RecordBody>) {
         let (Some(next), Some(queue)) = (state.next_of(session), self.queues.get_mut(&session)) else { return };
         queue.next = queue.next.max(next).max(queue.low_water);
         if Mutant::ReadyOutOfTurn.is_planted() {
             let last = ImageId { session, sequence: Sequence(u64::MAX) };
             for (image, open) in self.images.range_mut(ImageId { session, sequence: next }..=last) {
                 if !open.is_proposed && !state.is_decided(*image) {
-                    let record = open.record(state, queue.low_water);
+                    let record = open.record(state, queue.low_water, |_| true);
                     open.is_proposed = record.is_some();
                     out.extend(record);
                 }
@@ -144,10 +163,12 @@ impl Undecided {
         loop {
             let image = ImageId { session, sequence: queue.next };
             if !state.is_decided(image) {
-                let Some(open) = self.images.get_mut(&image) else { return };
+                let Some(open) = self.images.get(&image) else { return };
                 if !open.is_proposed {
-                    let Some(record) = open.record(state, queue.low_water) else { return };
-                    open.is_proposed = true;
+                    let is_proposed = |after| self.images.get(&after).is_some_and(|open| open.is_proposed);
+                    let may_follow = |after| state.may_follow(after) || !state.is_decided(after) && is_proposed(after);
+                    let Some(record) = open.record(state, queue.low_water, may_follow) else { return };
+                    self.images.get_mut(&image).expect("looked at above").is_proposed = true;
                     out.push(record);
                 }
             }
@@ -195,6 +216,9 @@ impl Undecided {
             .retain(|_, open| !open.wanted.is_empty() || open.is_proposed || now_us < open.heard_us + INTENT_GONE_US);
         let sessions: BTreeSet<SessionId> = self.images.keys().map(|image| image.session).collect();
         self.queues.retain(|session, _| sessions.contains(session));
+        let wanted = self.images.values().flat_map(|open| &open.wanted);
+        self.followers =
+            wanted.filter_map(|wanted| Some((wanted.intent.after?, wanted.intent.image.session))).collect();
         let mut stuck = Vec::new();
         for (&session, queue) in &mut self.queues {
             let next = ImageId { session, sequence: queue.next.max(queue.low_water) };
@@ -214,15 +238,16 @@ impl Undecided {
 
 impl Open {
     /// The record that accepts what is whole first, or refuses it.
-    fn record(&self, state: &State, low_water: Sequence) -> Option<RecordBody> {
+    fn record(&self, state: &State, low_water: Sequence, may_follow: impl Fn(ImageId) -> bool) -> Option<RecordBody> {
         // Who only wants the image refused names no receivers.
         let mut wanted = self.wanted.iter().filter(|wanted| !wanted.intent.receivers.is_empty());
         wanted.find_map(|wanted| {
-            let Intent { image, fingerprint, ref description, ref receivers, ref origin, seals, .. } = wanted.intent;
+            let Intent { image, fingerprint, ref description, ref receivers, ref origin, seals, after, .. } =
+                wanted.intent;
             let is_its =
                 |known: &&(Fingerprint, Holder)| known.0 == fingerprint || Mutant::GatherDifferentBytes.is_planted();
             let mut holders = state.living(self.holders.iter().filter(is_its).map(|(_, holder)| holder));
-            if holders.len() < state.copies_needed() {
+            if holders.len() < state.copies_needed() || !after.is_none_or(&may_follow) {
                 return None;
             }
             holders.truncate(state.copies_needed()); // The others free theirs.
@@ -233,7 +258,7 @@ impl Open {
                     let description =
                         if is_kept { description.clone() } else { Description::named(description.name()) };
                     let origin = origin.clone();
-                    let ready = Ready { image, low_water, fingerprint, description, receivers, holders, origin };
+                    let ready = Ready { image, low_water, fingerprint, description, receivers, holders, origin, after };
                     Some(RecordBody::Ready(ready))
                 }
                 Err(_) if state.is_of_link(image.session) => None, // Its ingest is told when it asks again.

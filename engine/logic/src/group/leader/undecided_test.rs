@@ -54,6 +54,7 @@ fn intent(session: SessionId, sequence: u64, low_water: u64, receivers: &[&str])
         receivers: receivers.iter().map(|&name| name.into()).collect(),
         origin: None,
         seals: 0,
+        after: None,
     }
 }
 
@@ -110,4 +111,52 @@ fn image_that_is_refused_for_the_later_ones_stays_within_the_window_of_its_sessi
     };
     assert_eq!(apply(&mut state, refused(Sequence(1))), Outcome::Ignored, "too far ahead");
     assert_eq!(apply(&mut state, refused(stuck[0].1)), Outcome::Refused);
+}
+
+/// Three images, each in a session of its own and after the one before it. All are stored, and none is asked for yet.
+fn chain(state: &mut State, undecided: &mut Undecided) -> [Intent; 3] {
+    let mut after = None;
+    [2, 3, 4].map(|key| {
+        let Outcome::SessionOpened(session, _) = apply(state, RecordBody::OpenSession { sender: "cam".into(), key })
+        else {
+            panic!("no session");
+        };
+        let intent = Intent { after, ..intent(session, 1, 1, &["a"]) };
+        stored_everywhere(undecided, intent.image);
+        after = Some(intent.image);
+        intent
+    })
+}
+
+fn records_after(state: &State, undecided: &mut Undecided, intent: &Intent) -> Vec<RecordBody> {
+    let mut records = Vec::new();
+    assert!(undecided.want(state, asker(), intent.clone(), 0));
+    undecided.advance(state, intent.image.session, &mut records);
+    records
+}
+
+#[test]
+fn images_of_different_sessions_are_proposed_together_and_count_only_in_their_order() {
+    let ((mut state, _), mut undecided) = (cluster(), Undecided::default());
+    let [first, second, third] = chain(&mut state, &mut undecided);
+    assert_eq!(records_after(&state, &mut undecided, &third), []);
+    assert_eq!(records_after(&state, &mut undecided, &second), []);
+    let records = records_after(&state, &mut undecided, &first);
+    assert_eq!(records.len(), 3);
+    assert_eq!(apply(&mut state, records[1].clone()), Outcome::Ignored);
+    for record in records {
+        assert!(matches!(apply(&mut state, record), Outcome::Ready(_)));
+    }
+}
+
+/// Otherwise the third would pass the first.
+#[test]
+fn image_after_a_refused_one_waits_until_its_sender_names_another() {
+    let ((mut state, _), mut undecided) = (cluster(), Undecided::default());
+    let [first, second, third] = chain(&mut state, &mut undecided);
+    let (image, low_water, refusal) = (second.image, Sequence(1), Refusal::NoSpace);
+    apply(&mut state, RecordBody::Refused { image, low_water, fingerprint: BYTES, refusal, text: String::new() });
+    assert_eq!(records_after(&state, &mut undecided, &third), []);
+    assert_eq!(records_after(&state, &mut undecided, &Intent { after: Some(first.image), ..third }), []);
+    assert_eq!(records_after(&state, &mut undecided, &first).len(), 2);
 }

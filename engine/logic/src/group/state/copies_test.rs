@@ -31,6 +31,7 @@ fn with_image() -> State {
             receivers: vec![INBOX],
             holders: vec![holder(1), holder(2)],
             origin: None,
+            after: None,
         }),
     );
     state

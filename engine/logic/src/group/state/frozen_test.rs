@@ -141,6 +141,7 @@ impl Life {
             receivers,
             holders,
             origin: None,
+            after: None,
         }));
         if self.noise.below(30) == 0 {
             let (image, fingerprint) =

@@ -66,6 +66,7 @@ impl Feed {
             receivers,
             holders: vec![Holder { address, incarnation: Incarnation(1) }],
             origin,
+            after: None,
         }))
     }
 }

@@ -166,6 +166,7 @@ mod tests {
                     receivers: vec![inbox],
                     holders,
                     origin: None,
+                    after: None,
                 }),
             );
         }

@@ -3,6 +3,7 @@
 //! An image is decided when it is accepted (`Ready`), refused for good (`Refused`), or its session has ended. Images of a
 //! session are accepted in the order of their sequences: `next` is the first one that is not decided, and only it can be
 //! accepted. What is decided is remembered until the sender's low-water mark passes it, so that a retry gets the same answer.
+//! Images with idempotency keys have a session each; there, `Ready::after` keeps the order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -136,6 +137,12 @@ impl State {
             .is_none_or(|session| image.sequence < session.low_water || session.images.contains_key(&image.sequence))
     }
 
+    /// Whether an image that is to come after this one may be accepted: this one was, or is forgotten.
+    pub fn may_follow(&self, image: ImageId) -> bool {
+        let decided = self.sessions.get(&image.session).and_then(|session| session.images.get(&image.sequence));
+        self.is_decided(image) && decided.is_none_or(|decided| decided.refusal.is_none())
+    }
+
     /// Those of the holders that live, one for each node.
     pub fn living<'a>(&self, holders: impl Iterator<Item = &'a Holder>) -> Vec<Holder> {
         let mut living: Vec<Holder> = Vec::new();
@@ -176,7 +183,8 @@ impl State {
         if !self.touch_session(id, record.low_water) {
             return Outcome::Ignored;
         }
-        let is_next = self.next_of(id) == Some(sequence) || Mutant::ReadyOutOfTurn.is_planted();
+        let is_next = self.next_of(id) == Some(sequence) && record.after.is_none_or(|after| self.may_follow(after))
+            || Mutant::ReadyOutOfTurn.is_planted();
         let is_open = self.standing(record.image, record.low_water, record.fingerprint, None) == Standing::Open;
         let inboxes = record.receivers.iter().map(|inbox| self.inboxes.get(inbox)).collect::<Option<Vec<&Inbox>>>();
         let has_copies = self.living(record.holders.iter()).len() >= self.copies_needed();

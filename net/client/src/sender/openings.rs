@@ -1,0 +1,70 @@
+//! Requests of a sender that open a session: its own, and one for each idempotency key. Each is repeated until it is answered.
+
+use std::collections::BTreeMap;
+
+use proto::ids::RequestId;
+
+use crate::session::Key;
+
+/// A session that is to be opened.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Opening {
+    pub(super) key: Option<Key>, // none for the sender's own
+    pub(super) secret: u128,
+    pub(super) since: u64,
+    pub(super) ask_at: u64, // when it is sent next, or was sent
+    pub(super) refusals: u32,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Openings {
+    unasked: Vec<Opening>,
+    asked: BTreeMap<RequestId, Opening>, // on the present link
+    request_last: u64,
+}
+
+impl Openings {
+    pub(super) fn count(&self) -> usize {
+        self.unasked.len() + self.asked.len()
+    }
+
+    pub(super) fn has_unasked(&self) -> bool {
+        !self.unasked.is_empty()
+    }
+
+    /// When the oldest request without an answer was sent.
+    pub(super) fn asked_at(&self) -> Option<u64> {
+        self.asked.values().next().map(|opening| opening.ask_at)
+    }
+
+    pub(super) fn add(&mut self, opening: Opening) {
+        self.unasked.push(opening);
+    }
+
+    /// Sends those that are due.
+    pub(super) fn ask(&mut self, now_us: u64, mut send: impl FnMut(RequestId, u128)) {
+        for opening in self.unasked.extract_if(.., |opening| opening.ask_at <= now_us) {
+            self.request_last += 1;
+            let request = RequestId(self.request_last);
+            self.asked.insert(request, Opening { ask_at: now_us, ..opening });
+            send(request, opening.secret);
+        }
+    }
+
+    /// A request was answered or refused.
+    pub(super) fn take(&mut self, request: RequestId) -> Option<Opening> {
+        self.asked.remove(&request)
+    }
+
+    /// No answer is expected any more to those that were sent.
+    pub(super) fn ask_again(&mut self) {
+        self.unasked.extend(std::mem::take(&mut self.asked).into_values());
+    }
+
+    /// Gives up those of idempotency keys for which `is_over` holds, given the time at which they were added.
+    pub(super) fn take_late(&mut self, is_over: impl Fn(u64) -> bool) -> Vec<Key> {
+        let is_late = |opening: &mut Opening| opening.key.is_some() && is_over(opening.since);
+        let asked = self.asked.extract_if(.., |_, opening| is_late(opening)).map(|(_, opening)| opening);
+        asked.chain(self.unasked.extract_if(.., is_late)).filter_map(|opening| opening.key).collect()
+    }
+}

@@ -1,0 +1,60 @@
+//! Images that have an idempotency key each, and the check that they are accepted in their order.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use client::sender::{ImageJob, Keyed, SenderEvent, SenderInput};
+use client::session::Key;
+use proto::description::Details;
+use proto::ids::{ImageId, LogIndex};
+
+/// The images of one sender.
+#[derive(Default)]
+pub(crate) struct Chain {
+    opening: VecDeque<(ImageJob, Details, Option<ImageId>)>, // with its id, once its key is open
+    submitted: Vec<Key>,
+    accepted: BTreeMap<usize, LogIndex>, // by position in `submitted`
+}
+
+impl Chain {
+    /// Opens the key of an image.
+    pub fn open(&mut self, job: ImageJob, details: Details) -> SenderInput {
+        let key = job.key;
+        self.opening.push_back((job, details, None));
+        SenderInput::OpenKey { key, secret: secret_of(key) }
+    }
+
+    /// Submits the oldest image, if its key is open.
+    pub fn next_opened(&mut self) -> Option<SenderInput> {
+        let image = self.opening.front()?.2?;
+        let (job, details, _) = self.opening.pop_front()?;
+        self.submitted.push(job.key);
+        let keyed = Keyed { image, secret: secret_of(job.key), is_recall: false };
+        Some(SenderInput::SubmitKeyed(job, details, keyed))
+    }
+
+    pub fn on_event(&mut self, event: &SenderEvent) {
+        match *event {
+            SenderEvent::KeyOpened { key, session, next } => {
+                let waiting = self.opening.iter_mut().find(|(job, ..)| job.key == key).expect("its key was opened");
+                waiting.2 = Some(ImageId { session, sequence: next });
+            }
+            SenderEvent::Refused { key, .. } | SenderEvent::GaveUp { key, .. } => {
+                self.opening.retain(|(job, ..)| job.key != key);
+            }
+            SenderEvent::Accepted { key, ref records, .. } => {
+                let position = self.submitted.iter().position(|other| *other == key).expect("it was submitted");
+                self.accepted.insert(position, records[0]);
+                assert!(
+                    self.accepted.values().is_sorted(),
+                    "images with keys are accepted out of order: {:?}",
+                    self.accepted
+                );
+            }
+            _ => {}
+        }
+    }
+}
+
+fn secret_of(key: Key) -> u128 {
+    0x6b65_7965 << 64 | u128::from(key.0)
+}
