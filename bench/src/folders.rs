@@ -34,7 +34,7 @@ pub struct FoldersArguments {
     /// The program to measure [default: the `helio` beside this program]
     #[arg(long, value_name = "FILE")]
     helio: Option<PathBuf>,
-    /// Small files to receive. A fifth as many large ones are sent, and a fiftieth as many with a key.
+    /// Small files to receive. A fifth as many large ones are sent, without and with a key.
     #[arg(long, default_value_t = 10_000, value_name = "N", value_parser = clap::value_parser!(u64).range(50..=100_000))]
     files: u64,
     /// Turns of each.
@@ -79,7 +79,6 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
     client.register(RECEIVER).map_err(|error| error.to_string())?;
     let small = ground.source("small", arguments.files, 16 << 10)?;
     let large = ground.source("large", arguments.files / 5, 256 << 10)?;
-    let few = ground.source("few", arguments.files / 50, large.bytes)?;
     ground.stream(&large)?; // Files, connections and caches are ready after this.
 
     let mut rates: [[Vec<f64>; 2]; ROUTES.len()] = Default::default();
@@ -88,8 +87,8 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
         let (received, copied) = (ground.receive(&small)?, ground.copy(&small)?);
         let sent = ground.send(&large, &[])?;
         ground.receive(&large)?;
-        let keyed = ground.send(&few, &["--idempotency-key", &format!("round-{round}")])?;
-        ground.receive(&few)?;
+        let keyed = ground.send(&large, &["--idempotency-key", &format!("round-{round}")])?;
+        ground.receive(&large)?;
         for ([own, limit], found) in
             rates.iter_mut().zip([(received, copied), (sent, ground.stream(&large)?), (keyed, sent)])
         {

@@ -2,6 +2,7 @@
 
 mod backlog;
 mod commit;
+mod crowd;
 mod disk;
 mod failover;
 mod failure;
@@ -38,6 +39,7 @@ Examples:
   bench links                                 images a second over a link, with a round trip of 0 and of 40 ms
   bench http                                  images a second through HTTP, beside our own client
   bench folders                               files a second of `helio send` and `helio inbox`, beside their limits
+  bench crowd                                 images a second of 500 senders and 500 receivers, beside one sender
   bench backlog --images 1000000              how a million undelivered images affect commits, recovery and starts
   bench backlog --images 2000000 --receive    what is left on disk after all images were received
   bench state --images 10000000 --clients 1000000
@@ -69,6 +71,8 @@ enum Command {
     Http(http::HttpArguments),
     /// Measure how fast `helio send` and `helio inbox` move folders
     Folders(folders::FoldersArguments),
+    /// Measure how fast many senders and receivers are together, beside one sender
+    Crowd(crowd::CrowdArguments),
     /// Measure what a large number of undelivered images costs: commits, a node that was down, starts
     Backlog(backlog::BacklogArguments),
     /// Measure the memory that a node needs for each client and each undelivered image
@@ -100,6 +104,7 @@ fn main() -> ExitCode {
         Command::Links(arguments) => links::run(&arguments),
         Command::Http(arguments) => http::run(&arguments),
         Command::Folders(arguments) => folders::run(&arguments),
+        Command::Crowd(arguments) => crowd::run(&arguments),
         Command::Node(arguments) => node::run(&arguments),
         Command::Manual { out } => manual(&out),
     };

@@ -210,7 +210,7 @@ fn send(options: &Options, plan: &Plan, number: usize, begin: Instant) -> Result
                 break;
             }
             let content = (turn as usize + number) % plan.contents.len();
-            let receiver = turn as usize % plan.receivers.len();
+            let receiver = (turn as usize + number) % plan.receivers.len();
             let source = Arc::new(MemorySource(plan.contents[content].clone()));
             let name = format!("{number}.{turn}.{content}.{}", due.as_nanos());
             let to = &plan.receivers[receiver];
@@ -243,8 +243,10 @@ fn receive(
         Received { latencies: histogram(), ids: BTreeSet::new(), last: Duration::ZERO, audit: Audit::default() };
     let mut last: BTreeMap<usize, u64> = BTreeMap::new();
     let mut over_since = None;
+    // Hundreds of receivers that look ten times a second would be a load of their own.
+    let look = Duration::from_millis(2 * plan.receivers.len().clamp(50, 500) as u64);
     loop {
-        let Some(delivery) = inbox.receive(Duration::from_millis(100)).map_err(|error| error.to_string())? else {
+        let Some(delivery) = inbox.receive(look).map_err(|error| error.to_string())? else {
             if is_over.load(Ordering::Acquire) {
                 let since = *over_since.get_or_insert_with(Instant::now);
                 // From another cluster, images may still come.
