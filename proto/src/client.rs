@@ -27,7 +27,7 @@ use crate::ids::{
     ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId,
     Sequence, SessionId, Term,
 };
-use crate::inboxes::{InboxDrop, InboxDropped, InboxPage, WaitingPage};
+use crate::inboxes::{InboxDrop, InboxDropped, InboxPage, PlacedImage, WaitingPage};
 use crate::links::{Link, LinkChange};
 use crate::members::{ClusterChange, Settings};
 use crate::ring::Ring;
@@ -522,6 +522,8 @@ pub enum ClientReply {
         request: RequestId,
         /// CRC-32 of the body.
         crc32: u32,
+        /// The image that the bytes are of. A node of the first release leaves it out.
+        placed: Option<Box<PlacedImage>>,
     },
     /// Answers `Find`. Comes again after a change of the ring, before the next answer.
     #[wire(kind = 0x0210)]

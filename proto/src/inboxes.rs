@@ -112,6 +112,16 @@ pub struct WaitingImage {
     pub is_damaged: bool,
 }
 
+/// An image, and the inbox in which it waits. Its place counts only there.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = reply::PlacedImage)]
+pub struct PlacedImage {
+    /// The inbox.
+    pub inbox: InboxId,
+    /// The image.
+    pub image: WaitingImage,
+}
+
 /// What waits in an inbox, as one node knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct WaitingPage {

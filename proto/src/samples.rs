@@ -19,7 +19,7 @@ use crate::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     RequestId, RingEpoch, Sequence, SessionId, Term,
 };
-use crate::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxStatus, WaitingImage, WaitingPage};
+use crate::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxStatus, PlacedImage, WaitingImage, WaitingPage};
 use crate::links::{Link, LinkAction, LinkChange, Origin};
 use crate::members::{ClusterChange, Leaving, Seat, Settings};
 use crate::peer::{
@@ -390,7 +390,12 @@ pub fn client_replies() -> Vec<ClientReply> {
             page: WaitingPage { inbox: inbox_status("gallery"), images: vec![waiting_image()] },
         },
         ClientReply::Seals { request: REQUEST, seals: names(&[SEAL, ""]) },
-        ClientReply::Peeked { request: REQUEST, crc32: 0x1234_5678 },
+        ClientReply::Peeked { request: REQUEST, crc32: 0x1234_5678, placed: None },
+        ClientReply::Peeked {
+            request: REQUEST,
+            crc32: 0x1234_5678,
+            placed: Some(Box::new(PlacedImage { inbox: InboxId(7), image: waiting_image() })),
+        },
     ]
 }
 

@@ -504,9 +504,17 @@ impl Stages {
             CoreNote::InboxDropped { conn, upto } => self.delivery.on_dropped(cx, conn, upto),
             // The client is gone.
             CoreNote::ClientTold { conn, .. } | CoreNote::Peek { conn, .. } if !self.clients.knows(conn) => {}
-            CoreNote::ClientTold { conn, message } => cx.reply(conn, message),
-            CoreNote::Peek { conn, request, offset, entry } => {
-                self.delivery.on_peek(cx, &mut self.holder, (conn, request), &entry, offset)
+            CoreNote::ClientTold { conn, message, is_news } => {
+                if is_news {
+                    self.clients.shares.on_transfer(self.clients.payer(conn));
+                }
+                cx.reply(conn, message);
+            }
+            CoreNote::Peek { conn, request, piece } => {
+                let payer = self.clients.payer(conn);
+                if self.delivery.on_peek(cx, &mut self.holder, (conn, payer, request), *piece) {
+                    self.clients.shares.on_transfer(payer);
+                }
             }
             CoreNote::Pace(pace) => self.holder.on_pace(pace),
             CoreNote::LookOn => self.delivery.look(cx),

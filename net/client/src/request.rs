@@ -54,6 +54,9 @@ pub enum Question {
     ChangeLink(LinkChange),
     /// Changes the cluster.
     ChangeCluster(ClusterChange),
+    /// As `Waiting`. If there are no such images, a node waits that many milliseconds for a change of the inbox, unless it is of
+    /// the first release.
+    Watch(String, InboxSeq, u32),
 }
 
 /// The answer to a question.
@@ -75,7 +78,7 @@ pub enum Answer {
     Inboxes(InboxPage),
     /// To `Drop`.
     Dropped(InboxDropped),
-    /// To `Waiting`.
+    /// To `Waiting` and `Watch`.
     Waiting(WaitingPage),
     /// To `Peek`. The bytes came with the reply.
     Peeked,
@@ -224,9 +227,13 @@ impl RequestSession {
         let refusal = match (&question, self.phase) {
             (_, Phase::Failed) => Some((Refusal::NotReady, "the session has ended".to_owned())),
             (Question::Register(name, _), _) => check_receiver(name).err().map(invalid),
-            (Question::Drop(InboxDrop { name, .. }) | Question::Waiting(name, ..) | Question::Peek(name, ..), _) => {
-                check_inner_name(name).err().map(invalid)
-            }
+            (
+                Question::Drop(InboxDrop { name, .. })
+                | Question::Waiting(name, ..)
+                | Question::Watch(name, ..)
+                | Question::Peek(name, ..),
+                _,
+            ) => check_inner_name(name).err().map(invalid),
             (Question::Inboxes(prefix, after), _) => check_prefix(prefix).and(check_prefix(after)).err().map(invalid),
             (Question::Received(records, _), _) if records.is_empty() || records.len() > RECEIVERS_MAX => {
                 Some((Refusal::BadRequest, format!("an image has 1 to {RECEIVERS_MAX} records")))
@@ -271,7 +278,7 @@ impl RequestSession {
             ClientReply::ProbeDone { request, index } => self.on_answer(request, Answer::Probed(index), actions),
             ClientReply::Inboxes { request, page } => self.on_answer(request, Answer::Inboxes(page), actions),
             ClientReply::Waiting { request, page } => self.on_answer(request, Answer::Waiting(page), actions),
-            ClientReply::Peeked { request, crc32: _ } => self.on_answer(request, Answer::Peeked, actions),
+            ClientReply::Peeked { request, .. } => self.on_answer(request, Answer::Peeked, actions),
             ClientReply::Dropped { request, dropped } => self.on_answer(request, Answer::Dropped(dropped), actions),
             ClientReply::Grants { request, page } => self.on_answer(request, Answer::Grants(page), actions),
             ClientReply::Seals { request, seals } => self.on_answer(request, Answer::Seals(seals), actions),
@@ -300,7 +307,7 @@ impl RequestSession {
                     | (Question::Grants(_), Answer::Grants(_))
                     | (Question::Inboxes(..), Answer::Inboxes(_))
                     | (Question::Drop(_), Answer::Dropped(_))
-                    | (Question::Waiting(..), Answer::Waiting(_))
+                    | (Question::Waiting(..) | Question::Watch(..), Answer::Waiting(_))
                     | (Question::Peek(..), Answer::Peeked)
                     | (Question::Received(..), Answer::Received(_))
             )
@@ -379,6 +386,13 @@ impl RequestSession {
                     after: *after,
                     is_fresh: *is_fresh,
                     wait_ms: 0,
+                },
+                Question::Watch(name, after, wait_ms) => ClientRequest::Waiting {
+                    request,
+                    name: name.clone(),
+                    after: *after,
+                    is_fresh: false,
+                    wait_ms: *wait_ms,
                 },
                 Question::Peek(name, seq, offset) => {
                     ClientRequest::Peek { request, name: name.clone(), seq: *seq, offset: *offset }

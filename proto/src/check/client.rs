@@ -147,6 +147,10 @@ impl ClientReply {
                 length("images", page.images.len(), 0, WAITING_PAGE)?;
                 page.images.iter().try_for_each(WaitingImage::check)
             }
+            ClientReply::Peeked { request: _, crc32: _, placed: Some(placed) } => {
+                inbox(placed.inbox)?;
+                placed.image.check()
+            }
             ClientReply::Seals { request: _, seals } => {
                 length("seals", seals.len(), 1, RECEIVERS_MAX)?;
                 seals.iter().try_for_each(|public| seal(public))
@@ -164,7 +168,7 @@ impl ClientReply {
             | ClientReply::InboxEnd { .. }
             | ClientReply::ProbeDone { .. }
             | ClientReply::Pong
-            | ClientReply::Peeked { .. }
+            | ClientReply::Peeked { placed: None, .. }
             | ClientReply::Failure { .. }
             | ClientReply::Received { .. } => Ok(()),
         }

@@ -8289,6 +8289,120 @@ impl ::core::fmt::Debug for Waiting<'_> {
       ds.finish()
   }
 }
+pub enum PlacedImageOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct PlacedImage<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for PlacedImage<'a> {
+  type Inner = PlacedImage<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> PlacedImage<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGE: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    PlacedImage { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PlacedImageArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<PlacedImage<'bldr>> {
+    let mut builder = PlacedImageBuilder::new(_fbb);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.image { builder.add_image(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PlacedImage::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn image(&self) -> WaitingImage<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<WaitingImage>>(PlacedImage::VT_IMAGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for PlacedImage<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<WaitingImage>>("image", Self::VT_IMAGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PlacedImageArgs<'a> {
+    pub inbox: u64,
+    pub image: Option<::flatbuffers::WIPOffset<WaitingImage<'a>>>,
+}
+impl<'a> Default for PlacedImageArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PlacedImageArgs {
+      inbox: 0,
+      image: None, // required field
+    }
+  }
+}
+
+pub struct PlacedImageBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PlacedImageBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(PlacedImage::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_image(&mut self, image: ::flatbuffers::WIPOffset<WaitingImage<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<WaitingImage>>(PlacedImage::VT_IMAGE, image);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PlacedImageBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PlacedImageBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<PlacedImage<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, PlacedImage::VT_IMAGE,"image");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for PlacedImage<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("PlacedImage");
+      ds.field("inbox", &self.inbox());
+      ds.field("image", &self.image());
+      ds.finish()
+  }
+}
 pub enum PeekedOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -8306,6 +8420,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Peeked<'a> {
 
 impl<'a> Peeked<'a> {
   pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PLACED: ::flatbuffers::VOffsetT = 6;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -8314,10 +8429,11 @@ impl<'a> Peeked<'a> {
   #[allow(unused_mut)]
   pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
     _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
-    args: &'args PeekedArgs
+    args: &'args PeekedArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Peeked<'bldr>> {
     let mut builder = PeekedBuilder::new(_fbb);
     builder.add_request(args.request);
+    if let Some(x) = args.placed { builder.add_placed(x); }
     builder.finish()
   }
 
@@ -8329,6 +8445,13 @@ impl<'a> Peeked<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Peeked::VT_REQUEST, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn placed(&self) -> Option<PlacedImage<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<PlacedImage>>(Peeked::VT_PLACED, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Peeked<'_> {
@@ -8338,18 +8461,21 @@ impl ::flatbuffers::Verifiable for Peeked<'_> {
   ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
     v.visit_table(pos)?
      .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<PlacedImage>>("placed", Self::VT_PLACED, false)?
      .finish();
     Ok(())
   }
 }
-pub struct PeekedArgs {
+pub struct PeekedArgs<'a> {
     pub request: u64,
+    pub placed: Option<::flatbuffers::WIPOffset<PlacedImage<'a>>>,
 }
-impl<'a> Default for PeekedArgs {
+impl<'a> Default for PeekedArgs<'a> {
   #[inline]
   fn default() -> Self {
     PeekedArgs {
       request: 0,
+      placed: None,
     }
   }
 }
@@ -8362,6 +8488,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PeekedBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_request(&mut self, request: u64) {
     self.fbb_.push_slot::<u64>(Peeked::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_placed(&mut self, placed: ::flatbuffers::WIPOffset<PlacedImage<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<PlacedImage>>(Peeked::VT_PLACED, placed);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PeekedBuilder<'a, 'b, A> {
@@ -8382,6 +8512,7 @@ impl ::core::fmt::Debug for Peeked<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Peeked");
       ds.field("request", &self.request());
+      ds.field("placed", &self.placed());
       ds.finish()
   }
 }

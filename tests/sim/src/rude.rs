@@ -103,7 +103,8 @@ impl Rude {
             },
             14 => {
                 let (after, is_fresh) = (InboxSeq(number), random.chance(50));
-                ClientRequest::Waiting { request, name: PEEKED.to_owned(), after, is_fresh, wait_ms: 0 }
+                let wait_ms = [0, 100, u32::MAX][request.0 as usize];
+                ClientRequest::Waiting { request, name: PEEKED.to_owned(), after, is_fresh, wait_ms }
             }
             15 => {
                 let (seq, offset) = (InboxSeq(number.max(1)), random.within(0, 3) * CHUNK_BYTES_MAX as u64);

@@ -6,7 +6,7 @@
 //! Ack -> leader (batched: one request under way) -> Acked
 //! ```
 //! A relay, which sends an outbox to another cluster, is a receiver, too. Only what is committed moves its window.
-//! A client that only looks at an image that waits (`Peek`) gets its chunks in the same way.
+//! A client that only looks at an image that waits (`Peek`) gets its chunks in the same way, and the next one is read ahead.
 //! A receiver without any credit only claims its inbox: it ends the one before it, and gets no images.
 //! Bounds: body bytes by the receiver's credit, images not yet acknowledged by `DELIVERY_WINDOW`, chunks read ahead by
 //! `READ_AHEAD_CHUNKS`. A chunk that is not what the log says is never sent: the next holder is asked.
@@ -17,18 +17,20 @@ use std::ops::Bound;
 use proto::client::{ClientReply, ImageHead};
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Holder as Holds, ImageId, InboxId, InboxSeq, LogIndex, NodeId, ObjectId, RequestId};
+use proto::inboxes::PlacedImage;
 use proto::limits::{ACKS_MAX, CHUNK_BYTES_MAX};
 use proto::links::is_outbox;
 use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 
 use crate::image::holder::Holder;
+use crate::image::shares::Payer;
 use crate::image::store::chunks::{ReadPurpose, Unread};
 use crate::image::store::layout::chunk_length;
 use crate::seam::context::Context;
-use crate::seam::io::{Body, ConnId, CoreNote, Effect, InboxEntry};
+use crate::seam::io::{Body, ConnId, CoreNote, Effect, InboxEntry, Piece};
 use crate::seam::limits::{
     ACK_PACE_US, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW, FETCH_AGAIN_US, FETCH_TIMEOUT_US,
-    FETCHES_MAX, NOTICE_RETRY_US, PEEKS_MAX, READ_AHEAD_CHUNKS, RELAY_WINDOW, SESSIONS_LOOKED_AT,
+    FETCHES_MAX, NOTICE_RETRY_US, PEEKS_A_CLIENT, PEEKS_MAX, READ_AHEAD_CHUNKS, RELAY_WINDOW, SESSIONS_LOOKED_AT,
 };
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
@@ -75,12 +77,21 @@ struct WantedChunks {
 /// A chunk that is being read here or fetched from another holder.
 #[derive(Debug)]
 struct Wanted {
-    conns: Vec<ConnId>,              // sessions that wait for it
-    peeks: Vec<(ConnId, RequestId)>, // clients that only look at it
-    index: LogIndex,                 // the record of its image
-    holders: Vec<Address>,           // the other ones, in the order in which they are asked
-    tried: usize,                    // of the holders
+    conns: Vec<ConnId>, // sessions that wait for it
+    peeks: Vec<Peek>,
+    index: LogIndex,       // the record of its image
+    holders: Vec<Address>, // the other ones, in the order in which they are asked
+    tried: usize,          // of the holders
     asked_us: u64,
+}
+
+/// A client that only looks at a chunk.
+#[derive(Debug)]
+struct Peek {
+    conn: ConnId,
+    payer: Payer,
+    request: RequestId,
+    placed: PlacedImage,
 }
 
 impl Delivery {
@@ -251,30 +262,45 @@ impl Delivery {
         }
     }
 
-    /// A client wants to see a piece of an image that waits for somebody.
+    /// A client wants to see a piece of an image that waits for somebody. Returns false if it is refused at once.
     pub fn on_peek(
         &mut self,
         cx: &mut Context<'_>,
         holder: &mut Holder,
-        peek @ (conn, request): (ConnId, RequestId),
-        entry: &InboxEntry,
-        offset: u64,
-    ) {
-        let object = ObjectId { image: entry.image, fingerprint: entry.fingerprint };
-        if chunk_length(entry.fingerprint.length, offset) == 0 {
-            return cx.fail(conn, request, Refusal::BadRequest, "the image has fewer bytes");
+        (conn, payer, request): (ConnId, Payer, RequestId),
+        Piece { offset, entry, placed, next }: Piece,
+    ) -> bool {
+        let cached = holder.chunks.cached(object_of(&entry), offset);
+        let fault = if chunk_length(entry.fingerprint.length, offset) == 0 {
+            Some((Refusal::BadRequest, "the image has fewer bytes"))
+        } else if entry.holders.is_empty() {
+            Some((Refusal::Damaged, "no server has the bytes of this image any more"))
+        } else if cached.is_none() {
+            self.wanted.why_full(payer).map(|text| (Refusal::Busy, text))
+        } else {
+            None
+        };
+        if let Some((refusal, text)) = fault {
+            cx.fail(conn, request, refusal, text);
+            return false;
         }
-        if entry.holders.is_empty() {
-            return cx.fail(conn, request, Refusal::Damaged, "no server has the bytes of this image any more");
+        let peek = Peek { conn, payer, request, placed };
+        match cached {
+            Some(body) => show(cx, peek, body),
+            None => self.wanted.want(cx, holder, &entry, offset).peeks.push(peek),
         }
-        if let Some(body) = holder.chunks.cached(object, offset) {
-            return show(cx, peek, body);
+        // Whoever reads an inbox this way asks for one chunk after the other.
+        let end = offset + CHUNK_BYTES_MAX as u64;
+        let following = if end < entry.fingerprint.length { Some((entry, end)) } else { next.map(|next| (next, 0)) };
+        if let Some((entry, offset)) = following
+            && self.wanted.chunks.len() < PEEKS_A_CLIENT
+            && !entry.holders.is_empty()
+            && holder.chunks.cached(object_of(&entry), offset).is_none()
+        {
+            self.wanted.want(cx, holder, &entry, offset);
         }
-        if self.wanted.peeks() >= PEEKS_MAX {
-            return cx.fail(conn, request, Refusal::Busy, "too many images are being looked at; try again");
-        }
-        self.wanted.want(cx, holder, entry, offset).peeks.push(peek);
         self.give_up_hopeless(cx);
+        true
     }
 
     /// Another holder sent a chunk.
@@ -483,7 +509,7 @@ impl Delivery {
         let share = self.share();
         let Some(session) = self.sessions.get(&conn) else { return };
         let Some(entry) = session.entries.front() else { return };
-        let object = ObjectId { image: entry.image, fingerprint: entry.fingerprint };
+        let object = object_of(entry);
         for ahead in 0..READ_AHEAD_CHUNKS as u64 {
             let offset = session.sent_end + ahead * CHUNK_BYTES_MAX as u64;
             let part = chunk_length(object.fingerprint.length, offset);
@@ -519,7 +545,7 @@ impl Delivery {
     fn give_up_hopeless(&mut self, cx: &mut Context<'_>) {
         let is_hopeless = |_: &(ObjectId, u64), wanted: &mut Wanted| wanted.tried > wanted.holders.len();
         for ((object, _), wanted) in self.wanted.chunks.extract_if(.., is_hopeless).collect::<Vec<_>>() {
-            for (conn, request) in wanted.peeks {
+            for Peek { conn, request, .. } in wanted.peeks {
                 cx.fail(
                     conn,
                     request,
@@ -584,15 +610,19 @@ fn other_holders(cx: &Context<'_>, holders: &[Holds]) -> Vec<Address> {
 }
 
 /// Sends the piece that a client wants to see.
-fn show(cx: &mut Context<'_>, (conn, request): (ConnId, RequestId), body: Body) {
-    let message = ClientReply::Peeked { request, crc32: body.crc32 };
+fn show(cx: &mut Context<'_>, Peek { conn, request, placed, .. }: Peek, body: Body) {
+    let message = ClientReply::Peeked { request, crc32: body.crc32, placed: Some(Box::new(placed)) };
     cx.out.push(Effect::ClientSend { conn, message, body: Some(body) });
+}
+
+fn object_of(entry: &InboxEntry) -> ObjectId {
+    ObjectId { image: entry.image, fingerprint: entry.fingerprint }
 }
 
 impl WantedChunks {
     /// Notes that a chunk is wanted, and has it brought here if it is not on its way.
     fn want(&mut self, cx: &mut Context<'_>, holder: &mut Holder, entry: &InboxEntry, offset: u64) -> &mut Wanted {
-        let object = ObjectId { image: entry.image, fingerprint: entry.fingerprint };
+        let object = object_of(entry);
         let chunk = (object, offset);
         let is_new = !self.chunks.contains_key(&chunk);
         self.chunks.entry(chunk).or_insert_with(|| {
@@ -635,9 +665,13 @@ impl WantedChunks {
             .collect()
     }
 
-    /// Clients that wait for a piece to look at.
-    fn peeks(&self) -> usize {
-        self.chunks.values().map(|wanted| wanted.peeks.len()).sum()
+    /// Why this client may not wait for another piece to look at; `None` if it may.
+    fn why_full(&self, payer: Payer) -> Option<&'static str> {
+        let peeks = || self.chunks.values().flat_map(|wanted| &wanted.peeks);
+        if peeks().filter(|peek| peek.payer == payer).count() >= PEEKS_A_CLIENT {
+            return Some("too many reads of one client wait for their bytes; try again");
+        }
+        (peeks().count() >= PEEKS_MAX).then_some("too many images are being looked at; try again")
     }
 }
 

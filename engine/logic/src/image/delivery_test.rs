@@ -3,20 +3,21 @@
 use std::sync::Arc;
 
 use proto::client::{Begin, ClientReply, ClientRequest, Target};
-use proto::description::Description;
+use proto::description::{Description, Details};
 use proto::error::Refusal;
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     RequestId, RingEpoch, Sequence, SessionId,
 };
+use proto::inboxes::{PlacedImage, WaitingImage};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::ring::{Member, Ring, core_of};
 
 use proto::peer::{LeaderRequest, PeerMessage};
 
 use crate::group::forecast::config;
-use crate::seam::io::{Caller, ConnId, CoreNote, Effect, InboxEntry, Input, Now, Room, View};
-use crate::seam::limits::SESSIONS_LOOKED_AT;
+use crate::seam::io::{Body, BufId, Caller, ConnId, CoreNote, Effect, InboxEntry, Input, Now, Piece, Room, View};
+use crate::seam::limits::{PEEKS_A_CLIENT, QUESTIONS_PER_SECOND, SESSIONS_LOOKED_AT};
 use crate::seam::start::{ShardConfig, ShardStart};
 use crate::shard::Shard;
 
@@ -52,6 +53,23 @@ impl Home {
 
     fn says(&self, wanted: impl Fn(&ClientReply) -> bool) -> bool {
         self.effects.iter().any(|effect| matches!(effect, Effect::ClientSend { message, .. } if wanted(message)))
+    }
+
+    fn peek(&mut self, conn: ConnId, piece: Piece) {
+        self.note(CoreNote::Peek { conn, request: RequestId(1), piece: Box::new(piece) });
+    }
+
+    /// The sequences of the images that it asks another holder for, each with the offset.
+    fn fetches(&self) -> Vec<(u64, u64)> {
+        let fetch = |effect: &Effect| match effect {
+            Effect::Send { message: PeerMessage::Fetch { image, offset, .. }, .. } => Some((image.sequence.0, *offset)),
+            _ => None,
+        };
+        self.effects.iter().filter_map(fetch).collect()
+    }
+
+    fn is_busy(&self) -> bool {
+        self.says(|reply| matches!(reply, ClientReply::Failure { refusal: Refusal::Busy, .. }))
     }
 
     fn opens(&mut self) {
@@ -115,7 +133,8 @@ fn how_far_an_inbox_goes_core_0_says() {
     let (mut home, request) = (home(), RequestId(1));
     home.client(ClientRequest::InboxEnd { request });
     assert!(home.asks_core_0(|note| matches!(note, CoreNote::InboxEndAsk { request: RequestId(1), .. })));
-    home.note(CoreNote::ClientTold { conn: CONN, message: ClientReply::InboxEnd { request, last: InboxSeq(7) } });
+    let message = ClientReply::InboxEnd { request, last: InboxSeq(7) };
+    home.note(CoreNote::ClientTold { conn: CONN, message, is_news: false });
     assert!(home.says(|reply| matches!(reply, ClientReply::InboxEnd { last: InboxSeq(7), .. })));
 }
 
@@ -282,8 +301,7 @@ fn all_receivers_of_a_node_that_loses_its_seat_are_sent_to_their_new_home() {
 fn image_is_looked_at_without_opening_its_inbox() {
     let mut home = greeted();
     let look = |home: &mut Home, offset, holders: Vec<Holder>| {
-        let entry = Box::new(InboxEntry { holders, ..entry(7) });
-        home.note(CoreNote::Peek { conn: CONN, request: RequestId(1), offset, entry });
+        home.peek(CONN, Piece { offset, entry: InboxEntry { holders, ..entry(7) }, ..piece(7) });
         let fetch = |effect: &Effect| match effect {
             Effect::Send { to: OTHER, message: PeerMessage::Fetch { request, .. }, .. } => Some(*request),
             _ => None,
@@ -306,4 +324,73 @@ fn image_is_looked_at_without_opening_its_inbox() {
     let message = PeerMessage::FetchFailed { request, image: entry(7).image, refusal: Refusal::NotHeld };
     home.step(Input::Peer { from: OTHER, incarnation: Incarnation(1), link: 0, message, body: None });
     assert_eq!(refusals(&home), [Refusal::NotHeld; 2]);
+}
+
+fn piece(seq: u64) -> Piece {
+    let entry = entry(seq);
+    let image = WaitingImage {
+        seq: entry.seq,
+        image: entry.image,
+        fingerprint: entry.fingerprint,
+        sender: entry.sender.to_string(),
+        name: String::new(),
+        details: Details::default(),
+        accepted_ms: 0,
+        is_damaged: false,
+    };
+    Piece { offset: 0, entry, placed: PlacedImage { inbox: InboxId(1), image }, next: None }
+}
+
+#[test]
+fn chunk_after_the_one_that_is_looked_at_is_read_ahead() {
+    let mut home = greeted();
+    let long = InboxEntry { fingerprint: Fingerprint { length: (1 << 20) + 1, checksum: 1 }, ..entry(1) };
+    let at = |offset| Piece { offset, entry: long.clone(), next: Some(entry(2)), ..piece(1) };
+    home.peek(CONN, at(0));
+    assert_eq!(home.fetches(), [(1, 0), (1, 1 << 20)]);
+    home.peek(CONN, at(1 << 20));
+    assert_eq!(home.fetches(), [(2, 0)]);
+}
+
+#[test]
+fn one_client_that_looks_at_images_leaves_room_for_others() {
+    let (mut home, other) = (greeted(), ConnId(2));
+    home.step(Input::ClientOpened { conn: other, hello: hello(), caller: Caller::Anyone });
+    let (mut admitted, mut fetched) = (0, 0);
+    for seq in 1..=100 {
+        home.peek(CONN, Piece { next: Some(entry(1000 + seq)), ..piece(seq) });
+        admitted += usize::from(!home.is_busy());
+        fetched += home.fetches().len();
+    }
+    assert_eq!((admitted, fetched), (PEEKS_A_CLIENT, PEEKS_A_CLIENT + PEEKS_A_CLIENT / 2));
+    home.peek(other, piece(200));
+    assert_eq!(home.fetches(), [(200, 0)]);
+}
+
+#[test]
+fn reads_that_find_their_bytes_are_no_questions_and_others_are() {
+    let mut home = greeted();
+    home.peek(CONN, piece(1));
+    let Some(&Effect::Send { message: PeerMessage::Fetch { request, image, .. }, .. }) = home.effects.last() else {
+        panic!("{:?}", home.effects)
+    };
+    let message = PeerMessage::Fetched { request, image, offset: 0, crc32: 1 };
+    let body = Some(Body { buf: BufId(1), length: 10, crc32: 1, crc64: 1 });
+    home.step(Input::Peer { from: OTHER, incarnation: Incarnation(1), link: 0, message, body });
+    let placed = Some(Box::new(piece(1).placed));
+    assert!(
+        home.says(|reply| *reply == ClientReply::Peeked { request: RequestId(1), crc32: 1, placed: placed.clone() })
+    );
+
+    let mut admitted = |offset| {
+        let is_admitted = |_: &u64| {
+            home.client(ClientRequest::Peek { request: RequestId(1), name: "a".into(), seq: InboxSeq(1), offset });
+            let is_admitted = !home.is_busy();
+            home.peek(CONN, Piece { offset, ..piece(1) });
+            is_admitted
+        };
+        (0..10 * QUESTIONS_PER_SECOND).take_while(is_admitted).count() as u64
+    };
+    assert_eq!(admitted(0), 10 * QUESTIONS_PER_SECOND);
+    assert_eq!(admitted(1 << 20), 2 * QUESTIONS_PER_SECOND);
 }

@@ -2,6 +2,9 @@
 //!
 //! All connections with one key share one account. Without a key, each connection has its own, and only questions are counted: such
 //! nodes trust whoever reaches them.
+//!
+//! A request for image bytes or for news of an inbox is counted as a question, and given back once it has found some. So a client
+//! reads as fast as it takes the bytes, and still cannot ask without end for what is not there.
 
 use std::collections::BTreeMap;
 
@@ -91,6 +94,11 @@ impl Shares {
                 (!is_allowed).then(|| refused("changes", RECORDS_PER_SECOND))
             }
         }
+    }
+
+    /// A question has turned out to be a transfer, which has bounds of its own.
+    pub fn on_transfer(&mut self, payer: Payer) {
+        self.account(payer).questions.give_back(QUESTIONS_PER_SECOND);
     }
 
     /// Counts a new image of a client. Why it may not begin now; `None` if it may.

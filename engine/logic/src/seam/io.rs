@@ -652,6 +652,8 @@ pub enum CoreNote {
         conn: ConnId,
         /// What to tell it.
         message: ClientReply,
+        /// It tells of a change that the client waited for, so it does not count as one of its questions.
+        is_news: bool,
     },
     /// From core 0: a client wants to see this piece of an image that waits.
     Peek {
@@ -659,10 +661,8 @@ pub enum CoreNote {
         conn: ConnId,
         /// Its request.
         request: proto::ids::RequestId,
-        /// Of the first byte.
-        offset: u64,
-        /// The image.
-        entry: Box<InboxEntry>,
+        /// What it wants to see.
+        piece: Box<Piece>,
     },
     /// To the own core: look for more receivers that belong elsewhere since the ring changed.
     LookOn,
@@ -740,4 +740,17 @@ pub struct InboxEntry {
     pub holders: Vec<Holder>,
     /// The record.
     pub index: LogIndex,
+}
+
+/// A chunk of an image that waits in an inbox.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Piece {
+    /// Of the first byte.
+    pub offset: u64,
+    /// The image.
+    pub entry: InboxEntry,
+    /// The same, as a client is told.
+    pub placed: proto::inboxes::PlacedImage,
+    /// The image after it in that inbox.
+    pub next: Option<InboxEntry>,
 }

@@ -143,6 +143,14 @@ pub const FETCHES_MAX: usize = 64;
 pub const QUESTIONS_MAX: usize = 16;
 /// Clients of one core that wait for a piece of an image that they only look at.
 pub const PEEKS_MAX: usize = 64;
+/// Part of them that one client may have. Nothing is read ahead for such clients while as many chunks are on their way.
+pub const PEEKS_A_CLIENT: usize = PEEKS_MAX / 4;
+/// Listings that wait at one node until their inbox changes; more are told to try again.
+pub const WATCHES_MAX: usize = 65_536;
+/// Of these, so many are answered per tick when their time is up.
+pub const WATCHES_TICK_MAX: usize = 1024;
+/// Such a listing does not count as a question if it finds at most so many images at once.
+pub const WATCH_FREE_IMAGES_MAX: usize = 8;
 /// Chunks that wait to be written.
 pub const WAITING_CHUNKS_MAX: usize = 4096;
 /// Proposals that wait for their commit; more are answered "busy".

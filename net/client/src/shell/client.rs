@@ -6,11 +6,13 @@ use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
 use proto::error::Refusal;
 use proto::grants::Grant;
 use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex, RequestId};
-use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxRequest, InboxStatus, WaitingPage};
+use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxRequest, InboxStatus, PlacedImage, WaitingPage};
 use proto::members::ClusterChange;
+use proto::versions::Version;
 
 use crate::credentials::KeySource;
 use crate::error::ClientError;
+use crate::limits::POLL_PAUSE;
 use crate::request::{Answer, Question, RequestEvent, RequestInput, RequestSession};
 use crate::session::{Action, ConnectFailure, Key, LinkInput};
 use crate::shell::connection::Connection;
@@ -75,7 +77,9 @@ pub struct Client {
     pub(crate) deadline: Option<Duration>,
     key_last: Key,
     actions: Vec<Action<RequestEvent>>,
-    body: Vec<u8>, // of the last reply
+    body: Vec<u8>,                    // of the last reply
+    placed: Option<Box<PlacedImage>>, // whose bytes those are
+    must_poll: bool,                  // the last node that it reached does not wait for images
 }
 
 impl Client {
@@ -89,6 +93,8 @@ impl Client {
             key_last: Key(0),
             actions: Vec::new(),
             body: Vec::new(),
+            placed: None,
+            must_poll: false,
         })
     }
 
@@ -185,6 +191,18 @@ impl Client {
         Ok(page)
     }
 
+    /// As `waiting` without `is_fresh`. If no image is past `after`, it first waits until one comes or images leave the inbox, at
+    /// most for `timeout` or a few seconds. Call it in a loop: a node of the first release cannot wait, so calls to one begin with
+    /// a pause.
+    pub fn watch(&mut self, name: &str, after: InboxSeq, timeout: Duration) -> Result<WaitingPage, ClientError> {
+        if self.must_poll {
+            std::thread::sleep(POLL_PAUSE.min(timeout));
+        }
+        let question = Question::Watch(name.to_owned(), after, self.wait_ms(timeout));
+        let Answer::Waiting(page) = self.ask("waiting for images", question)? else { unmatched() };
+        Ok(page)
+    }
+
     /// Reads a piece of an image that waits for `name`: from `offset`, a multiple of `CHUNK_BYTES_MAX`, to the next one or the
     /// image's end. The image stays there.
     pub fn peek(&mut self, name: &str, seq: InboxSeq, offset: u64) -> Result<Vec<u8>, ClientError> {
@@ -192,6 +210,16 @@ impl Client {
             unmatched()
         };
         Ok(std::mem::take(&mut self.body))
+    }
+
+    /// As `peek`, and tells which image the bytes are of, unless the node is of the first release.
+    pub fn peek_placed(
+        &mut self,
+        name: &str,
+        seq: InboxSeq,
+        offset: u64,
+    ) -> Result<(Vec<u8>, Option<PlacedImage>), ClientError> {
+        Ok((self.peek(name, seq, offset)?, self.placed.take().map(|placed| *placed)))
     }
 
     /// The status of the inbox of `name`, from the leader.
@@ -229,15 +257,19 @@ impl Client {
         let until = Instant::now().checked_add(timeout);
         loop {
             let left = until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
-            // The node must answer before this client gives up.
-            let wait = left.min(self.deadline.map_or(left, |deadline| deadline / 2));
-            let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
+            let wait_ms = self.wait_ms(left);
             match self.ask("waiting for the receivers", Question::Received(records.to_vec(), wait_ms))? {
                 Answer::Received(missing) if missing == 0 || left.is_zero() => return Ok(missing),
                 Answer::Received(_) => {}
                 _ => unmatched(),
             }
         }
+    }
+
+    /// How long a node may wait. It must answer before this client gives up.
+    fn wait_ms(&self, wanted: Duration) -> u32 {
+        let wait = wanted.min(self.deadline.map_or(wanted, |deadline| deadline / 2));
+        u32::try_from(wait.as_millis()).unwrap_or(u32::MAX)
     }
 
     fn drop_all(
@@ -311,12 +343,20 @@ impl Client {
 
     fn input_of(&mut self, told: Told<()>) -> Option<RequestInput> {
         match told {
-            Told::Frame { link, reply, body, facts } => {
+            Told::Frame { link, mut reply, body, facts } => {
                 // Only one question is asked at a time, so this belongs to its answer.
                 self.body = body;
+                if let ClientReply::Peeked { placed, .. } = &mut reply {
+                    self.placed = placed.take();
+                }
                 Some(RequestInput::Link(LinkInput::Reply { link, reply, body: facts }))
             }
-            Told::Link(input) => Some(RequestInput::Link(input)),
+            Told::Link(input) => {
+                if let LinkInput::Connected { welcome, .. } = &input {
+                    self.must_poll = Version(welcome.version) <= Version::FIRST;
+                }
+                Some(RequestInput::Link(input))
+            }
             Told::Command(()) => None,
         }
     }

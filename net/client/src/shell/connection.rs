@@ -376,7 +376,8 @@ mod tests {
     }
 
     fn frame(body: &[u8]) -> Vec<u8> {
-        let (reply, mut bytes) = (ClientReply::Peeked { request: RequestId(1), crc32: crc32(body) }, Vec::new());
+        let (reply, mut bytes) =
+            (ClientReply::Peeked { request: RequestId(1), crc32: crc32(body), placed: None }, Vec::new());
         encode_client_reply(&mut Encoder::new(), &reply, body.len(), &mut bytes);
         [&bytes, body].concat()
     }

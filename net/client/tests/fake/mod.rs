@@ -16,7 +16,7 @@ use proto::ids::{
     Address, ClusterId, CoreId, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RingEpoch, Sequence,
     SessionId,
 };
-use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxStatus};
+use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxStatus, WaitingPage};
 use proto::limits::{CHUNK_BYTES_MAX, UPLOAD_CREDIT_BYTES};
 use proto::ring::{Member, Ring};
 use proto::versions::Version;
@@ -398,10 +398,14 @@ impl Connection {
                 let page = inboxes(&self.world.lock(), &prefix, &after);
                 self.say(&ClientReply::Inboxes { request, page })
             }
+            // At once, as a node of the first release does.
+            ClientRequest::Waiting { request, name, .. } => {
+                let inbox = inboxes(&self.world.lock(), &name, "").inboxes.remove(0);
+                self.say(&ClientReply::Waiting { request, page: WaitingPage { inbox, images: Vec::new() } })
+            }
             other @ (ClientRequest::ChangeLink { .. }
             | ClientRequest::ChangeCluster { .. }
             | ClientRequest::Links { .. }
-            | ClientRequest::Waiting { .. }
             | ClientRequest::Peek { .. }
             | ClientRequest::Grants { .. }) => {
                 panic!("this cluster does not know that: {other:?}")

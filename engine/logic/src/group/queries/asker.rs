@@ -20,7 +20,12 @@ pub(super) struct Asker {
 
 impl Asker {
     pub fn tell(&self, cx: &mut Context<'_>, message: ClientReply) {
-        cx.tell(self.core, CoreNote::ClientTold { conn: self.conn, message });
+        cx.tell(self.core, CoreNote::ClientTold { conn: self.conn, message, is_news: false });
+    }
+
+    /// Tells of a change that it waited for.
+    pub fn tell_news(&self, cx: &mut Context<'_>, message: ClientReply) {
+        cx.tell(self.core, CoreNote::ClientTold { conn: self.conn, message, is_news: true });
     }
 
     pub fn refuse(&self, cx: &mut Context<'_>, request: RequestId, refusal: Refusal, text: &str) {

@@ -5,14 +5,15 @@ mod barrier;
 mod receipts;
 pub mod status;
 mod subscriptions;
+mod watches;
 
 use std::sync::Arc;
 
 use proto::class::Freshness;
 use proto::client::{ClientReply, ClientRequest};
 use proto::error::Refusal;
-use proto::ids::{CoreId, Holder, InboxSeq};
-use proto::inboxes::InboxPage;
+use proto::ids::{CoreId, Holder, InboxId, InboxSeq};
+use proto::inboxes::{InboxPage, WaitingPage};
 use proto::limits::RECEIVED_WAIT_MS_MAX;
 use proto::peer::LeaderRequest;
 
@@ -20,10 +21,11 @@ use self::asker::Asker;
 use self::barrier::{Barrier, Batch, Progress, Waiter};
 use self::receipts::{Question, Receipts};
 use self::subscriptions::Subscriptions;
+use self::watches::{Watch, Watches};
 use crate::group::state::{Outcome, State};
 use crate::seam::context::Context;
 use crate::seam::io::CoreNote;
-use crate::seam::limits::QUESTIONS_MAX;
+use crate::seam::limits::{QUESTIONS_MAX, WATCH_FREE_IMAGES_MAX};
 use crate::seam::requests::{Answer, Purpose};
 
 /// The queries that wait: for a read barrier, for an image to be received, or for new images.
@@ -32,6 +34,7 @@ pub(super) struct Queries {
     barrier: Barrier,
     receipts: Receipts,
     subscriptions: Subscriptions,
+    watches: Watches,
 }
 
 impl Queries {
@@ -67,10 +70,15 @@ impl Queries {
     pub fn on_applied(&mut self, cx: &mut Context<'_>, state: &State, outcome: &Outcome) {
         if let Outcome::Ready(fresh) = outcome {
             self.subscriptions.on_fresh(state, fresh, cx.out);
+            self.wake(cx, state, fresh.iter().copied());
         } else if let Outcome::Lost(_, Some(inbox)) = outcome {
             self.subscriptions.on_fresh(state, &[*inbox], cx.out);
+            self.wake(cx, state, [*inbox]);
         } else if let Outcome::Dropped(Some(dropped), _) = outcome {
             self.subscriptions.on_dropped(state, &dropped.left, cx.out);
+            self.wake(cx, state, [dropped.left.inbox]);
+        } else if let Outcome::Acked(acked, _) = outcome {
+            self.wake(cx, state, acked.iter().map(|(inbox, _)| *inbox));
         }
         self.receipts.on_freed(cx, state, outcome.freed());
     }
@@ -83,6 +91,9 @@ impl Queries {
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         self.receipts.on_tick(cx, state);
+        for watch in self.watches.take_due(cx.now.mono_us) {
+            end_watch(cx, state, &watch, false);
+        }
     }
 
     /// The read barrier is committed, or the leader refused it.
@@ -155,18 +166,22 @@ impl Queries {
                 asker.tell(cx, ClientReply::Inboxes { request, page });
             }
             ClientRequest::Received { request, records, wait_ms } => {
-                let until_us = cx.now.mono_us + u64::from(wait_ms.min(RECEIVED_WAIT_MS_MAX)) * 1000;
+                let until_us = deadline_us(cx, wait_ms);
                 self.receipts.ask(cx, state, until_us, Question { asker, request, records });
             }
-            ClientRequest::Waiting { request, ref name, after, .. } => match state.waiting_after(name, after) {
-                Some(page) => asker.tell(cx, ClientReply::Waiting { request, page }),
-                None if is_absence_unsure => self.defer(cx, asker, query),
-                None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(name)),
-            },
-            ClientRequest::Peek { request, ref name, seq, offset } => match state.waiting_at(name, seq) {
-                Ok(entry) => {
-                    cx.tell(asker.core, CoreNote::Peek { conn: asker.conn, request, offset, entry: Box::new(entry) })
+            ClientRequest::Waiting { request, ref name, after, is_fresh, wait_ms } => {
+                match state.waiting_after(name, after) {
+                    Some(page) if wait_ms == 0 => asker.tell(cx, ClientReply::Waiting { request, page }),
+                    Some(page) => {
+                        let (name, inbox, until_us) = (name.clone(), page.inbox.inbox, deadline_us(cx, wait_ms));
+                        self.watch(cx, state, Watch { asker, request, name, inbox, after, is_fresh, until_us }, page);
+                    }
+                    None if is_absence_unsure => self.defer(cx, asker, query),
+                    None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(name)),
                 }
+            }
+            ClientRequest::Peek { request, ref name, seq, offset } => match state.waiting_at(name, seq, offset) {
+                Ok(piece) => cx.tell(asker.core, CoreNote::Peek { conn: asker.conn, request, piece: Box::new(piece) }),
                 Err(_) if is_absence_unsure => self.defer(cx, asker, query),
                 Err(refusal @ Refusal::UnknownReceiver) => {
                     asker.refuse(cx, request, refusal, &text_of_unregistered(name))
@@ -187,6 +202,28 @@ impl Queries {
         }
     }
 
+    /// Lets a listing wait for a change of its inbox, unless `page` has images.
+    fn watch(&mut self, cx: &mut Context<'_>, state: &State, watch: Watch, page: WaitingPage) {
+        if !page.images.is_empty() {
+            let is_news = page.images.len() <= WATCH_FREE_IMAGES_MAX;
+            answer_watch(cx, &watch, page, is_news);
+        } else if !self.watches.has_room(watch.asker.conn) {
+            let text = "too many clients already wait at this node for new images; try again";
+            watch.asker.refuse(cx, watch.request, Refusal::Busy, text);
+        } else if let Some(former) = self.watches.add(watch) {
+            end_watch(cx, state, &former, false);
+        }
+    }
+
+    /// These inboxes have changed.
+    fn wake(&mut self, cx: &mut Context<'_>, state: &State, inboxes: impl IntoIterator<Item = InboxId>) {
+        for inbox in inboxes {
+            while let Some(watch) = self.watches.take_of(inbox) {
+                end_watch(cx, state, &watch, true);
+            }
+        }
+    }
+
     /// Lets a query wait for the next read barrier.
     fn defer(&mut self, cx: &mut Context<'_>, asker: Asker, query: ClientRequest) {
         let waiter = self.barrier.waiter(asker.core, asker.conn);
@@ -197,6 +234,24 @@ impl Queries {
             asker.refuse(cx, request, Refusal::Busy, "too many questions of this connection wait; try again");
         }
     }
+}
+
+fn deadline_us(cx: &Context<'_>, wait_ms: u32) -> u64 {
+    cx.now.mono_us + u64::from(wait_ms.min(RECEIVED_WAIT_MS_MAX)) * 1000
+}
+
+/// Answers with what the name has now.
+fn end_watch(cx: &mut Context<'_>, state: &State, watch: &Watch, is_news: bool) {
+    match state.waiting_after(&watch.name, watch.after) {
+        Some(page) => answer_watch(cx, watch, page, is_news),
+        None => watch.asker.refuse(cx, watch.request, Refusal::UnknownReceiver, &text_of_unregistered(&watch.name)),
+    }
+}
+
+fn answer_watch(cx: &mut Context<'_>, watch: &Watch, page: WaitingPage, is_news: bool) {
+    let message = ClientReply::Waiting { request: watch.request, page };
+    // A fresh listing has cost a record in the log, so it always counts.
+    if is_news && !watch.is_fresh { watch.asker.tell_news(cx, message) } else { watch.asker.tell(cx, message) }
 }
 
 fn text_of_unregistered(name: &str) -> String {

@@ -6,11 +6,11 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use proto::error::Refusal;
 use proto::grants::{Grant, matches};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
-use proto::inboxes::{InboxDropped, InboxStatus, WaitingImage, WaitingPage};
+use proto::inboxes::{InboxDropped, InboxStatus, PlacedImage, WaitingImage, WaitingPage};
 use proto::limits::{DROP_IMAGES_MAX, INBOXES_MAX, WAITING_PAGE};
 
 use super::{Outcome, State};
-use crate::seam::io::InboxEntry;
+use crate::seam::io::{InboxEntry, Piece};
 use crate::seam::limits::LIST_LOOKS_MAX;
 
 impl State {
@@ -88,7 +88,22 @@ impl State {
     /// The images that wait in the inbox of `name` after `after`, at most `WAITING_PAGE`; `None` if nobody has that name.
     pub fn waiting_after(&self, name: &str, after: InboxSeq) -> Option<WaitingPage> {
         let (inbox, _) = self.inbox_of(name)?;
-        let image = |entry: InboxEntry| WaitingImage {
+        let entries = self.entries_after(inbox, after, WAITING_PAGE);
+        let images = entries.iter().map(|entry| self.waiting_image(entry)).collect();
+        Some(WaitingPage { inbox: self.inbox_status(inbox)?, images })
+    }
+
+    /// A chunk of the image that waits at a place of an inbox.
+    pub fn waiting_at(&self, name: &str, seq: InboxSeq, offset: u64) -> Result<Piece, Refusal> {
+        let (inbox, _) = self.inbox_of(name).ok_or(Refusal::UnknownReceiver)?;
+        let mut entries = self.entries_after(inbox, InboxSeq(seq.0.saturating_sub(1)), 2).into_iter();
+        let entry = entries.next().filter(|entry| entry.seq == seq).ok_or(Refusal::NotWaiting)?;
+        let placed = PlacedImage { inbox, image: self.waiting_image(&entry) };
+        Ok(Piece { offset, entry, placed, next: entries.next() })
+    }
+
+    fn waiting_image(&self, entry: &InboxEntry) -> WaitingImage {
+        WaitingImage {
             seq: entry.seq,
             image: entry.image,
             fingerprint: entry.fingerprint,
@@ -97,16 +112,7 @@ impl State {
             details: entry.description.details().clone(),
             accepted_ms: u64::from(self.readies[&entry.index].accepted_s) * 1000,
             is_damaged: entry.holders.is_empty(),
-        };
-        let images = self.entries_after(inbox, after, WAITING_PAGE).into_iter().map(image).collect();
-        Some(WaitingPage { inbox: self.inbox_status(inbox)?, images })
-    }
-
-    /// The image that waits at a place of an inbox.
-    pub fn waiting_at(&self, name: &str, seq: InboxSeq) -> Result<InboxEntry, Refusal> {
-        let (inbox, _) = self.inbox_of(name).ok_or(Refusal::UnknownReceiver)?;
-        let mut entries = self.entries_after(inbox, InboxSeq(seq.0.saturating_sub(1)), 1);
-        entries.pop().filter(|entry| entry.seq == seq).ok_or(Refusal::NotWaiting)
+        }
     }
 
     /// How many receivers of these records have not acknowledged. A record that is not applied yet counts as one.
