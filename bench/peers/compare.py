@@ -1,0 +1,195 @@
+"""Puts the same load on Heliograph and on another system, turn by turn on this machine, and prints their ratio.
+
+The exit code is 1 if Heliograph delivered an image wrongly or missed a bar, and 2 if the comparison could not run.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import results
+import servers
+from machine import CpuTimes, Disk
+from results import BARS, Case, Result, Turn
+from servers import Failure, Servers
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parent.parent
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).absolute()
+GENERATOR = TARGET / "release" / "peers"
+
+ETCD_CASES = [Case(150, 1), Case(150, 16), Case(150, 64), Case(150, 256)]
+WARM_UP_CASE = Case(4 << 10, 16)
+# A turn is repeated if others took more of the CPUs than this.
+OTHERS_SHARE_MAX = 0.25
+ATTEMPTS_MAX = 3
+# Work that a system puts off until after its turn gets this long, and counts as its CPU time.
+SETTLE_SECONDS = 1
+# Beyond its sending time, a turn may take this long to connect and to receive its backlog.
+TURN_EXTRA_SECONDS_MAX = 300
+
+
+def parse_cases(text: str) -> list[Case]:
+    cases = []
+    for part in text.split(","):
+        found = re.fullmatch(r"([1-9]\d*)([KM]?)x([1-9]\d*)", part)
+        if not found:
+            raise argparse.ArgumentTypeError(f"{part!r} is not SIZExIN_FLIGHT, such as 150x1, 64Kx16 or 1Mx64")
+        cases.append(Case(int(found[1]) << {"": 0, "K": 10, "M": 20}[found[2]], int(found[3])))
+    return cases
+
+
+def parse_program(text: str) -> Path:
+    if not (os.path.isfile(text) and os.access(text, os.X_OK)):
+        raise argparse.ArgumentTypeError(f"{text} is not an executable file")
+    return Path(text).absolute()
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="compare", description=__doc__)
+    add = parser.add_argument
+    add("--against", choices=list(servers.PROGRAMS), default="rabbit", help="the other system (default: rabbit)")
+    add("--bars", action="store_true", help="hold each case to its bar against RabbitMQ")
+    add("--helio", type=parse_program, metavar="FILE", help="measure this program instead of building one")
+    add("--other", type=parse_program, metavar="FILE", help="the second program, for --against helio")
+    add("--cases", type=parse_cases, metavar="LIST", help="sizes and images in flight, such as 4Kx64,1Mx1")
+    add("--rounds", type=int, default=3, metavar="N", help="turns of each system in each case (default: 3)")
+    add("--seconds", type=float, default=3, metavar="S", help="sending time of a turn (default: 3)")
+    add("--dir", type=Path, default=TARGET, help="a folder on the disk to measure (default: cargo's target folder)")
+    arguments = parser.parse_args()
+    arguments.cases = arguments.cases or (ETCD_CASES if arguments.against == "etcd" else list(BARS))
+    if (arguments.against == "helio") != (arguments.other is not None):
+        parser.error("--against helio and --other FILE go together")
+    if arguments.bars and arguments.against != "rabbit":
+        parser.error("the bars are set against RabbitMQ; leave out --bars or --against")
+    if arguments.bars and not set(arguments.cases) <= set(BARS):
+        parser.error(f"only these cases have a bar: {', '.join(map(str, BARS))}")
+    if arguments.rounds < 1 or not 0 < arguments.seconds <= 3600:
+        parser.error("--rounds must be at least 1, and --seconds above 0 and at most 3600")
+    return arguments
+
+
+def build(folder: Path, *flags: str) -> None:
+    subprocess.run([servers.find("cargo"), "build", "--locked", "--target-dir", TARGET, *flags], cwd=folder, check=True)
+
+
+def run_turn(system: Servers, case: Case, seconds: float) -> Turn:
+    pids = [process.pid for process in system.processes]
+    before = CpuTimes.now(pids)
+    ended = subprocess.run(
+        [str(part) for part in (GENERATOR, system.system, system.addresses(), *case, seconds)],
+        env=servers.environment(),
+        capture_output=True,
+        text=True,
+        timeout=seconds + TURN_EXTRA_SECONDS_MAX,
+    )
+    if ended.returncode != 0:
+        raise system.failure(f"{case} failed: {ended.stderr.strip()}")
+    time.sleep(SETTLE_SECONDS)
+    system.check_alive()
+    used = CpuTimes.now(pids).since(before)
+    # What this system left in the page cache must not slow the next measurement.
+    os.sync()
+    report = json.loads(ended.stdout)
+    return Turn(
+        rate=report["images"] / report["seconds"],
+        p50_ms=report["p50_ms"],
+        cpu_us_per_image=used.servers / report["images"] * 1e6,
+        others_share=used.others_share(),
+        lost=report["lost"],
+        duplicates=report["duplicates"],
+        out_of_order=report["out_of_order"],
+    )
+
+
+def run_quiet_turn(system: Servers, case: Case, seconds: float) -> Turn:
+    for _ in range(ATTEMPTS_MAX):
+        turn = run_turn(system, case, seconds)
+        # Repeating a turn must not hide that Heliograph delivered wrongly.
+        if turn.others_share <= OTHERS_SHARE_MAX or (system.system == "helio" and any(results.faults([turn]))):
+            break
+    return turn
+
+
+def run_case(case: Case, ours: Servers, theirs: Servers, disk: Disk | None, rounds: int, seconds: float) -> Result:
+    result = Result(case, [], [], [])
+    order = [(ours, result.ours), (theirs, result.theirs)]
+    for _ in range(rounds):
+        if disk:
+            result.disk_rates.append(disk.bytes_per_second())
+            time.sleep(SETTLE_SECONDS)
+        for system, turns in order:
+            turns.append(run_quiet_turn(system, case, seconds))
+        order.reverse()
+    return result
+
+
+def compare(arguments: argparse.Namespace, helio: Path, stack: contextlib.ExitStack) -> list[Result]:
+    folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="peers-", dir=arguments.dir.absolute())))
+    ours, theirs = Servers("helio", folder / "ours"), Servers(arguments.against, folder / "theirs")
+    stack.callback(ours.stop)
+    stack.callback(theirs.stop)
+    servers.start_helio(ours, helio)
+    if arguments.against == "helio":
+        servers.start_helio(theirs, arguments.other)
+    else:
+        {"rabbit": servers.start_rabbit, "s3": servers.start_s3, "etcd": servers.start_etcd}[arguments.against](theirs)
+    try:
+        disk = Disk(folder)
+    except OSError as error:
+        disk = None
+        print(f"The disk's limit cannot be measured, so only ratios count: {error}", file=sys.stderr)
+    for system in (ours, theirs):
+        turn = run_turn(system, WARM_UP_CASE, 1)
+        if system.system == "helio" and any(results.faults([turn])):
+            raise system.failure(f"lost, duplicated, out of order while warming up: {results.faults([turn])}")
+
+    print(results.DETAIL_HEAD, flush=True)
+    found = []
+    for case in arguments.cases:
+        result = run_case(case, ours, theirs, disk, arguments.rounds, arguments.seconds)
+        print(results.detail(case, "helio", result.ours))
+        print(results.detail(case, "other" if arguments.other else arguments.against, result.theirs), flush=True)
+        found.append(result)
+    return found
+
+
+def main() -> int:
+    arguments = parse_arguments()
+    # The servers have sessions of their own, so no signal reaches them: this process must live to end them.
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda received, _: sys.exit(128 + received))
+    for program in servers.PROGRAMS[arguments.against]:
+        servers.find(program)
+    if arguments.helio is None:
+        build(ROOT, "--profile", "dist")
+    build(HERE, "--release", *(["--features", "etcd"] if arguments.against == "etcd" else []))
+    with contextlib.ExitStack() as stack:
+        found = compare(arguments, arguments.helio or TARGET / "dist" / "helio", stack)
+    print(f"\n{results.summary(found, arguments.bars)}")
+    if any(any(results.faults(result.ours)) for result in found):
+        print("\nHeliograph lost, duplicated or reordered images")
+        return 1
+    if arguments.bars:
+        met = sum(result.counts_by() is not None for result in found)
+        print(f"\n{met} of {len(found)} bars met")
+        return 0 if met == len(found) else 1
+    return 0
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except (Failure, OSError, subprocess.SubprocessError) as failure:
+        print(f"compare: {failure}", file=sys.stderr)
+        sys.exit(2)
