@@ -170,6 +170,10 @@ impl Survey {
         self.newest().is_some_and(|newest| newest.gone.contains(&node))
     }
 
+    pub fn is_slow(&self, node: NodeId) -> bool {
+        self.newest().is_some_and(|newest| newest.slow.contains(&node))
+    }
+
     pub fn share(&self, node: NodeId) -> f64 {
         self.ring.shares().find(|(other, _)| *other == node).map_or(0.0, |(_, share)| share)
     }
@@ -296,6 +300,7 @@ impl Survey {
             "member": member.is_some(),
             "up": member.is_some_and(|member| member.up),
             "gone": self.is_gone(node),
+            "slow": self.is_slow(node),
             "voter": member.is_some_and(|member| member.voter),
             "client": member.map(|member| member.client_address.clone()),
             "peer": member.map(|member| member.peer_address.clone()),
@@ -330,6 +335,10 @@ impl Survey {
             "chunk_files": sum(status, |core| core.chunk_files),
             "repairs": sum(status, |core| core.repairs),
             "room_bytes": room_bytes(status),
+            "drives": status.drives.iter().map(|drive| json!({
+                "path": drive.path, "image_bytes": drive.image_bytes, "room_bytes": drive.room_bytes,
+            })).collect::<Vec<_>>(),
+            "late_scrub_seconds": Some(status.scrub_seconds).filter(|seconds| *seconds > 0),
             "cores": status.cores.iter().map(|core| json!({
                 "core": core.core.0, "connections": core.connections, "uploads": core.uploads, "images": core.images,
                 "image_bytes": core.image_bytes, "chunk_files": core.chunk_files, "room_bytes": core.room_bytes,

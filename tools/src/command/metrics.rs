@@ -1,4 +1,4 @@
-//! What a node has done and how it is, as Prometheus reads it. Labels name cores, reasons and links, never clients.
+//! What a node has done and how it is, as Prometheus reads it. Labels name cores, drives, reasons and links, never clients.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
-use proto::client::{CoreStatus, NodeStatus, RoleKind};
+use proto::client::{CoreStatus, DriveStatus, NodeStatus, RoleKind};
 use proto::counts::{Counts, Histogram};
 use proto::links::link_of;
 
@@ -46,6 +46,7 @@ impl Collector for Reading {
         counts(&mut page, &self.status.counts)?;
         state(&mut page, &self.status)?;
         parts(&mut page, &self.status)?;
+        drives(&mut page, &self.status.drives)?;
         let help = "When the node's key expires, since 1970.";
         self.key_until_ms.map_or(Ok(()), |until_ms| gauge(&mut page, "key_expires_seconds", help, until_ms / 1000))
     }
@@ -73,9 +74,12 @@ fn state(page: &mut DescriptorEncoder<'_>, status: &NodeStatus) -> fmt::Result {
         ("has_leader", "Whether the node hears a leader.", u64::from(status.leader.0 > 0)),
         ("leads", "Whether the node is the leader.", u64::from(status.role == RoleKind::Leader)),
         ("nodes_down", "Nodes of the cluster that are down.", down as u64),
+        ("nodes_slow", "Nodes of the cluster that are avoided because they are slow.", status.slow.len() as u64),
+        ("slow", "Whether the node is one of them.", u64::from(status.slow.contains(&status.node))),
         ("images_waiting", "Accepted images in the cluster that are not received yet.", status.undelivered),
         ("images_with_few_copies", "Those that fewer nodes store than they should.", status.few_copies),
         ("room_bytes", "Bytes of images that the node can still take.", room),
+        ("late_scrub_seconds", "How long a scrub takes, if longer than its setting; else 0.", status.scrub_seconds),
         ("log_bytes", "Bytes of entries in the log.", status.log_bytes),
     ];
     all.into_iter().try_for_each(|(name, help, value)| gauge(page, name, help, value))?;
@@ -107,6 +111,21 @@ fn parts(page: &mut DescriptorEncoder<'_>, status: &NodeStatus) -> fmt::Result {
     links
         .into_iter()
         .try_for_each(|(link, works)| gauges.encode_family(&[("link", link)])?.encode_gauge(&i64::from(works)))
+}
+
+fn drives(page: &mut DescriptorEncoder<'_>, drives: &[DriveStatus]) -> fmt::Result {
+    type Of = fn(&DriveStatus) -> u64;
+    let of_drives: [(&str, &str, Of); 2] = [
+        ("drive_stored_bytes", "Bytes of images in a directory.", |drive| drive.image_bytes),
+        ("drive_room_bytes", "Bytes of images that it can still take.", |drive| drive.room_bytes),
+    ];
+    for (name, help, of) in of_drives {
+        let mut gauges = page.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for drive in drives {
+            gauges.encode_family(&[("path", drive.path.as_str())])?.encode_gauge(&signed(of(drive)))?;
+        }
+    }
+    Ok(())
 }
 
 /// Its name gets the ending `_total`.
@@ -146,12 +165,14 @@ fn snake(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::{Reading, snake};
-    use proto::client::NodeStatus;
+    use proto::client::{DriveStatus, NodeStatus};
     use proto::error::Refusal;
 
     #[test]
     fn histogram_adds_up_and_reasons_are_labels() {
         let mut status = NodeStatus::default();
+        status.slow.push(status.node);
+        status.drives.push(DriveStatus { path: "/a\"b".to_owned(), image_bytes: 1, room_bytes: 2 });
         status.counts.refuse(Refusal::NoSpace, 3);
         [200, 400, 9_000_000].into_iter().for_each(|us| status.counts.acceptance.add(us));
         let page = Reading { status, key_until_ms: Some(7000) }.page();
@@ -164,6 +185,9 @@ mod tests {
             "heliograph_acceptance_seconds_count 3\n",
             "# TYPE heliograph_records_applied_total counter\n",
             "heliograph_key_expires_seconds 7\n",
+            "heliograph_nodes_slow 1\n",
+            "heliograph_slow 1\n",
+            "heliograph_drive_room_bytes{path=\"/a\\\"b\"} 2\n",
         ] {
             assert!(page.contains(line), "{line} in {page}");
         }

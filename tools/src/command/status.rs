@@ -14,7 +14,7 @@ use crate::table::{Table, counted, grouped};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-  state      whether the others count on the node; if `down`, they serve its receivers
+  state      whether the others count on the node; if `down` or `slow`, they serve its receivers
   applied    the last log entry that the node has carried out
   share      part of the receivers that it serves
   room       bytes that images can still take on its disk
@@ -104,6 +104,7 @@ fn print(survey: &Survey) {
     if !survey.all().is_empty() {
         say!("{}", table.render());
     }
+    remarks(survey).iter().for_each(|remark| say!("{remark}"));
     for (link, trouble) in survey.links() {
         let state =
             if trouble.is_empty() { "accepts images".to_owned() } else { format!("{trouble}; see `helio link list`") };
@@ -128,6 +129,31 @@ fn print(survey: &Survey) {
     }
 }
 
+/// What the table has no column for: slow nodes, several drives, and late scrubs.
+fn remarks(survey: &Survey) -> Vec<String> {
+    let mut remarks = Vec::new();
+    for node in survey.all() {
+        if survey.is_slow(node) {
+            remarks.push(format!(
+                "{node} is much slower than the others, and gets no new images, receivers or leadership until it has \
+                 recovered; check its disks and the load on its machine"
+            ));
+        }
+        let Some((_, status)) = survey.nodes.get(&node) else { continue };
+        for drive in status.drives.iter().filter(|_| status.drives.len() > 1) {
+            let (stored, room) = (grouped(drive.image_bytes), grouped(drive.room_bytes));
+            remarks.push(format!("{node} stores {stored} image bytes in {}, with room for {room}", drive.path));
+        }
+        if status.scrub_seconds > 0 {
+            remarks.push(format!(
+                "{node} takes {} s to scrub its images, longer than its setting scrub_seconds; raise that, or add drives",
+                grouped(status.scrub_seconds)
+            ));
+        }
+    }
+    remarks
+}
+
 /// Says that only a minority answered, so the table may be out of date.
 fn minority(survey: &Survey) -> String {
     let (answered, all) = survey.voters();
@@ -145,6 +171,7 @@ fn row(survey: &Survey, node: NodeId) -> Vec<String> {
     let state = match member {
         // Without a majority the ring may be out of date, so the state of a silent node is unknown.
         Some(_) if !survey.has_majority() && !survey.nodes.contains_key(&node) => "?",
+        Some(member) if member.up && survey.is_slow(node) => "slow",
         Some(member) if member.up => "up",
         Some(_) if survey.is_gone(node) => "gone",
         Some(_) => "down",
@@ -178,4 +205,34 @@ fn row(survey: &Survey, node: NodeId) -> Vec<String> {
     }
     cells.push(address);
     cells
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::client::{DriveStatus, NodeStatus};
+    use proto::ids::RingEpoch;
+    use proto::ring::{Member, Ring};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn slow_nodes_several_drives_and_late_scrubs_are_shown() {
+        let drive = |path: &str| DriveStatus { path: path.to_owned(), image_bytes: 1000, room_bytes: 5 };
+        let mut survey = Survey::default();
+        survey.ring = Ring::new(RingEpoch(1), [1, 2].map(NodeId).map(Member::new).to_vec());
+        for (node, drives, scrub_seconds) in [(1, vec![drive("/a")], 0), (2, vec![drive("/b"), drive("/c")], 900)] {
+            let status = NodeStatus { drives, scrub_seconds, slow: vec![NodeId(1)], ..NodeStatus::default() };
+            survey.nodes.insert(NodeId(node), (String::new(), status));
+        }
+        let remarks = remarks(&survey);
+        let parts = ["n1 is much slower", "image bytes in /b, with room for 5", "in /c", "n2 takes 900 s to scrub"];
+        assert_eq!(remarks.len(), parts.len(), "{remarks:?}");
+        assert!(remarks.iter().zip(parts).all(|(remark, part)| remark.contains(part)), "{remarks:?}");
+        assert_eq!([1, 2].map(|node| row(&survey, NodeId(node))[1].clone()), ["slow", "up"]);
+        let nodes = &survey.json()["nodes"];
+        assert_eq!((&nodes[0]["slow"], &nodes[1]["slow"]), (&json!(true), &json!(false)));
+        assert_eq!(nodes[0]["drives"], json!([{ "path": "/a", "image_bytes": 1000, "room_bytes": 5 }]));
+        assert_eq!((&nodes[0]["late_scrub_seconds"], &nodes[1]["late_scrub_seconds"]), (&json!(null), &json!(900)));
+    }
 }
