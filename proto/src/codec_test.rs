@@ -337,6 +337,7 @@ fn table_without_its_required_fields_is_refused() {
         Kind::PeerSnapshotAsk,
         Kind::PeerSnapshotGone,
         Kind::PeerFollow,
+        Kind::PeerLag,
     ];
     assert_eq!(accepted, all_zero);
     assert!(decode_record(meta).is_err());

@@ -18,6 +18,7 @@ impl RecordBody {
             RecordBody::Enable { version } => *version,
             RecordBody::Ready(ready) => ready.description.details().needs().max(needs_of_order(ready.after)),
             RecordBody::Refused { refusal, .. } => refusal.needs(),
+            RecordBody::Slow { .. } => Version::SLOW,
             RecordBody::Genesis { .. }
             | RecordBody::Register { .. }
             | RecordBody::OpenSession { .. }

@@ -176,6 +176,8 @@ pub enum PeerMessage {
         fingerprint: Fingerprint,
         /// Exclusive end of the durable prefix.
         stored_end: u64,
+        /// Whether all bytes are on disk. A holder that was asked says so again when they are. The first release never does.
+        is_whole: bool,
     },
     /// Answers `Store`: the bytes will not be stored here.
     #[wire(kind = 0x0409)]
@@ -300,6 +302,12 @@ pub enum PeerMessage {
     FullThere {
         /// As this cluster calls them: `gallery@east`.
         receivers: Vec<String>,
+    },
+    /// To the leader, once `Version::SLOW` is enabled: this node is held up by its disks or by pauses. Others say nothing.
+    #[wire(kind = 0x041a)]
+    Lag {
+        /// For how long, typically, since its last report.
+        lag_us: u64,
     },
     /// Answers `Fetch`: this node cannot send the chunk.
     #[wire(kind = 0x040e)]

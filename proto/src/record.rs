@@ -191,6 +191,15 @@ pub enum RecordBody {
         /// The version.
         version: Version,
     },
+    /// A node is much slower than the others, or has recovered.
+    Slow {
+        /// Which node.
+        node: NodeId,
+        /// Its life.
+        incarnation: Incarnation,
+        /// Whether it is avoided from now on.
+        slow: bool,
+    },
 }
 
 impl RecordBody {

@@ -36,6 +36,8 @@ pub struct Member {
     pub cores: u16,
     /// Whether it is up. A node that is down keeps its seats and is skipped.
     pub up: bool,
+    /// Whether it is much slower than the others. Then it comes after them for every client.
+    pub slow: bool,
     /// Whether it votes in the consensus group; the others are observers.
     pub voter: bool,
     /// Its share of the clients, compared with the other members'. With 0, it serves clients only if no other node is left.
@@ -59,6 +61,7 @@ impl Member {
             incarnation: Incarnation(1),
             cores: 1,
             up: true,
+            slow: false,
             voter: true,
             weight: 1,
             zone: String::new(),
@@ -158,6 +161,11 @@ impl Ring {
         self.place(node).ok().map(|place| &*self.members[place])
     }
 
+    /// The members that are slow, ascending.
+    pub fn slow(&self) -> impl Iterator<Item = NodeId> {
+        self.members.iter().filter(|member| member.slow).map(|member| member.node)
+    }
+
     /// The members that are new or different since `older`, from which this ring came.
     pub fn changed_since(&self, older: &Ring) -> impl Iterator<Item = &Member> {
         let mut old = older.members.iter().peekable();
@@ -174,12 +182,18 @@ impl Ring {
     }
 
     /// The nodes that are up, in the order in which they are responsible for `client`: the home first. As far as possible, each
-    /// is in another zone than those just before it. Nodes without a seat come last.
+    /// is in another zone than those just before it. Slow nodes come after the others, and those without a seat last.
     pub fn successors(&self, client: &str) -> impl Iterator<Item = &Member> {
-        let seated = Successors { draws: Draws::new(self, client), choice: Vec::new(), zones: Vec::new() };
+        let seated = |slow: bool| {
+            let all = Successors { draws: Draws::new(self, client), choice: Vec::new(), zones: Vec::new() };
+            all.filter(move |member| member.slow == slow)
+        };
+        let (fast, slow) = (seated(false), seated(true));
         let first = hash(client, NAME_SEED) as usize % self.members.len().max(1);
         let all = self.members[first..].iter().chain(&self.members[..first]).map(|member| &**member);
-        seated.chain(all.filter(|member| member.weight == 0)).filter(|member| member.up)
+        // The second walk is long, and few rings need it.
+        let slow = std::iter::once(slow).filter(|_| self.slow().next().is_some()).flatten();
+        fast.chain(slow).chain(all.filter(|member| member.weight == 0)).filter(|member| member.up)
     }
 
     /// The node that should store the next copy of an image for `client`, if `holders` store one: the first successor that is free,
@@ -204,7 +218,7 @@ impl Ring {
     pub fn home(&self, client: &str) -> Option<&Member> {
         let first = pick(hash(client, NAME_SEED), self.seats.len() as u32).map(|seat| self.seats[seat as usize]);
         match first.and_then(|place| self.members.get(place as usize)) {
-            Some(member) if member.up => Some(member), // Nearly always.
+            Some(member) if member.up && !member.slow => Some(member), // Nearly always.
             _ => self.successors(client).next(),
         }
     }
@@ -220,10 +234,12 @@ impl Ring {
         Guide { name: client.to_owned(), epoch: self.epoch, contacts: found.into_iter().map(Member::contact).collect() }
     }
 
-    /// The share of the clients that each node is home of, in the order of `members`. A node that is down has 0. The sum is 1 if
-    /// any node with a seat is up.
+    /// The share of the clients that each node is home of, in the order of `members`. A node that is down has 0, and so has a
+    /// slow one while others are left. The sum is 1 if any node with a seat is up.
     pub fn shares(&self) -> impl Iterator<Item = (NodeId, f64)> {
-        let weight = |member: &Member| if member.up { f64::from(member.weight) } else { 0.0 };
+        let has_fast = self.members.iter().any(|member| member.up && !member.slow && member.weight > 0);
+        let weight =
+            move |member: &Member| if member.up && !(member.slow && has_fast) { f64::from(member.weight) } else { 0.0 };
         let all: f64 = self.members.iter().map(|member| weight(member)).sum();
         self.members.iter().map(move |member| (member.node, weight(member) / all.max(1.0)))
     }

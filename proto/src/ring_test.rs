@@ -305,3 +305,18 @@ fn ring_is_the_same_in_every_version() {
         ]
     );
 }
+
+#[test]
+fn slow_node_comes_last_and_serves_when_nobody_else_does() {
+    let slow = |ring: Ring| ring.with(RingEpoch(2), Member { slow: true, ..member(2) });
+    let (avoiding, without, alone) =
+        (slow(ring_with_down(4, &[])), ring_with_down(4, &[2]), slow(ring_with_down(4, &[1, 3, 4])));
+    let order = |ring: &Ring, name: &str| ring.successors(name).map(|member| member.node.0).collect::<Vec<_>>();
+    for name in (0..100).map(|number| format!("gallery{number}")) {
+        assert_eq!(order(&avoiding, &name), [order(&without, &name), vec![2]].concat());
+        assert_eq!(avoiding.home(&name), without.home(&name));
+        assert_eq!(alone.home(&name).map(|home| home.node), Some(NodeId(2)));
+    }
+    assert!(avoiding.shares().eq(without.shares()));
+    assert_eq!(alone.shares().nth(1), Some((NodeId(2), 1.0)));
+}

@@ -211,6 +211,7 @@ fn member(node: u64) -> Member {
         incarnation: Incarnation(node as u32 + 1),
         cores: node as u16 * 2,
         up: node != 2,
+        slow: false,
         voter: node != 3,
         weight: node as u8,
         zone: ["", "cellar", "roof"][node as usize - 1].to_owned(),
@@ -611,7 +612,8 @@ pub fn peer_messages() -> Vec<PeerMessage> {
             leaves: true,
         },
         PeerMessage::StoreAsk { image: IMAGE, fingerprint: FINGERPRINT },
-        PeerMessage::StoreTold { image: IMAGE, fingerprint: FINGERPRINT, stored_end: 4 << 20 },
+        PeerMessage::StoreTold { image: IMAGE, fingerprint: FINGERPRINT, stored_end: 4 << 20, is_whole: false },
+        PeerMessage::StoreTold { image: IMAGE, fingerprint: FINGERPRINT, stored_end: 4 << 20, is_whole: true },
         PeerMessage::StoreRefused {
             image: IMAGE,
             fingerprint: FINGERPRINT,
@@ -636,6 +638,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
         PeerMessage::SnapshotGone { index: LogIndex(1 << 41), term: Term(11) },
         PeerMessage::Relay { outbox: "@east/3".to_owned() },
         PeerMessage::FullThere { receivers: vec!["gallery@east".to_owned()] },
+        PeerMessage::Lag { lag_us: 150_000 },
         PeerMessage::Beat { term: Term(11), committed: LogIndex(1 << 41), parent: NodeId(3) },
         PeerMessage::Follow { after: LogIndex(1 << 41), anew: true },
         PeerMessage::Passed {
@@ -808,10 +811,11 @@ pub fn records() -> Vec<Record> {
         |(position, body)| Record { time_ms: 1_763_803_380_000 + position as u64, behind_s: position as i32 - 1, body };
     let detailed = |details| RecordBody::Ready(Ready { description: described(details), ..ready() });
     let following = RecordBody::Ready(Ready { after: Some(origin().image), ..ready() });
+    let slow = RecordBody::Slow { node: NodeId(2), incarnation: Incarnation(3), slow: true };
     bodies
         .into_iter()
         .chain(details().into_iter().map(detailed))
-        .chain([following])
+        .chain([following, slow])
         .enumerate()
         .map(with_time)
         .collect()

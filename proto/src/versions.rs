@@ -18,6 +18,8 @@ impl Version {
     pub const DETAILS: Version = Version(8);
     /// The first one that keeps the order of images in different sessions: `Begin::after`.
     pub const ORDER: Version = Version(8);
+    /// The first one that avoids slow nodes.
+    pub const SLOW: Version = Version(8);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

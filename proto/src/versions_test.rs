@@ -17,7 +17,10 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 1] = [(Kind::LinkKept, "nothing: bodies are sent whole again")];
+const LATER_KINDS: [(Kind, &str); 2] = [
+    (Kind::LinkKept, "nothing: bodies are sent whole again"),
+    (Kind::PeerLag, "nothing: it is sent only once version 8 is enabled"),
+];
 
 #[test]
 fn clients_of_protocol_7_are_welcome() {

@@ -334,6 +334,7 @@ impl Group {
             (_, CoreNote::StatusAsk { conn, request }) => {
                 self.reports.ask(cx, self.config.cores, (from, conn, request));
             }
+            (Phase::Running(running), CoreNote::Lag(lag_us)) => running.lags.on_core(cx, from, lag_us),
             (Phase::Running(running), note) => running.queries.on_note(cx, &running.state, from, note),
             (_, CoreNote::InboxSubscribe { conn, .. }) => {
                 cx.tell(from, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });

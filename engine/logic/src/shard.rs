@@ -25,6 +25,7 @@ use crate::image::store::drives::Drives;
 use crate::seam::backlogs::Backlogs;
 use crate::seam::context::{Context, Suspects, Tickets};
 use crate::seam::io::{Body, ConnId, CoreNote, DiskError, DriveId, Effect, Input, Now, StoreStatus, Ticket, View};
+use crate::seam::lag::Lag;
 use crate::seam::limits::REPORT_US;
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
@@ -119,6 +120,7 @@ impl Shard {
             delivery: Delivery::new(first),
             relays: Relays::default(),
             group,
+            lag: Lag::default(),
             report_us: 0,
         };
         Shard {
@@ -248,12 +250,14 @@ struct Stages {
     delivery: Delivery,
     relays: Relays,
     group: Option<Group>, // core 0 only
-    report_us: u64,       // when the next report to core 0 is due
+    lag: Lag,
+    report_us: u64, // when the next report to core 0 is due
 }
 
 impl Stages {
     /// Gives an input to the stage that it concerns.
     fn step(&mut self, cx: &mut Context<'_>, input: Input) {
+        self.lag.on_input(&input, cx.now);
         match input {
             Input::ClientOpened { conn, hello, caller } => self.clients.on_opened(cx, conn, &hello, caller),
             Input::Client { conn, message, body } => self.on_client(cx, conn, message, body),
@@ -291,11 +295,14 @@ impl Stages {
             Input::End => self.group.as_mut().expect("only core 0 is asked").on_end(cx),
             Input::Tick => self.on_tick(cx),
             Input::Turn => {
+                let before = cx.out.len();
                 self.delivery.turn(cx);
                 self.holder.turn(cx);
                 if let Some(group) = &mut self.group {
                     group.turn(cx);
                 }
+                // Writes begin only here.
+                self.lag.on_effects(&cx.out[before..], cx.now);
             }
         }
     }
@@ -312,6 +319,9 @@ impl Stages {
         let (kind, fault) = (class.kind, self.clients.fault(cx, conn, class));
         let must_wait = fault.as_ref().is_some_and(|(refusal, _)| refusal.is_transient());
         match message {
+            ClientRequest::Begin(_) if self.clients.is_better_off_elsewhere(cx, conn) => {
+                cx.dismiss(conn, Refusal::Busy, "this node has become slow; continue at another one");
+            }
             ClientRequest::Begin(begin) if !must_wait => {
                 let payer = self.clients.payer(conn);
                 self.ingest.on_begin(cx, (conn, payer), begin, fault, &mut self.clients.shares);
@@ -392,6 +402,7 @@ impl Stages {
             | PeerMessage::Request { .. }
             | PeerMessage::Stored { .. }
             | PeerMessage::FullThere { .. }
+            | PeerMessage::Lag { .. }
             | PeerMessage::HealAsk { .. }
             | PeerMessage::HealAnswer { .. }
             | PeerMessage::SnapshotOffer { .. }
@@ -422,8 +433,8 @@ impl Stages {
                 holder.on_store(cx, from, (ObjectId { image, fingerprint }, leaves), offset, body);
             }
             PeerMessage::StoreAsk { image, fingerprint } => holder.on_ask(cx, from, ObjectId { image, fingerprint }),
-            PeerMessage::StoreTold { image, fingerprint, stored_end } => {
-                ingest.on_told(cx, from, ObjectId { image, fingerprint }, stored_end);
+            PeerMessage::StoreTold { image, fingerprint, stored_end, is_whole } => {
+                ingest.on_told(cx, from, ObjectId { image, fingerprint }, (stored_end, is_whole));
             }
             PeerMessage::StoreRefused { image, fingerprint, refusal, text } => {
                 ingest.on_refused(cx, from, ObjectId { image, fingerprint }, refusal, text);
@@ -526,6 +537,7 @@ impl Stages {
             | CoreNote::InboxUnsubscribe { .. }
             | CoreNote::InboxEndAsk { .. }
             | CoreNote::Report(..)
+            | CoreNote::Lag(_)
             | CoreNote::ClientAsk { .. }
             | CoreNote::GrantsAsk { .. }
             | CoreNote::StatusAsk { .. } => {
@@ -573,6 +585,7 @@ impl Stages {
             self.relays.look(cx);
             self.clients.look(cx);
             self.clients.shares.on_tick(cx.now.mono_us, REPORT_US, &self.ingest.under_way());
+            cx.tell(CoreId(0), CoreNote::Lag(self.lag.take_us(cx.now)));
             self.report(cx);
         }
     }

@@ -60,7 +60,7 @@ impl PeerMessage {
                 image(*id)?;
                 chunk_offset(*offset)
             }
-            PeerMessage::StoreTold { image: id, fingerprint: bytes, stored_end } => {
+            PeerMessage::StoreTold { image: id, fingerprint: bytes, stored_end, is_whole: _ } => {
                 image(*id)?;
                 fingerprint(*bytes)?;
                 image_end("stored_end", *stored_end)
@@ -73,7 +73,7 @@ impl PeerMessage {
             }
             PeerMessage::Beat { parent, .. } => node("parent", *parent),
             PeerMessage::Passed { entries: passed } => entries(passed, passed.first().map(|entry| entry.index.0)),
-            PeerMessage::Follow { .. } | PeerMessage::HealAsk { .. } => Ok(()),
+            PeerMessage::Follow { .. } | PeerMessage::HealAsk { .. } | PeerMessage::Lag { .. } => Ok(()),
             PeerMessage::HealAnswer { voters: nodes, .. } => voters(nodes),
             PeerMessage::SnapshotPart { data, offset, .. } => {
                 length("data", data.len(), 0, SNAPSHOT_PART_BYTES_MAX)?;

@@ -977,6 +977,7 @@ impl<'a> Member<'a> {
   pub const VT_WEIGHT: ::flatbuffers::VOffsetT = 18;
   pub const VT_ZONE: ::flatbuffers::VOffsetT = 20;
   pub const VT_LEAVING: ::flatbuffers::VOffsetT = 22;
+  pub const VT_SLOW: ::flatbuffers::VOffsetT = 24;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -994,6 +995,7 @@ impl<'a> Member<'a> {
     if let Some(x) = args.client_address { builder.add_client_address(x); }
     builder.add_incarnation(args.incarnation);
     builder.add_cores(args.cores);
+    builder.add_slow(args.slow);
     builder.add_leaving(args.leaving);
     builder.add_weight(args.weight);
     builder.add_voter(args.voter);
@@ -1072,6 +1074,13 @@ impl<'a> Member<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u8>(Member::VT_LEAVING, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn slow(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Member::VT_SLOW, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Member<'_> {
@@ -1090,6 +1099,7 @@ impl ::flatbuffers::Verifiable for Member<'_> {
      .visit_field::<u8>("weight", Self::VT_WEIGHT, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("zone", Self::VT_ZONE, false)?
      .visit_field::<u8>("leaving", Self::VT_LEAVING, false)?
+     .visit_field::<bool>("slow", Self::VT_SLOW, false)?
      .finish();
     Ok(())
   }
@@ -1105,6 +1115,7 @@ pub struct MemberArgs<'a> {
     pub weight: u8,
     pub zone: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub leaving: u8,
+    pub slow: bool,
 }
 impl<'a> Default for MemberArgs<'a> {
   #[inline]
@@ -1120,6 +1131,7 @@ impl<'a> Default for MemberArgs<'a> {
       weight: 1,
       zone: None,
       leaving: 0,
+      slow: false,
     }
   }
 }
@@ -1170,6 +1182,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MemberBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u8>(Member::VT_LEAVING, leaving, 0);
   }
   #[inline]
+  pub fn add_slow(&mut self, slow: bool) {
+    self.fbb_.push_slot::<bool>(Member::VT_SLOW, slow, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> MemberBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     MemberBuilder {
@@ -1199,6 +1215,7 @@ impl ::core::fmt::Debug for Member<'_> {
       ds.field("weight", &self.weight());
       ds.field("zone", &self.zone());
       ds.field("leaving", &self.leaving());
+      ds.field("slow", &self.slow());
       ds.finish()
   }
 }

@@ -6457,6 +6457,7 @@ impl<'a> StoreTold<'a> {
   pub const VT_IMAGE: ::flatbuffers::VOffsetT = 4;
   pub const VT_FINGERPRINT: ::flatbuffers::VOffsetT = 6;
   pub const VT_STORED_END: ::flatbuffers::VOffsetT = 8;
+  pub const VT_WHOLE: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -6471,6 +6472,7 @@ impl<'a> StoreTold<'a> {
     builder.add_stored_end(args.stored_end);
     if let Some(x) = args.fingerprint { builder.add_fingerprint(x); }
     if let Some(x) = args.image { builder.add_image(x); }
+    builder.add_whole(args.whole);
     builder.finish()
   }
 
@@ -6496,6 +6498,13 @@ impl<'a> StoreTold<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(StoreTold::VT_STORED_END, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn whole(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(StoreTold::VT_WHOLE, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for StoreTold<'_> {
@@ -6507,6 +6516,7 @@ impl ::flatbuffers::Verifiable for StoreTold<'_> {
      .visit_field::<super::ids::ImageId>("image", Self::VT_IMAGE, true)?
      .visit_field::<super::ids::Fingerprint>("fingerprint", Self::VT_FINGERPRINT, true)?
      .visit_field::<u64>("stored_end", Self::VT_STORED_END, false)?
+     .visit_field::<bool>("whole", Self::VT_WHOLE, false)?
      .finish();
     Ok(())
   }
@@ -6515,6 +6525,7 @@ pub struct StoreToldArgs<'a> {
     pub image: Option<&'a super::ids::ImageId>,
     pub fingerprint: Option<&'a super::ids::Fingerprint>,
     pub stored_end: u64,
+    pub whole: bool,
 }
 impl<'a> Default for StoreToldArgs<'a> {
   #[inline]
@@ -6523,6 +6534,7 @@ impl<'a> Default for StoreToldArgs<'a> {
       image: None, // required field
       fingerprint: None, // required field
       stored_end: 0,
+      whole: false,
     }
   }
 }
@@ -6543,6 +6555,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> StoreToldBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_stored_end(&mut self, stored_end: u64) {
     self.fbb_.push_slot::<u64>(StoreTold::VT_STORED_END, stored_end, 0);
+  }
+  #[inline]
+  pub fn add_whole(&mut self, whole: bool) {
+    self.fbb_.push_slot::<bool>(StoreTold::VT_WHOLE, whole, false);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> StoreToldBuilder<'a, 'b, A> {
@@ -6567,6 +6583,7 @@ impl ::core::fmt::Debug for StoreTold<'_> {
       ds.field("image", &self.image());
       ds.field("fingerprint", &self.fingerprint());
       ds.field("stored_end", &self.stored_end());
+      ds.field("whole", &self.whole());
       ds.finish()
   }
 }
@@ -8121,6 +8138,102 @@ impl ::core::fmt::Debug for FullThere<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("FullThere");
       ds.field("receivers", &self.receivers());
+      ds.finish()
+  }
+}
+pub enum LagOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Lag<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Lag<'a> {
+  type Inner = Lag<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Lag<'a> {
+  pub const VT_LAG_US: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Lag { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args LagArgs
+  ) -> ::flatbuffers::WIPOffset<Lag<'bldr>> {
+    let mut builder = LagBuilder::new(_fbb);
+    builder.add_lag_us(args.lag_us);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn lag_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Lag::VT_LAG_US, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Lag<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("lag_us", Self::VT_LAG_US, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct LagArgs {
+    pub lag_us: u64,
+}
+impl<'a> Default for LagArgs {
+  #[inline]
+  fn default() -> Self {
+    LagArgs {
+      lag_us: 0,
+    }
+  }
+}
+
+pub struct LagBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> LagBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_lag_us(&mut self, lag_us: u64) {
+    self.fbb_.push_slot::<u64>(Lag::VT_LAG_US, lag_us, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> LagBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    LagBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Lag<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Lag<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Lag");
+      ds.field("lag_us", &self.lag_us());
       ds.finish()
   }
 }

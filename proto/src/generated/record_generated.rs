@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 25;
+pub const ENUM_MAX_RECORD_BODY: u8 = 26;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 26] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 27] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -42,6 +42,7 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 26] = [
   RecordBody::Grant,
   RecordBody::Revoke,
   RecordBody::Enable,
+  RecordBody::Slow,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -75,9 +76,10 @@ impl RecordBody {
   pub const Grant: Self = Self(23);
   pub const Revoke: Self = Self(24);
   pub const Enable: Self = Self(25);
+  pub const Slow: Self = Self(26);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 25;
+  pub const ENUM_MAX: u8 = 26;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -105,6 +107,7 @@ impl RecordBody {
     Self::Grant,
     Self::Revoke,
     Self::Enable,
+    Self::Slow,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -135,6 +138,7 @@ impl RecordBody {
       Self::Grant => Some("Grant"),
       Self::Revoke => Some("Revoke"),
       Self::Enable => Some("Enable"),
+      Self::Slow => Some("Slow"),
       _ => None,
     }
   }
@@ -3169,6 +3173,136 @@ impl ::core::fmt::Debug for Enable<'_> {
       ds.finish()
   }
 }
+pub enum SlowOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Slow<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Slow<'a> {
+  type Inner = Slow<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Slow<'a> {
+  pub const VT_NODE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_INCARNATION: ::flatbuffers::VOffsetT = 6;
+  pub const VT_SLOW: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Slow { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SlowArgs
+  ) -> ::flatbuffers::WIPOffset<Slow<'bldr>> {
+    let mut builder = SlowBuilder::new(_fbb);
+    builder.add_node(args.node);
+    builder.add_incarnation(args.incarnation);
+    builder.add_slow(args.slow);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn node(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Slow::VT_NODE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn incarnation(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Slow::VT_INCARNATION, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn slow(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Slow::VT_SLOW, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Slow<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("node", Self::VT_NODE, false)?
+     .visit_field::<u32>("incarnation", Self::VT_INCARNATION, false)?
+     .visit_field::<bool>("slow", Self::VT_SLOW, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SlowArgs {
+    pub node: u64,
+    pub incarnation: u32,
+    pub slow: bool,
+}
+impl<'a> Default for SlowArgs {
+  #[inline]
+  fn default() -> Self {
+    SlowArgs {
+      node: 0,
+      incarnation: 0,
+      slow: false,
+    }
+  }
+}
+
+pub struct SlowBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SlowBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_node(&mut self, node: u64) {
+    self.fbb_.push_slot::<u64>(Slow::VT_NODE, node, 0);
+  }
+  #[inline]
+  pub fn add_incarnation(&mut self, incarnation: u32) {
+    self.fbb_.push_slot::<u32>(Slow::VT_INCARNATION, incarnation, 0);
+  }
+  #[inline]
+  pub fn add_slow(&mut self, slow: bool) {
+    self.fbb_.push_slot::<bool>(Slow::VT_SLOW, slow, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SlowBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SlowBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Slow<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Slow<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Slow");
+      ds.field("node", &self.node());
+      ds.field("incarnation", &self.incarnation());
+      ds.field("slow", &self.slow());
+      ds.finish()
+  }
+}
 pub enum RecordOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -3586,6 +3720,20 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_slow(&self) -> Option<Slow<'a>> {
+    if self.body_type() == RecordBody::Slow {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Slow::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -3622,6 +3770,7 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::Grant => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Grant>>("RecordBody::Grant", pos),
           RecordBody::Revoke => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Revoke>>("RecordBody::Revoke", pos),
           RecordBody::Enable => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Enable>>("RecordBody::Enable", pos),
+          RecordBody::Slow => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Slow>>("RecordBody::Slow", pos),
           _ => Ok(()),
         }
      })?
@@ -3861,6 +4010,13 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::Enable => {
           if let Some(x) = self.body_as_enable() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::Slow => {
+          if let Some(x) = self.body_as_slow() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

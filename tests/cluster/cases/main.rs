@@ -31,6 +31,7 @@ mod retries;
 mod seals;
 mod sending;
 mod setup;
+mod slow;
 mod snapshots;
 mod stalls;
 mod storage;

@@ -70,6 +70,13 @@ impl Process {
         self.signal(Signal::CONT)
     }
 
+    /// Pauses the process, and returns when it runs again.
+    pub fn pause_for(&self, time: Duration) -> io::Result<()> {
+        self.pause()?;
+        thread::sleep(time);
+        self.resume()
+    }
+
     /// Its exit status if it has ended.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         self.child.try_wait()

@@ -15,6 +15,7 @@
 //! - No node gets a message that a correct peer would not send.
 //! - Each life of a node has one data directory.
 //! - No record needs a version that is not enabled, and no older program can use the directory of a member once one is.
+//! - Only a node that was paused, or whose disk was slow, is marked as slow.
 //! - All bounds hold.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,7 @@ use proto::limits::CHUNK_BYTES_MAX;
 use proto::members::Leaving;
 use proto::peer::{LeaderAnswer, LeaderRequest, RaftMessage};
 use proto::record::{Copies, Ready, RecordBody};
+use proto::ring::Ring;
 use proto::versions::Version;
 
 use crate::setup::CACHE_BYTES;
@@ -54,6 +56,8 @@ pub struct Checks {
     pub elected: u64,
     /// How often a node was marked as down.
     pub marked_down: u64,
+    /// How often a node was marked as slow.
+    pub marked_slow: u64,
     /// Checks made.
     pub made: u64,
     /// Copies that records declare lost.
@@ -103,6 +107,7 @@ impl Checks {
             copies_min: (voters as usize).div_ceil(2),
             elected: 0,
             marked_down: 0,
+            marked_slow: 0,
             made: 0,
             lost: 0,
             leaders: BTreeMap::new(),
@@ -149,6 +154,11 @@ impl Checks {
     /// All members, by the committed records.
     pub fn members(&self) -> Vec<NodeId> {
         self.state.ring().members().iter().map(|member| member.node).collect()
+    }
+
+    /// The ring, by the committed records.
+    pub fn ring(&self) -> &Ring {
+        self.state.ring()
     }
 
     /// The version that the committed records enable.
@@ -277,6 +287,10 @@ impl Checks {
                     !gives_up || disks.is_spoiled(&lost.holder),
                     "record {index} says that {node} lost copies, but its disk was never damaged"
                 );
+            }
+            RecordBody::Slow { node, slow: true, .. } => {
+                (self.made, self.marked_slow) = (self.made + 1, self.marked_slow + 1);
+                assert!(disks.was_slowed(node), "record {index} says that {node} is slow, but it never was");
             }
             RecordBody::Voters { .. } => self.elected += 1,
             _ => {}

@@ -66,6 +66,8 @@ faults! {
     Dropped "dropped" "Images that wait for a receiver are deleted.",
     Unregistered "unregistered" "A receiver is unregistered with all its waiting images, and registered again later.",
     Leave "leave" "An operator removes a node.",
+    Pauses "pauses" "A process runs 20 ms of every 270, for some seconds.",
+    DyingDisk "dying-disk" "A disk takes 100 ms for each write, for some seconds.",
 }
 
 /// How often each kind was drawn.
@@ -167,7 +169,10 @@ impl Phase {
         // Kinds that were added later are drawn separately, so that the seeds in tests keep their meaning.
         let mut apart = Random::new(length_us);
         for fault in Fault::ALL {
-            let random = if matches!(fault, Fault::Dropped | Fault::Unregistered | Fault::Leave) {
+            let random = if matches!(
+                fault,
+                Fault::Dropped | Fault::Unregistered | Fault::Leave | Fault::Pauses | Fault::DyingDisk
+            ) {
                 &mut apart
             } else {
                 &mut *random
@@ -204,6 +209,7 @@ fn weight(fault: Fault) -> (u64, u64) {
         Fault::ClientGone | Fault::Overload | Fault::Dropped | Fault::Unregistered => (10, 1),
         Fault::FailedSync | Fault::FullDisk | Fault::ChunkRot | Fault::IndexRot => (10, 1),
         Fault::PowerAll | Fault::GivenUp => (5, 1),
+        Fault::Pauses | Fault::DyingDisk => (8, 1),
         Fault::Reseat => (10, 2),
         Fault::Join | Fault::Leave => (5, 1),
         Fault::VoteRot => (5, 1),

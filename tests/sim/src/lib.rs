@@ -31,6 +31,7 @@ pub mod scenario;
 mod setup;
 pub mod shrink;
 pub mod size;
+mod slow;
 mod snapshots;
 mod trace;
 mod user;

@@ -203,7 +203,7 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
     println!("faults: {}", faults.join(", "));
     println!(
         "{seeds} seeds in {:.0} s: {:.2} simulated hours, {} images, {} deliveries checked, {} answers that no more images wait, {} answers that an image was received, {} records committed, {} checks, \
-         {} snapshots, {} installed from another node, {} logs healed, {} nodes rejoined, {} removed, voters changed {} times, {} starts of an older program, {} copies given up, {} images damaged, {} nodes lost; {failures} violations; hash {:016x}",
+         {} snapshots, {} installed from another node, {} logs healed, {} nodes rejoined, {} removed, voters changed {} times, {} nodes found slow, {} starts of an older program, {} copies given up, {} images damaged, {} nodes lost; {failures} violations; hash {:016x}",
         took.as_secs_f64(),
         sum.simulated_us as f64 / 3.6e9,
         sum.images,
@@ -218,6 +218,7 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
         sum.rejoined,
         sum.removed,
         sum.elected,
+        sum.marked_slow,
         sum.older_starts,
         sum.lost_copies,
         sum.damaged,

@@ -85,6 +85,12 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
             Mutant::LastHolderRemoved => {
                 try_with(3 + 4 * seed, scheduled, |run| run.only_holder_dies_while_it_leaves()).err()?
             }
+            Mutant::SlowAmongEquals | Mutant::RivalAmongEquals => {
+                try_with(seed, scheduled, |run| run.all_nodes_are_slow(Fault::DyingDisk)).err()?
+            }
+            Mutant::SlowLeaderStays => {
+                try_with(seed, scheduled, |run| run.one_node_is_slow(Fault::Pauses, true)).err()?
+            }
             _ => try_run(seed, limits).err()?,
         };
         Some(Caught { seed, seeds: count as u64 + 1, failure })

@@ -19,6 +19,7 @@ use crate::faults::Fault;
 use crate::mutants::Mutant;
 use crate::rejoin::Lives;
 use crate::setup::shard_config;
+use crate::slow::Pace;
 use crate::snapshots::SnapshotPart;
 use crate::world::{Event, World};
 
@@ -92,6 +93,7 @@ pub(crate) struct Node {
     pub(crate) is_mapped: bool, // flushes its log through a memory map
     free_bytes: u64,
     is_full: bool,
+    pub(crate) pace: Pace,
     slow_until_us: u64,
     hangs_us: (u64, u64), // since when, and until when the disk finishes nothing
     fails_next_sync: bool,
@@ -134,6 +136,7 @@ impl Node {
             is_mapped,
             free_bytes: FS_FREE_BYTES,
             is_full: false,
+            pace: Pace::default(),
             slow_until_us: 0,
             hangs_us: (0, 0),
             fails_next_sync: false,
@@ -449,16 +452,19 @@ impl World {
         let until_us = self.now_us + us;
         let node = self.nodes.get_mut(&id).expect("a known node");
         node.stopped_until_us = node.stopped_until_us.max(until_us);
+        node.pace.was_slowed = true;
     }
 
     /// Slows the disk down for `us`.
     pub fn slow(&mut self, id: NodeId, us: u64) {
-        self.nodes.get_mut(&id).expect("a known node").slow_until_us = self.now_us + us;
+        let node = self.nodes.get_mut(&id).expect("a known node");
+        (node.slow_until_us, node.pace.was_slowed) = (self.now_us + us, true);
     }
 
     /// The disk finishes nothing for `us`.
     pub fn hang(&mut self, id: NodeId, us: u64) {
-        self.nodes.get_mut(&id).expect("a known node").hangs_us = (self.now_us, self.now_us + us);
+        let node = self.nodes.get_mut(&id).expect("a known node");
+        (node.hangs_us, node.pace.was_slowed) = ((self.now_us, self.now_us + us), true);
     }
 
     /// Makes the next sync fail.
@@ -494,14 +500,17 @@ impl World {
             let node = self.nodes.get_mut(&id).expect("a known node");
             (node.stopped_until_us, node.slow_until_us, node.fails_next_sync) = (0, 0, false);
             node.hangs_us = (0, 0);
+            node.pace.heal();
         }
     }
 
     pub(crate) fn begin(&mut self, at: Address, done: Done) {
-        let node = &self.nodes[&at.node];
+        let node = self.nodes.get_mut(&at.node).expect("a known node");
+        node.pace.chunk_writes += u64::from(matches!(done, Done::ChunkWrite { .. }));
+        let late_us = if done.is_sync() { node.pace.write_us(self.now_us) } else { 0 };
         let factor = if node.slow_until_us > self.now_us { SLOW_FACTOR } else { 1 };
         let start = node.start;
-        let wait = self.random.within(50, 400) * factor;
+        let wait = self.random.within(50, 400) * factor + late_us;
         self.after(wait, Event::Done { at, start, done });
     }
 

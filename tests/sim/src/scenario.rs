@@ -98,6 +98,8 @@ pub struct Done {
     pub removed: u64,
     /// How often other nodes voted from then on.
     pub elected: u64,
+    /// How often a node was marked as slow.
+    pub marked_slow: u64,
     /// Starts with an older program.
     pub older_starts: u64,
     /// Snapshots made or installed.
@@ -127,6 +129,7 @@ impl Done {
         self.rejoined += done.rejoined;
         self.removed += done.removed;
         self.elected += done.elected;
+        self.marked_slow += done.marked_slow;
         self.older_starts += done.older_starts;
         self.snapshots += done.snapshots;
         self.caught_up += done.caught_up;
@@ -245,6 +248,16 @@ impl Run {
         self.send(want);
     }
 
+    /// Each sender that stays at a node sends a small image to each receiver. Returns how many that makes.
+    pub(crate) fn submit_round(&mut self, length: u64) -> u64 {
+        let (senders, receivers) = (self.senders.len().min(2), self.names.len());
+        for at in 0..senders * receivers {
+            let want = self.book.want(Want { sender: at / receivers, receivers: vec![at % receivers], length });
+            self.send(want);
+        }
+        (senders * receivers) as u64
+    }
+
     fn send(&mut self, want: usize) {
         let content = self.book.submit(want, self.world.now_us);
         let Want { sender, receivers, length } = self.book.wants[want].clone();
@@ -311,6 +324,7 @@ impl Run {
             Fault::PowerAll => nodes.iter().for_each(|&node| self.world.crash(node, fault)),
             Fault::Stop => self.world.stop(node, long_us),
             Fault::SlowDisk => self.world.slow(node, long_us),
+            Fault::Pauses | Fault::DyingDisk => self.world.crawl(node, fault, 2_000_000 + 3 * long_us),
             Fault::HungDisk => self.world.hang(node, 2 * long_us),
             Fault::FullDisk => {
                 self.world.fill(node, true);
@@ -504,6 +518,7 @@ impl Run {
             rejoined: self.world.rejoined,
             removed: self.world.removed,
             elected: self.world.checks.elected,
+            marked_slow: self.world.checks.marked_slow,
             older_starts: self.world.older_starts,
             snapshots: self.world.snapshots,
             caught_up: self.world.caught_up,

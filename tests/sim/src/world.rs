@@ -38,6 +38,8 @@ pub(crate) enum Event {
     /// Keeps time going when no process runs.
     Pulse,
     Moving(Pulse),
+    /// The next pause of a node that has many.
+    Pause(NodeId),
     Tick {
         node: NodeId,
         start: u64,
@@ -96,6 +98,7 @@ impl Event {
             }
             Event::Moving(Pulse::Lane { to, start, .. }) => Some((to.node, *start)),
             Event::Pulse
+            | Event::Pause(_)
             | Event::Moving(Pulse::Client(_))
             | Event::Reply { .. }
             | Event::Closed { .. }
@@ -150,6 +153,11 @@ impl Disks<'_> {
     /// What a core has of an image, for people.
     pub fn describe(&self, at: Address, image: ImageId) -> String {
         self.nodes[&at.node].cores[usize::from(at.core.0)].describe(image)
+    }
+
+    /// Whether this world has ever paused that node, or slowed its disk.
+    pub fn was_slowed(&self, node: NodeId) -> bool {
+        self.nodes[&node].pace.was_slowed
     }
 
     /// Whether this world has damaged that node since it became a holder.
@@ -327,6 +335,7 @@ impl World {
         }
         match event {
             Event::Pulse => self.after(PULSE_US, Event::Pulse),
+            Event::Pause(node) => self.pause(node),
             Event::Moving(pulse) => self.on_pulse(pulse),
             Event::Tick { node, start } => {
                 self.take_all_waiting(node);

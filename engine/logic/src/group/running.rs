@@ -22,6 +22,7 @@ use crate::group::leader::admission::LeaderDesk;
 use crate::group::membership::gate::{Gate, text_of_outdated};
 use crate::group::membership::heard::Heard;
 use crate::group::membership::identity::{Identity, Membership};
+use crate::group::membership::lags::Lags;
 use crate::group::membership::rejoin::{TEXT_OF_REMOVED, lives_in, text_of_replaced};
 use crate::group::membership::revoking::Revoking;
 use crate::group::queries::Queries;
@@ -51,6 +52,7 @@ pub(super) struct Running {
     pub snapshots: Snapshots,
     pub gate: Gate,
     pub accepted_us: Option<u64>, // when the record of a new image was applied last
+    pub lags: Lags,
     claims: Claims,
     revoking: Revoking,
     is_removed: bool, // this node: its process ends
@@ -86,6 +88,7 @@ impl Running {
             queries: Queries::default(),
             snapshots,
             gate: Gate::new(Span { floor: identity.floor, runs: config.version }),
+            lags: Lags::default(),
             claims: Claims { node: identity.node, incarnation: membership.incarnation },
             accepted_us: None,
             is_removed: false,
@@ -132,6 +135,7 @@ impl Running {
                 duties.admission.on_stored(state, image, fingerprint, Holder { address: from, incarnation }, cx.now);
             }
             PeerMessage::FullThere { receivers } => duties.admission.on_full_there(receivers, cx.now),
+            PeerMessage::Lag { lag_us } => duties.on_lag(state, from.node, lag_us, cx.now),
             other => snapshots.on_peer(cx, state, manager, from, other),
         }
     }
@@ -166,6 +170,7 @@ impl Running {
         self.gate.on_tick(cx, &self.state);
         // First: corruption that a snapshot covers is no reason to hand leadership over.
         self.snapshots.scrub(cx, self.manager.log_mut());
+        self.manager.set_slow(self.state.ring().slow().collect());
         self.manager.on_tick(cx.now);
         self.manager.heal(cx.out);
         self.snapshots.on_tick(cx, &mut self.state, &self.manager);
@@ -456,6 +461,7 @@ impl Running {
             log_rotten: standing.rotten,
             settings: self.state.settings(),
             gone: self.state.down().filter(|(_, down)| down.is_gone).map(|(node, _)| node).collect(),
+            slow: self.state.ring().slow().collect(),
             few_copies: self.state.few_copies(),
             stored: self.state.stored(),
             undecided: self.duties.admission.load(Load::default()).undecided,

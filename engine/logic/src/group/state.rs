@@ -177,6 +177,7 @@ impl State {
             RecordBody::Copied(copies) => self.finish_copies(copies),
             RecordBody::Released(copies) => self.release(copies),
             RecordBody::Gone { node, incarnation } => self.give_up(*node, *incarnation),
+            RecordBody::Slow { node, incarnation, slow } => self.mark_slow(index, (*node, *incarnation), *slow),
             RecordBody::Set(settings) => self.set(settings),
             RecordBody::Grant(grant) => self.grant(grant),
             RecordBody::Revoke { key } => self.revoke(*key),

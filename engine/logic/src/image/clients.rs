@@ -37,6 +37,7 @@ pub(crate) struct Clients {
 struct Guest {
     caller: Caller,
     grant: Option<Arc<Grant>>, // what it may do; everything if there is none
+    chose_slow: bool,          // this node was avoided already when it came
     // What it knows of the ring.
     epoch: RingEpoch,
     name: String, // for which it knows the nodes, or empty
@@ -83,7 +84,10 @@ impl Clients {
             return cx.dismiss(conn, Refusal::Busy, "this core has too many connections; try again");
         }
         let guide = cx.view.ring.guide(if let Target::Client(name) = target { name } else { "" });
-        self.conns.insert(conn, Guest { caller, grant, epoch: guide.epoch, name: guide.name.clone() });
+        self.conns.insert(
+            conn,
+            Guest { caller, grant, chose_slow: is_slow_here(cx), epoch: guide.epoch, name: guide.name.clone() },
+        );
         let welcome = ClientReply::Welcome {
             version: (*version_max).min(PROTOCOL_VERSION_MAX),
             cluster: cx.view.cluster,
@@ -151,6 +155,13 @@ impl Clients {
         }
         let payer = Payer::of(guest.caller, conn);
         self.shares.take(payer, cx.now.mono_us, class.kind).map(|why| (Refusal::Busy, why))
+    }
+
+    /// Whether a sender should connect anew, since this node has become slow. One that comes back may know no other way.
+    pub fn is_better_off_elsewhere(&self, cx: &Context<'_>, conn: ConnId) -> bool {
+        is_slow_here(cx)
+            && self.conns.get(&conn).is_some_and(|guest| !guest.chose_slow)
+            && cx.view.ring.members().iter().any(|member| member.up && !member.slow)
     }
 
     /// What a client may do; everything if `None`.
@@ -275,4 +286,8 @@ impl Clients {
         self.conns.remove(&conn);
         self.strangers.remove(conn);
     }
+}
+
+fn is_slow_here(cx: &Context<'_>) -> bool {
+    cx.view.ring.member(cx.me.node).is_some_and(|member| member.slow)
 }

@@ -599,13 +599,15 @@ fn begin_again(cx: &mut Context<'_>, conn: ConnId) {
     cx.dismiss(conn, Refusal::NotReady, text);
 }
 
-/// The other holders of an image that are up, in the order in which this core asks them: each core begins with another one.
+/// The other holders of an image that are up, in the order in which this core asks them: each core begins with another one,
+/// and slow nodes come last.
 fn other_holders(cx: &Context<'_>, holders: &[Holds]) -> Vec<Address> {
     let is_up = |address: &Address| cx.view.ring.member(address.node).is_some_and(|member| member.up);
     let others = holders.iter().map(|holder| holder.address).filter(|address| *address != cx.me);
     let mut others: Vec<Address> = others.filter(is_up).collect();
     let first = cx.me.node.0 as usize % others.len().max(1);
     others.rotate_left(first);
+    others.sort_by_key(|address| cx.view.ring.member(address.node).is_some_and(|member| member.slow));
     others
 }
 

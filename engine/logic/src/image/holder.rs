@@ -140,7 +140,7 @@ impl Holder {
     /// An ingest asks how much is here.
     pub fn on_ask(&mut self, cx: &mut Context<'_>, from: Address, object: ObjectId) {
         if let Some(known) = self.objects.get_mut(&object) {
-            (known.touched_us, known.ingest) = (cx.now.mono_us, Some(from));
+            (known.touched_us, known.ingest, known.is_asked) = (cx.now.mono_us, Some(from), true);
             self.verify(cx, object);
             if self.objects.get(&object).is_some_and(Object::is_doubted) {
                 return; // Answered when that is known.
@@ -148,7 +148,7 @@ impl Holder {
             return self.tell(cx, object);
         }
         let ObjectId { image, fingerprint } = object;
-        cx.send(from, PeerMessage::StoreTold { image, fingerprint, stored_end: 0 });
+        cx.send(from, PeerMessage::StoreTold { image, fingerprint, stored_end: 0, is_whole: false });
     }
 
     /// Chunks are durable.
@@ -184,6 +184,7 @@ impl Holder {
         if known.claim != LogIndex(0) {
             return self.on_repaired(cx, object);
         }
+        let is_asked = known.is_asked;
         if let Some(sum) = known.sum() {
             if sum != object.fingerprint && !Mutant::SkipImageChecksum.is_planted() {
                 let text = format!(
@@ -198,7 +199,7 @@ impl Holder {
             known.is_whole = true;
             self.tell_leader(cx, object);
         }
-        if object.fingerprint.length > CHUNK_BYTES_MAX as u64 {
+        if is_asked || object.fingerprint.length > CHUNK_BYTES_MAX as u64 {
             self.tell_ingest(cx, object);
         }
     }
@@ -216,7 +217,8 @@ impl Holder {
         let length = fingerprint.length;
         let stored_end = if is_claimed { length } else { known.stored_end(length) };
         if let Some(ingest) = known.ingest {
-            cx.send(ingest, PeerMessage::StoreTold { image, fingerprint, stored_end });
+            let is_whole = is_claimed || known.is_whole;
+            cx.send(ingest, PeerMessage::StoreTold { image, fingerprint, stored_end, is_whole });
         }
     }
 
@@ -295,9 +297,9 @@ impl Holder {
         }
     }
 
-    /// The chunk of a claimed object as it lies on disk.
+    /// The chunk of a claimed or whole object as it lies on disk. A home may know of its record before this core does.
     pub fn slot(&self, object: ObjectId, offset: u64) -> Option<Slot> {
-        let known = self.objects.get(&object).filter(|known| known.claim != LogIndex(0))?;
+        let known = self.objects.get(&object).filter(|known| known.claim != LogIndex(0) || known.is_whole)?;
         match known.chunks.get((offset / CHUNK_BYTES_MAX as u64) as usize)? {
             Chunk::Durable(slot) => Some(*slot),
             _ => None,

@@ -6,7 +6,7 @@
 //! ```
 //! Nothing here is durable and nothing needs to be. If this core dies, the client continues at another one, and the holders say
 //! from where. Only the ingest drives an image: it repeats the intent, asks holders that are silent, and replaces those that
-//! are gone. Whatever it cannot carry out for good becomes a record, so that the image never arrives later.
+//! are gone or very late (`rivals`). Whatever it cannot carry out for good becomes a record, so that the image never arrives later.
 //!
 //! To the client: a `Begin` that resumes is answered by one `BeginAnswer`. Any other one means "go back to there".
 
@@ -18,12 +18,15 @@ use proto::ids::{Address, ImageId, NodeId, ObjectId, RequestId};
 use proto::links::{self, Origin};
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::ring::Member;
+use proto::versions::Version;
 
+use crate::image::rivals::Rivals;
 use crate::image::shares::{Payer, Shares};
 use crate::image::store::layout::chunk_length;
 use crate::seam::context::Context;
 use crate::seam::io::{Body, ConnId, Effect, Now};
-use crate::seam::limits::{CROWDED_IDLE_US, INGEST_UPLOADS_MAX, RESEND_US, STALL_US, UPLOADS_A_CLIENT};
+use crate::seam::limits::{CROWDED_IDLE_US, INGEST_UPLOADS_MAX, RESEND_US, RIVAL_FACTOR, STALL_US, UPLOADS_A_CLIENT};
+use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
 
 /// The images that pass through this core.
@@ -32,6 +35,7 @@ pub(crate) struct Ingest {
     uploads: BTreeMap<ImageId, Passing>,
     pulses_us: BTreeMap<ConnId, u64>, // when bytes of a slow client last arrived
     contact_us: u64,                  // when a leader was last heard
+    rivals: Rivals,
 }
 
 /// One image on its way.
@@ -48,6 +52,8 @@ struct Passing {
     owes_answer: bool,  // to a `Begin` that resumes
     is_withdrawn: bool, // the leader was asked to refuse it: it has no targets any more
     turn_us: u64,       // since when it is the client's turn to send
+    begun_us: u64,
+    rivalled: Option<NodeId>, // no target any more, but it still tells the leader when it has the bytes
 }
 
 /// A core that is to hold the bytes.
@@ -58,11 +64,21 @@ struct Target {
     news_us: u64,          // when something was last sent to it or heard of it
     asked_us: Option<u64>, // since when it owes an answer
     owes_us: u64,          // since when it lacks bytes that were sent, and has confirmed none
+    is_timed: bool,        // it was asked, so it says when all bytes are on its disk
+    whole_us: Option<u64>, // when it did
 }
 
 impl Target {
     fn new(address: Address, now: Now) -> Target {
-        Target { address, stored_end: 0, news_us: now.mono_us, asked_us: None, owes_us: now.mono_us }
+        Target {
+            address,
+            stored_end: 0,
+            news_us: now.mono_us,
+            asked_us: None,
+            owes_us: now.mono_us,
+            is_timed: false,
+            whole_us: None,
+        }
     }
 
     /// For how long it has been waited for since `since_us`, without the time in which bytes were moving towards it.
@@ -127,12 +143,14 @@ impl Ingest {
             owes_answer: false,
             is_withdrawn: false,
             turn_us: cx.now.mono_us,
+            begun_us: cx.now.mono_us,
+            rivalled: None,
         };
         if let Some((refusal, text)) = fault {
             // Later images of its session wait until that is decided.
             passing.withdraw(cx, refusal, text);
         } else {
-            passing.recruit(cx);
+            passing.recruit(cx, &self.rivals);
             if resumes {
                 passing.resume(cx);
             }
@@ -169,10 +187,20 @@ impl Ingest {
     }
 
     /// A holder says how much it has.
-    pub fn on_told(&mut self, cx: &mut Context<'_>, from: Address, object: ObjectId, stored_end: u64) {
+    pub fn on_told(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: Address,
+        object: ObjectId,
+        (stored_end, is_whole): (u64, bool),
+    ) {
+        if is_whole {
+            self.rivals.on_progress(from.node, cx.now);
+        }
         let Some(passing) = self.passing(object) else { return };
         let Some(target) = passing.targets.iter_mut().find(|target| target.address == from) else { return };
         let was_asked = target.asked_us.take().is_some();
+        target.whole_us = is_whole.then(|| target.whole_us.unwrap_or(cx.now.mono_us));
         target.news_us = cx.now.mono_us;
         if stored_end > target.stored_end {
             target.owes_us = cx.now.mono_us;
@@ -229,6 +257,7 @@ impl Ingest {
             }
             Answer::Other(LeaderAnswer::Ready { index, holders, full }) => {
                 let passing = self.uploads.remove(&image).expect("looked at above");
+                passing.note_time(cx, &mut self.rivals);
                 shares.on_good(passing.payer);
                 shares.on_accepted(passing.payer, passing.begin.fingerprint.length);
                 cx.reply(passing.conn, ClientReply::Accepted { image, records: vec![index], holders, full });
@@ -302,8 +331,11 @@ impl Ingest {
                 self.end(cx, image, Refusal::Busy, "the upload timed out; start it again".to_owned());
             }
         }
+        self.rivals.on_tick(cx.now);
         for passing in self.uploads.values_mut() {
+            passing.recruit(cx, &self.rivals);
             passing.look_after(cx);
+            passing.hurry(cx, &mut self.rivals);
         }
     }
 
@@ -322,7 +354,7 @@ impl Ingest {
 impl Passing {
     /// Takes further holders until there are as many as make the image accepted: the homes of the receivers first, then
     /// the next nodes on the ring after the first home. They are in different zones if possible.
-    fn recruit(&mut self, cx: &mut Context<'_>) {
+    fn recruit(&mut self, cx: &mut Context<'_>, rivals: &Rivals) {
         let copies = if self.is_withdrawn { 0 } else { usize::from(cx.view.copies) };
         let ring = &cx.view.ring;
         for receiver in &self.begin.receivers {
@@ -330,7 +362,7 @@ impl Passing {
                 return;
             }
             let queue = links::queue_of(receiver, &self.begin.sender);
-            let Some(home) = ring.home(&queue).filter(|home| self.is_free(cx, home)) else { continue };
+            let Some(home) = ring.home(&queue).filter(|home| self.is_prompt(cx, rivals, home)) else { continue };
             let nodes = self.nodes();
             if !nodes.contains(&home.node) && ring.is_apart(home, &nodes) {
                 self.targets.push(Target::new(home.core_for(&queue), cx.now));
@@ -338,7 +370,8 @@ impl Passing {
         }
         while self.targets.len() < copies {
             let any = |member: &Member| !self.full.contains(&member.node);
-            let Some(address) = self.next_holder(cx).or_else(|| self.next_holder_of(cx, any)) else { return };
+            let found = self.next_prompt(cx, rivals, &self.nodes()).or_else(|| self.next_holder(cx));
+            let Some(address) = found.or_else(|| self.next_holder_of(cx, any)) else { return };
             self.targets.push(Target::new(address, cx.now));
         }
     }
@@ -367,6 +400,19 @@ impl Passing {
         self.next_holder_of(cx, |member| self.is_free(cx, member))
     }
 
+    /// Another node beside `holders` that is not known to be slow. Speed is no reason to put two copies into one zone.
+    fn next_prompt(&self, cx: &Context<'_>, rivals: &Rivals, holders: &[NodeId]) -> Option<Address> {
+        let (ring, queue) = (&cx.view.ring, links::queue_of(&self.begin.receivers[0], &self.begin.sender));
+        let is_new = |member: &Member| self.targets.iter().all(|target| target.address.node != member.node);
+        let is_good = |member: &Member| member.weight > 0 && is_new(member) && self.is_prompt(cx, rivals, member);
+        let member = ring.next_holder(&queue, holders, is_good).filter(|member| ring.is_apart(member, holders))?;
+        Some(member.core_for(&queue))
+    }
+
+    fn is_prompt(&self, cx: &Context<'_>, rivals: &Rivals, member: &Member) -> bool {
+        self.is_free(cx, member) && !member.slow && !rivals.is_rivalled(member.node, cx.now)
+    }
+
     fn next_holder_of(&self, cx: &Context<'_>, is_free: impl Fn(&Member) -> bool) -> Option<Address> {
         let queue = links::queue_of(&self.begin.receivers[0], &self.begin.sender);
         let member = cx.view.ring.next_holder(&queue, &self.nodes(), is_free)?;
@@ -391,6 +437,7 @@ impl Passing {
         let (image, fingerprint) = (self.begin.image, self.begin.fingerprint);
         let target = &mut self.targets[position];
         target.asked_us.get_or_insert(cx.now.mono_us);
+        target.is_timed = true;
         target.news_us = cx.now.mono_us;
         // On the lane of the chunks, so that the answer counts those that were sent before.
         cx.send_on(Lane::Store, target.address, PeerMessage::StoreAsk { image, fingerprint });
@@ -420,7 +467,6 @@ impl Passing {
 
     fn look_after(&mut self, cx: &mut Context<'_>) {
         let now_us = cx.now.mono_us;
-        self.recruit(cx);
         for position in 0..self.targets.len() {
             let target = &self.targets[position];
             let node = target.address.node;
@@ -440,6 +486,51 @@ impl Passing {
                 cx.reply(self.conn, ClientReply::Progress { image: self.begin.image, durable_end: self.stored_end() });
             }
             self.ask(cx, position);
+        }
+    }
+
+    /// Gives a holder a rival if the image waits for it alone, and for far too long.
+    fn hurry(&mut self, cx: &mut Context<'_>, rivals: &mut Rivals) {
+        let is_sent = self.received_end == self.begin.fingerprint.length && !self.owes_answer;
+        // An older holder never says that it has the bytes.
+        if !is_sent || self.rivalled.is_some() || cx.view.enabled < Version::SLOW {
+            return;
+        }
+        for position in 0..self.targets.len() {
+            let (target, upload_us) = (&self.targets[position], self.turn_us - self.begun_us);
+            let node = target.address.node;
+            let patience_us = rivals.patience_us(node, upload_us, cx.now).filter(|_| target.whole_us.is_none());
+            let Some(patience_us) = patience_us else { continue };
+            let waited_us = target.waited_us(cx, rivals.counted_from_us(node, self.turn_us.max(target.owes_us)));
+            if !target.is_timed && RIVAL_FACTOR * waited_us >= patience_us {
+                return (0..self.targets.len()).for_each(|position| self.ask(cx, position));
+            }
+            let is_far_ahead = |other: &Target| {
+                other.whole_us.is_some_and(|whole_us| RIVAL_FACTOR * whole_us.saturating_sub(self.turn_us) <= waited_us)
+                    || Mutant::RivalAmongEquals.is_planted()
+            };
+            let others = self.targets.iter().filter(|other| other.address.node != node);
+            if waited_us < patience_us || !others.clone().all(is_far_ahead) {
+                continue;
+            }
+            let others: Vec<NodeId> = others.map(|other| other.address.node).collect();
+            let Some(rival) = self.next_prompt(cx, rivals, &others) else { continue };
+            tracing::debug!(image = %self.begin.image, %node, %rival, waited_us, "a late holder gets a rival");
+            rivals.on_rival(node, cx.now);
+            (self.targets[position], self.rivalled) = (Target::new(rival, cx.now), Some(node));
+            return self.go_back(cx);
+        }
+    }
+
+    /// The image is accepted: its holders took no longer than this.
+    fn note_time(&self, cx: &Context<'_>, rivals: &mut Rivals) {
+        for target in &self.targets {
+            rivals.on_accepted(target.address.node, cx.now.mono_us - self.turn_us);
+            rivals.on_progress(target.address.node, cx.now);
+        }
+        if let Some(node) = self.rivalled {
+            // So a holder that stays late, as behind a crowded line, does not have every image written once more.
+            rivals.on_accepted(node, cx.now.mono_us - self.begun_us);
         }
     }
 

@@ -6,6 +6,7 @@ pub(crate) mod holder;
 pub(crate) mod ingest;
 pub(crate) mod relays;
 pub(crate) mod rights;
+mod rivals;
 pub(crate) mod shares;
 pub mod store;
 mod strangers;

@@ -672,6 +672,8 @@ pub enum CoreNote {
     Report(CoreStatus, Vec<RelayStatus>, Box<Counts>, StoreStatus),
     /// From core 0: how fast missing chunks may be fetched from now on.
     Pace(Pace),
+    /// To core 0: for how many microseconds disks or pauses held this core up (`lag`). Sent every `REPORT_US`.
+    Lag(u64),
     /// To core 0: a client asks for the node's status.
     StatusAsk {
         /// Who asks.

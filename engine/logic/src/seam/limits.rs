@@ -19,6 +19,32 @@ pub const TICK_US: u64 = 50_000;
 pub const DOWN_US: u64 = 600_000;
 /// A node pauses when its disk has finished no write for this long, so that others take its place.
 pub const DISK_HANGS_US: u64 = 2_000_000;
+/// A node can be slow if its disks or pauses typically hold it up for this long (`seam::lag`).
+pub const SLOW_LAG_US: u64 = 30_000;
+/// It is slow if most nodes are held up this many times less.
+pub const SLOW_FACTOR: u64 = 4;
+/// It is avoided once it has been slow for this long.
+pub const SLOW_AFTER_US: u64 = 2_000_000;
+/// It has recovered once it has not been half as slow for this long. Each relapse doubles the time.
+pub const RECOVERED_AFTER_US: u64 = 10_000_000;
+/// The time grows up to this. A node that has stayed fast for as long starts afresh.
+pub const RECOVERED_AFTER_US_MAX: u64 = 32 * RECOVERED_AFTER_US;
+/// While a node is avoided, every log gets an entry this often, so that the disks can be compared without load.
+pub const SLOW_PROBE_US: u64 = 1_000_000;
+/// A smaller lag changes no judgement, and is not reported.
+pub const LAG_US_MIN: u64 = SLOW_LAG_US / SLOW_FACTOR;
+/// A reported lag counts for this long.
+pub const LAG_KNOWN_US: u64 = 3 * REPORT_US;
+/// A disk that writes this fast is busy, not slow, however long its queue is.
+pub const DISK_BYTES_PER_SECOND_MIN: u64 = 50 << 20;
+/// A holder gets a rival after this long at the earliest.
+pub const RIVAL_AFTER_US: u64 = 100_000;
+/// It must have taken this many times as long as it usually does, and as the other holders of the image did.
+pub const RIVAL_FACTOR: u64 = 4;
+/// The ingest then prefers other holders for this long.
+pub const RIVALLED_US: u64 = 1_000_000;
+
+const _: () = assert!(LAG_KNOWN_US < SLOW_AFTER_US && SLOW_PROBE_US < RECOVERED_AFTER_US);
 /// Seconds after which a node that is down counts as gone, if nobody chose another time.
 pub const GONE_S: u32 = 900;
 /// Time between two looks of the leader at whether nodes are gone and images lack a copy.

@@ -3,6 +3,7 @@
 pub(crate) mod backlogs;
 pub(crate) mod context;
 pub mod io;
+pub(crate) mod lag;
 pub mod limits;
 pub mod load;
 #[cfg(feature = "mutants")]

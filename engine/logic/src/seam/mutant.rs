@@ -164,6 +164,12 @@ mutants! {
     FinishedIsAccepted = "finished-is-accepted",
     /// What a cluster refuses for a moment is refused for good, although it came over a link (P1).
     LinkRefusalIsFinal = "link-refusal-is-final",
+    /// A node counts as slow although the others are no faster (P9).
+    SlowAmongEquals = "slow-among-equals",
+    /// A leader that is slow goes on leading (P9).
+    SlowLeaderStays = "slow-leader-stays",
+    /// A holder gets a rival although the other holders are no faster (P9).
+    RivalAmongEquals = "rival-among-equals",
 }
 
 #[cfg(feature = "mutants")]

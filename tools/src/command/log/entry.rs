@@ -76,6 +76,8 @@ pub enum Kind {
     Version,
     /// The records of a newer version may be used from then on.
     Enable,
+    /// A node was found to be slow, or to have recovered.
+    Slow,
     /// The first entry of a term: no record.
     #[value(name = "term", alias = "empty")]
     Empty,
@@ -115,6 +117,7 @@ impl<'a> Entry<'a> {
                 RecordBody::Probe { ref payload } if Report::decode(payload).is_some() => Kind::Version,
                 RecordBody::Probe { .. } => Kind::Probe,
                 RecordBody::Enable { .. } => Kind::Enable,
+                RecordBody::Slow { .. } => Kind::Slow,
                 RecordBody::Lost(_) => Kind::Lost,
                 RecordBody::Dropped { .. } => Kind::Dropped,
                 RecordBody::Refused { .. } => Kind::Refused,
@@ -231,6 +234,8 @@ impl<'a> Entry<'a> {
             RecordBody::Copying(copies) => format!("{} gets the bytes of {}", copies.holder.address, records(copies)),
             RecordBody::Copied(copies) => format!("{} has the bytes of {}", copies.holder.address, records(copies)),
             RecordBody::Gone { node, incarnation } => format!("{node} {incarnation} is gone"),
+            RecordBody::Slow { node, incarnation, slow: true } => format!("{node} {incarnation} is slow"),
+            RecordBody::Slow { node, incarnation, slow: false } => format!("{node} {incarnation} has recovered"),
             RecordBody::Voters { nodes } => format!("{} vote", list(nodes, ToString::to_string)),
             RecordBody::Leave { node, .. } => format!("{node} leaves"),
             RecordBody::Grant(grant) if grant.is_revoked() => format!("{:?} of {} is revoked", grant.key, grant.name),
@@ -316,6 +321,9 @@ impl<'a> Entry<'a> {
                 None => json!({ "payload_bytes": payload.len() }),
             },
             RecordBody::Enable { version } => json!({ "version": version.0 }),
+            RecordBody::Slow { node, incarnation, slow } => {
+                json!({ "node": node.0, "incarnation": incarnation.0, "slow": slow })
+            }
             RecordBody::Lost(Copies { holder, records })
             | RecordBody::Copying(Copies { holder, records })
             | RecordBody::Released(Copies { holder, records })

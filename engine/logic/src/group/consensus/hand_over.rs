@@ -1,13 +1,20 @@
 //! A leader whose log is corrupt on disk or has no room, whose vote another node gets, or that ends, hands leadership over (Ongaro, "Consensus: Bridging Theory
 //! and Practice", 3.10). No other node in the same state takes it.
+//!
+//! A slow leader hands over, too, but only to a node that is not slow. A slow node is still fit to lead if no other one is.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use proto::ids::NodeId;
 use raft::{Progress, ProgressState, Raft, StateRole};
 
 use crate::group::log::Log;
 use crate::seam::limits::HAND_OVER_TICKS;
+use crate::seam::mutant::Mutant;
+
+/// The wait between the attempts of a slow leader doubles so many times.
+const DOUBLINGS_MAX: usize = 6;
 
 /// For which records the leader's log has room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,9 +30,10 @@ pub enum LogRoom {
 /// When leadership is handed over, and to whom.
 #[derive(Debug, Default)]
 pub(super) struct HandOver {
-    wait_ticks: u32, // until the next attempt
-    attempts: usize,
-    unfit_ticks: u32, // since when this node leads without room for its log
+    wait_ticks: u32,      // until the next attempt
+    slow_wait_ticks: u32, // the same, if this node is only slow
+    attempts: usize,      // since this node leads
+    unfit_ticks: u32,     // since when this node leads without room for its log
     // Whether the disk refused the last requested segment, and whether a batch of records has lacked room since.
     is_refused: bool,
     is_starved: bool,
@@ -83,26 +91,37 @@ impl HandOver {
         }
     }
 
-    /// A tick has passed. If this leader is unfit, returns the voter that should lead now: first the one whose log goes
+    /// A tick has passed. If this leader is unfit or slow, returns the voter that should lead now: first the one whose log goes
     /// furthest; if that fails, another one some time later. During an attempt, nothing can be proposed.
-    pub fn on_tick(&mut self, raft: &Raft<Log>) -> Option<u64> {
+    pub fn on_tick(&mut self, raft: &Raft<Log>, slow: &BTreeSet<NodeId>) -> Option<u64> {
         let log = raft.store();
         let is_serving = raft.state == StateRole::Leader && raft.apply_to_current_term();
         self.wait_ticks = self.wait_ticks.saturating_sub(1);
         self.unfit_ticks = if is_serving && self.lacks_room(log) { self.unfit_ticks.saturating_add(1) } else { 0 };
-        let reason = self.unfit(log).filter(|_| is_serving && self.wait_ticks == 0)?;
-        // A leader that only gives up its vote still casts it in the election.
-        let votes = self.retires && !self.ends && !self.lacks_room(log);
+        if raft.state != StateRole::Leader {
+            (self.attempts, self.slow_wait_ticks) = (0, 0);
+        }
+        self.slow_wait_ticks = self.slow_wait_ticks.saturating_sub(1);
+        let is_slow = slow.contains(&NodeId(raft.id)) && !Mutant::SlowLeaderStays.is_planted();
+        let unfit = self.unfit(log);
+        let reason = unfit.or((is_slow && self.slow_wait_ticks == 0).then_some("it is slow"));
+        let reason = reason.filter(|_| is_serving && self.wait_ticks == 0)?;
+        // A leader that is only slow, or gives up its vote, still casts it in the election.
+        let votes = !self.ends && !self.lacks_room(log);
         if log.rot().is_none() && !can_elect_another(raft, votes) {
             return None;
         }
-        let mut heirs: Vec<(Reverse<(bool, u64)>, u64)> = other_voters(raft)
+        let is_fast = |node: u64| !slow.contains(&NodeId(node));
+        let mut heirs: Vec<_> = other_voters(raft)
+            .filter(|(node, progress)| unfit.is_some() || is_fast(*node) && progress.recent_active)
             .filter(|(_, progress)| progress.state == ProgressState::Replicate)
-            .map(|(node, progress)| (Reverse((progress.recent_active, progress.matched)), node))
+            .map(|(node, progress)| (Reverse((progress.recent_active, is_fast(node), progress.matched)), node))
             .collect();
         heirs.sort_unstable();
+        let (_, heir) = *heirs.get(self.attempts % heirs.len().max(1))?;
+        // If nobody takes over, a slow leader serves better than one that keeps trying.
+        self.slow_wait_ticks = HAND_OVER_TICKS << self.attempts.min(DOUBLINGS_MAX);
         (self.wait_ticks, self.attempts) = (HAND_OVER_TICKS, self.attempts + 1);
-        let (_, heir) = *heirs.get((self.attempts - 1) % heirs.len().max(1))?;
         tracing::info!(node = %NodeId(raft.id), heir, reason, "handing leadership over");
         Some(heir)
     }

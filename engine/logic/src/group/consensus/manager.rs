@@ -117,7 +117,8 @@ pub struct RaftManager {
     // Who votes by the newest record in the log, and by the newest that was handed out.
     voters: BTreeSet<NodeId>,
     voters_handed: BTreeSet<NodeId>,
-    voters_pending: bool, // such a record is in the log, and not handed out yet
+    voters_pending: bool,   // such a record is in the log, and not handed out yet
+    slow: BTreeSet<NodeId>, // they lead, or pass the log on, only if no other node does
     raw: RawNode<Log>,
     random: Random,
     // The election timeout in ticks, with the term and role for which it was drawn.
@@ -174,6 +175,7 @@ impl RaftManager {
             voters_handed: voters.clone(),
             voters,
             voters_pending: false,
+            slow: BTreeSet::new(),
             raw,
             random: Random::new(config.seed),
             timeout: None,
@@ -233,7 +235,7 @@ impl RaftManager {
         }
         self.raw.tick();
         self.succeed();
-        if let Some(heir) = self.hand_over.on_tick(&self.raw.raft) {
+        if let Some(heir) = self.hand_over.on_tick(&self.raw.raft, &self.slow) {
             self.raw.transfer_leader(heir);
         }
         let raft = &self.raw.raft;
@@ -248,7 +250,7 @@ impl RaftManager {
     /// Takes this node's turn to follow a leader that died, if it may lead.
     fn succeed(&mut self) {
         if self.may_campaign() && self.takes_part() && self.unfit().is_none() {
-            self.succession.advance(&mut self.raw, &self.voters, self.distance.told_ticks());
+            self.succession.advance(&mut self.raw, (&self.voters, &self.slow), self.distance.told_ticks());
         }
     }
 
@@ -274,6 +276,7 @@ impl RaftManager {
         let drawn = self.timeout.filter(|(of, _)| *of == stand).map(|(_, ticks)| ticks);
         let ticks = drawn.unwrap_or_else(|| self.random.within(low as u64, high as u64) as usize);
         self.timeout = Some((stand, ticks));
+        let ticks = if self.slow.contains(&self.config.node) { (high - 1 - ticks % 2).max(low) } else { ticks };
         // An unfit node waits longest, so that another one leads.
         self.raw.raft.set_randomized_election_timeout(if self.unfit().is_some() { high - 1 } else { ticks });
     }
@@ -442,7 +445,7 @@ impl RaftManager {
         // Before the term is durable, nobody may see it.
         if self.beat_due && self.durability.vote_durable() {
             self.beat_due = false;
-            self.observers.beat(&self.raw.raft, &self.voters, effects);
+            self.observers.beat(&self.raw.raft, (&self.voters, &self.slow), effects);
         }
         self.ask_disk(effects);
         self.tell_leader(desk);
@@ -841,6 +844,11 @@ impl RaftManager {
     pub fn resign(&mut self) -> bool {
         self.hand_over.ends = true;
         self.raw.raft.state == StateRole::Leader && self.voters.len() > 1
+    }
+
+    /// These nodes are slow, and no others.
+    pub fn set_slow(&mut self, slow: BTreeSet<NodeId>) {
+        self.slow = slow;
     }
 
     /// As leader: whether another voter should lead, because this node's vote is to be taken.

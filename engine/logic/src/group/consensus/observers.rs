@@ -29,8 +29,8 @@ struct Heard {
 /// In which order nodes pass the log on: those of `feeders`, and then those of `up`.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Order {
-    feeders: Vec<NodeId>, // other voters that are up
-    up: Vec<NodeId>,      // observers
+    feeders: Vec<NodeId>, // other voters that are up and not slow
+    up: Vec<NodeId>,      // such observers
     down: Vec<NodeId>,    // the other observers
 }
 
@@ -71,7 +71,12 @@ impl Observers {
     }
 
     /// A tick has passed. As leader, tells the observers whose turn it is who leads, and whom to follow.
-    pub fn beat(&mut self, raft: &Raft<Log>, voters: &BTreeSet<NodeId>, effects: &mut Vec<Effect>) {
+    pub fn beat(
+        &mut self,
+        raft: &Raft<Log>,
+        (voters, slow): (&BTreeSet<NodeId>, &BTreeSet<NodeId>),
+        effects: &mut Vec<Effect>,
+    ) {
         if raft.state != StateRole::Leader {
             // If this node leads again, all others count as up until they are silent.
             if self.ticks > 0 {
@@ -80,7 +85,7 @@ impl Observers {
             return;
         }
         self.others.values_mut().for_each(|heard| heard.silent_ticks += 1);
-        let is_up = |node: &NodeId| self.others[node].silent_ticks <= OBSERVER_SILENT_TICKS;
+        let is_up = |node: &NodeId| self.others[node].silent_ticks <= OBSERVER_SILENT_TICKS && !slow.contains(node);
         let (up, down): (Vec<NodeId>, Vec<NodeId>) =
             self.others.keys().filter(|node| !voters.contains(node)).partition(|node| is_up(node));
         let is_feeder = |node: &&NodeId| self.others.contains_key(node) && is_up(node);

@@ -1,5 +1,6 @@
 //! When the leader's process ends, its connections are refused. Nobody has to wait for the election timeout then: the other voters
 //! campaign in turns, one with each tick, or with every other round trip if they are distant, so that they do not take each other's votes.
+//! Slow ones come last.
 //!
 //! The first of them often asks for votes before the others know that the leader is dead, and they ignore it. So its question is kept
 //! for a moment, and answered when they know.
@@ -52,7 +53,12 @@ impl Succession {
     }
 
     /// Campaigns if it is this node's turn. Call it at once, and then with every tick.
-    pub fn advance(&mut self, raw: &mut RawNode<Log>, voters: &BTreeSet<NodeId>, slack_ticks: u8) {
+    pub fn advance(
+        &mut self,
+        raw: &mut RawNode<Log>,
+        (voters, slow): (&BTreeSet<NodeId>, &BTreeSet<NodeId>),
+        slack_ticks: u8,
+    ) {
         let raft = &raw.raft;
         if self.ticks_left == 0 || raft.leader_id != INVALID_ID {
             return;
@@ -63,7 +69,7 @@ impl Succession {
         }
         // Ticks of two nodes can fall together and split the vote. Only a candidate that can still win keeps waiting.
         let (_, refused, _) = raft.prs().tally_votes();
-        let heirs = voters.iter().filter(|voter| **voter != self.dead);
+        let heirs = voters.difference(slow).chain(voters.intersection(slow)).filter(|voter| **voter != self.dead);
         if raft.state == StateRole::Candidate && heirs.clone().count() > voters.len() / 2 + refused {
             return;
         }

@@ -566,6 +566,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::Lost(_)
         | RecordBody::Copied(_)
         | RecordBody::Gone { .. }
+        | RecordBody::Slow { .. }
         | RecordBody::Set(_)
         | RecordBody::Seat(_)
         | RecordBody::Revoke { .. }

@@ -1,4 +1,4 @@
-//! The leader's duties: it turns requests into records, marks silent nodes as down, admits and removes members, chooses the
+//! The leader's duties: it turns requests into records, marks nodes as down or slow, admits and removes members, chooses the
 //! voters, orders copies, ends idle sessions, and enables versions.
 //!
 //! Everything here is only in memory. A new leader finds its work in the replicated state.
@@ -6,6 +6,7 @@
 pub mod admission;
 mod copying;
 mod full_there;
+mod slowness;
 mod undecided;
 mod voting;
 
@@ -16,9 +17,11 @@ use proto::members::Leaving;
 use proto::peer::{self, PeerMessage};
 use proto::record::{Record, RecordBody};
 use proto::ring::Member;
+use proto::versions::Version;
 
 use self::admission::Admission;
 use self::copying::Copying;
+use self::slowness::Slowness;
 use self::voting::Step;
 use crate::group::consensus::{RaftManager, Standing};
 use crate::group::membership::gate::{Gate, text_of_outdated};
@@ -49,6 +52,7 @@ struct Leading {
     former_from: Option<LogIndex>,
     found_former: bool,
     copying: Copying,
+    slowness: Slowness,
     members_look_us: u64, // when to look again at who votes and who leaves
 }
 
@@ -132,6 +136,9 @@ impl Duties {
             if let Some(version) = gate.openable(state).filter(|_| self.parting.iter().all(has_parted)) {
                 admission.enable(version);
             }
+            for record in leading.slowness.on_tick(state.ring(), now) {
+                admission.propose(None, record);
+            }
             leading.copying.on_tick(state, admission, now, log_time_ms);
         } else {
             manager.retire(false);
@@ -140,6 +147,13 @@ impl Duties {
             if state.is_removed(node) {
                 manager.remove_member(node);
             }
+        }
+    }
+
+    /// A node says how long it is held up.
+    pub fn on_lag(&mut self, state: &State, node: NodeId, lag_us: u64, now: Now) {
+        if let Some(leading) = self.leading.as_mut().filter(|_| state.enabled() >= Version::SLOW) {
+            leading.slowness.on_lag(node, lag_us, now);
         }
     }
 

@@ -105,7 +105,7 @@ impl Leader<'_> {
             let rank = |&(member, grade): &(&Member, Grade)| {
                 let beside = chosen.iter().filter(|node| !ring.is_apart(member, &[**node])).count();
                 let (votes, leads) = (self.voters.contains(&member.node), member.node == self.node);
-                (grade, Reverse(beside), votes, leads, Reverse(member.node))
+                (grade, Reverse(beside), votes, leads, !member.slow, Reverse(member.node))
             };
             let Some(best) = (0..left.len()).max_by_key(|&place| rank(&left[place])) else { break };
             chosen.push(left.swap_remove(best).0.node);

@@ -4,5 +4,6 @@ pub mod bootstrap;
 pub(crate) mod gate;
 pub(crate) mod heard;
 pub mod identity;
+pub(crate) mod lags;
 pub(crate) mod rejoin;
 pub(crate) mod revoking;

@@ -1,4 +1,4 @@
-//! Changes of the ring: which nodes are up, and with which incarnation.
+//! Changes of the ring: which nodes are up or slow, and with which incarnation.
 
 use proto::ids::{Holder, Incarnation, LogIndex, NodeId, RingEpoch};
 use proto::limits::LOST_MAX;
@@ -27,6 +27,7 @@ impl State {
             }
             if rejoin.is_some() {
                 self.reports.remove(node);
+                member.slow = false;
             } else if *up && !member.up {
                 self.doubt_report(*node);
             }
@@ -51,6 +52,15 @@ impl State {
             self.ring = self.ring.with(RingEpoch(index.0), member);
         }
         Outcome::RingChanged
+    }
+
+    /// Applies `RecordBody::Slow`.
+    pub(super) fn mark_slow(&mut self, index: LogIndex, (node, life): (NodeId, Incarnation), slow: bool) -> Outcome {
+        let Some(known) = self.ring.member(node).filter(|known| known.incarnation == life && known.slow != slow) else {
+            return Outcome::Ignored;
+        };
+        self.ring = self.ring.with(RingEpoch(index.0), Member { slow, ..known.clone() });
+        Outcome::Changed
     }
 
     fn is_due(&self, member: &Member, incarnation: Incarnation, rejoin: Option<u128>) -> bool {

@@ -13,6 +13,7 @@ pub(super) struct Object {
     pub claim: LogIndex,    // the record that names this core as holder; 0 while the image is undecided
     pub is_whole: bool,     // undecided, and the leader was told
     pub is_coming: bool,    // claimed, and the leader does not know yet that it is whole
+    pub is_asked: bool,     // its ingest wants to hear when it is whole
     pub touched_us: u64,
     pub ingest: Option<Address>, // who sent the last chunk, or asked last
     pub promised_blocks: u64,    // set aside for missing chunks

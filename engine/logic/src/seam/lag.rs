@@ -1,0 +1,127 @@
+//! How long this core is held up by its own disks, and by pauses of its process.
+//!
+//! A node measures that itself, so distance plays no part. The *lag* is the mean delay of ticks or of writes, whichever is
+//! larger. Each delay is weighted by the time that it lasted: neither one stall nor many quick writes decide.
+
+use std::collections::BTreeMap;
+
+use proto::limits::BLOCK_BYTES;
+
+use crate::seam::io::{Effect, Input, Now, Ticket};
+use crate::seam::limits::{DISK_BYTES_PER_SECOND_MIN, TICK_US};
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(crate) struct Lag {
+    tick_us: Option<u64>,
+    ticks: Delays,
+    writes: Delays,
+    writing: BTreeMap<Ticket, Write>,
+    writing_bytes: u64, // the sum of `writing`
+}
+
+#[derive(Debug)]
+struct Write {
+    bytes: u64,
+    begun_us: u64,
+    allowed_us: u64, // for its bytes, and those before it in the queue
+}
+
+#[derive(Debug, Default)]
+struct Delays {
+    squares: u128,
+    all_us: u64,
+}
+
+impl Lag {
+    /// Notes ticks, and the ends of writes.
+    pub fn on_input(&mut self, input: &Input, now: Now) {
+        if let Input::ChunkWritten { ticket } | Input::LogFlushed { ticket } = input
+            && let Some(write) = self.writing.remove(ticket)
+        {
+            self.writing_bytes -= write.bytes;
+            self.writes.add(now.mono_us - write.begun_us, write.allowed_us);
+        } else if matches!(input, Input::Tick)
+            && let Some(last_us) = self.tick_us.replace(now.mono_us)
+        {
+            self.ticks.add(now.mono_us - last_us, TICK_US);
+        }
+    }
+
+    /// Notes the writes that begin.
+    pub fn on_effects(&mut self, effects: &[Effect], now: Now) {
+        for effect in effects {
+            if let Effect::ChunkWrite { ticket, extent, .. } = effect {
+                self.begin(*ticket, u64::from(extent.blocks) * BLOCK_BYTES as u64, now);
+            } else if let Effect::LogFlush { ticket, writes, .. } = effect {
+                self.begin(*ticket, writes.iter().map(|write| write.bytes.len() as u64).sum(), now);
+            }
+        }
+    }
+
+    /// The lag since the last call. Writes that are under way count with their age.
+    pub fn take_us(&mut self, now: Now) -> u64 {
+        self.writing.values().for_each(|write| self.writes.add(now.mono_us - write.begun_us, write.allowed_us));
+        self.ticks.take_us().max(self.writes.take_us())
+    }
+
+    fn begin(&mut self, ticket: Ticket, bytes: u64, now: Now) {
+        self.writing_bytes += bytes;
+        let allowed_us = self.writing_bytes * 1_000_000 / DISK_BYTES_PER_SECOND_MIN;
+        self.writing.insert(ticket, Write { bytes, begun_us: now.mono_us, allowed_us });
+    }
+}
+
+impl Delays {
+    fn add(&mut self, took_us: u64, allowed_us: u64) {
+        self.squares += u128::from(took_us.saturating_sub(allowed_us)).pow(2);
+        self.all_us += took_us;
+    }
+
+    fn take_us(&mut self) -> u64 {
+        let Delays { squares, all_us } = std::mem::take(self);
+        (squares / u128::from(all_us.max(1))) as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::seam::limits::{LAG_US_MIN, SLOW_LAG_US};
+
+    fn at(ms: u64) -> Now {
+        Now { mono_us: ms * 1000, wall_ms: 0 }
+    }
+
+    fn of_ticks(times_ms: &[u64]) -> u64 {
+        let mut lag = Lag::default();
+        times_ms.iter().for_each(|ms| lag.on_input(&Input::Tick, at(*ms)));
+        lag.take_us(at(times_ms[times_ms.len() - 1]))
+    }
+
+    /// After writes that begin together and end at these times; those later than 500 ms are still under way.
+    fn of_writes(bytes: u64, ends_ms: impl Iterator<Item = u64> + Clone) -> u64 {
+        let mut lag = Lag::default();
+        let writes = (0..).map(Ticket).zip(ends_ms);
+        writes.clone().for_each(|(ticket, _)| lag.begin(ticket, bytes, at(0)));
+        for (ticket, ms) in writes.filter(|(_, ms)| *ms <= 500) {
+            lag.on_input(&Input::ChunkWritten { ticket }, at(ms));
+        }
+        lag.take_us(at(500))
+    }
+
+    #[test]
+    fn pauses_count_and_one_late_tick_does_not() {
+        assert_eq!(of_ticks(&[0, 50, 100]), 0);
+        assert!(of_ticks(&[0, 50, 150, 200, 250, 300, 350, 400, 450, 500]) < LAG_US_MIN);
+        assert!(of_ticks(&[0, 270, 540]) > SLOW_LAG_US);
+    }
+
+    #[test]
+    fn slow_disk_counts_and_a_busy_one_does_not() {
+        assert!(of_writes(64 << 10, [100].into_iter()) > SLOW_LAG_US);
+        assert!(of_writes(64 << 10, [1500].into_iter()) > SLOW_LAG_US, "no write has ended");
+        assert!(of_writes(1 << 20, (1..=64).map(|place| place * 100)) > SLOW_LAG_US, "10 MiB/s");
+        assert_eq!(of_writes(1 << 20, (1..=64).map(|place| place * 10)), 0, "100 MiB/s");
+    }
+}

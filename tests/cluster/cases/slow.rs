@@ -1,0 +1,63 @@
+//! One slow node slows nobody.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use client::{Routing, Sender};
+use cluster::{Ledger, Problem};
+use proto::ids::NodeId;
+use serde_json::Value;
+
+use crate::setup::{PATIENCE, cluster, helio, is_full, receive_and_check, register, send, wait_enabled};
+
+#[test]
+fn leader_that_keeps_pausing_loses_its_lead_its_receivers_and_new_images() {
+    let mut cluster = cluster();
+    wait_enabled(&mut cluster, 1);
+    let slow = cluster.wait_ready(PATIENCE).unwrap();
+    let witness = cluster.options_of(slow.0 % 3 + 1, PATIENCE);
+    let ring = cluster.status(slow.0).unwrap().ring;
+    let name = (0..).map(|number| format!("r{number}")).find(|name| ring.home(name).unwrap().node == slow).unwrap();
+    register(&cluster, &[&name]);
+    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let mut ledger = Ledger::new();
+    let mut holders = |image: &str| -> Vec<NodeId> {
+        send(&sender, &mut ledger, image, &[&name], 9000).holders.iter().map(|holder| holder.address.node).collect()
+    };
+    holders("before");
+
+    let (process, is_over, begun) = (&*cluster.process(slow.0), AtomicBool::new(false), Instant::now());
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Acquire) && begun.elapsed() < PATIENCE {
+                // These sleeps are the slowness under test.
+                process.pause_for(Duration::from_millis(250)).unwrap();
+                thread::sleep(Duration::from_millis(20));
+            }
+        });
+        let status = || helio(&witness.nodes[0], &["status", "--json"]).stdout;
+        let is_avoided = |status: &Value| {
+            let leader = status["leader"].as_u64();
+            status["nodes"][slow.0 as usize - 1]["slow"] == true && leader.is_some_and(|leader| leader != slow.0)
+        };
+        while !is_avoided(&serde_json::from_str(&status()).unwrap()) {
+            assert!(begun.elapsed() < PATIENCE, "{}", status());
+        }
+        let text = helio(&witness.nodes[0], &["status"]).ok().stdout;
+        assert!(text.contains(&format!("{slow} is much slower than the others")), "{text}");
+        for image in 0..20 {
+            let holders = holders(&format!("after-{image}"));
+            assert!(holders.len() == 2 && !holders.contains(&slow), "{holders:?}");
+        }
+        is_over.store(true, Ordering::Release);
+    });
+    receive_and_check(&cluster, &ledger, &name);
+    if is_full() {
+        let has_recovered = |cluster: &mut cluster::Cluster| match cluster.status(slow.0)?.slow.is_empty() {
+            true => Ok(()),
+            false => Err(Problem("it is slow".to_owned())),
+        };
+        cluster.wait_for("the node has recovered", PATIENCE, has_recovered).unwrap();
+    }
+}

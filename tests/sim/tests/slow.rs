@@ -1,0 +1,40 @@
+//! One slow node slows nobody.
+
+use sim::faults::Fault;
+use sim::scenario::{Limits, Run, plan};
+
+const WAYS: [Fault; 2] = [Fault::Pauses, Fault::DyingDisk];
+
+/// Clusters of three and five nodes; more, also with several cores, with `HELIO_FULL`.
+fn runs(count: u64) -> impl Iterator<Item = Run> {
+    let count = if std::env::var_os("HELIO_FULL").is_some() { 56 } else { count };
+    (2..2 + count).map(|seed| {
+        println!("seed {seed}");
+        Run::new(plan(seed, Limits { versions: false, ..Limits::FULL }))
+    })
+}
+
+#[test]
+fn slow_follower_is_avoided_unless_it_is_needed() {
+    WAYS.into_iter().for_each(|way| runs(2).for_each(|mut run| _ = run.one_node_is_slow(way, false)));
+}
+
+#[test]
+fn slow_leader_is_replaced() {
+    WAYS.into_iter().for_each(|way| runs(2).for_each(|mut run| _ = run.one_node_is_slow(way, true)));
+}
+
+#[test]
+fn nobody_is_avoided_when_all_are_slow() {
+    WAYS.into_iter().for_each(|way| runs(2).for_each(|mut run| _ = run.all_nodes_are_slow(way)));
+}
+
+#[test]
+fn distant_node_is_not_slow() {
+    runs(2).for_each(|mut run| _ = run.one_node_is_far());
+}
+
+#[test]
+fn holder_that_stalls_gets_a_rival() {
+    assert!(runs(4).map(|mut run| run.holder_stalls()).filter(|has_stalled| *has_stalled).count() > 0);
+}
