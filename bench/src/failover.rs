@@ -1,4 +1,7 @@
 //! `bench failover`: how long no image is accepted after a node is killed under load: the leader, or the home of the receiver.
+//! With `--slow`, nodes are slowed instead (`slow`).
+
+mod slow;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,6 +31,15 @@ pub struct FailoverArguments {
     /// Kills of leaders, and then as many of homes.
     #[arg(long, default_value_t = 20, value_name = "N")]
     kills: usize,
+    /// Instead of killing nodes, slow a follower and then the leader, and compare latencies with the healthy ones.
+    #[arg(long, value_name = "WAYS", value_delimiter = ',', num_args = 0..=1, default_missing_value = "pauses,disk", conflicts_with = "kills")]
+    slow: Vec<slow::Way>,
+    /// With --slow: images a second, of three senders together.
+    #[arg(long, default_value_t = 300, value_name = "N", requires = "slow", value_parser = clap::value_parser!(u32).range(3..))]
+    rate: u32,
+    /// With --slow: how long each latency is measured.
+    #[arg(long, default_value = "10", value_name = "TIME", requires = "slow", value_parser = slow::duration)]
+    seconds: Duration,
     /// Size of each image.
     #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = units::size::<usize>)]
     size: usize,
@@ -59,6 +71,9 @@ struct Series {
 
 /// Measures and prints.
 pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
+    if !arguments.slow.is_empty() {
+        return slow::run(arguments);
+    }
     let mut cluster = images::start(&arguments.dir, arguments.cores)?;
     let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(|error| error.to_string())?;
     for number in 0..NAMES {

@@ -132,13 +132,21 @@ struct Received {
 
 /// Sends and receives until the plan is over and everything accepted was received.
 pub fn run(options: &Options, plan: &Plan) -> Result<Outcome, String> {
+    run_timing(options, plan, Duration::ZERO)
+}
+
+/// The same, but latencies count only for images that are due from `timed` on. The audit covers all.
+pub fn run_timing(options: &Options, plan: &Plan, timed: Duration) -> Result<Outcome, String> {
     let (begin, is_over) = (Instant::now(), AtomicBool::new(false));
     thread::scope(|scope| {
         let there = plan.there.as_ref().map_or(options, |there| &there.options);
-        let receivers: Vec<_> =
-            plan.receivers.iter().map(|name| scope.spawn(|| receive(there, plan, name, begin, &is_over))).collect();
+        let receivers: Vec<_> = plan
+            .receivers
+            .iter()
+            .map(|name| scope.spawn(|| receive(there, plan, name, (begin, timed), &is_over)))
+            .collect();
         let senders: Vec<_> =
-            (0..plan.senders).map(|number| scope.spawn(move || send(options, plan, number, begin))).collect();
+            (0..plan.senders).map(|number| scope.spawn(move || send(options, plan, number, (begin, timed)))).collect();
         let sent: Vec<Result<Sent, String>> = senders.into_iter().map(join).collect();
         is_over.store(true, Ordering::Release);
         let received: Vec<Received> = receivers.into_iter().map(join).collect::<Result<_, _>>()?;
@@ -175,11 +183,13 @@ fn judge(sent: Vec<Sent>, received: Vec<Received>) -> Result<Outcome, String> {
 type Flying = (Id, usize, Duration, PendingImage);
 
 impl Sent {
-    fn settle(&mut self, (id, receiver, due, pending): Flying, begin: Instant) {
+    fn settle(&mut self, (id, receiver, due, pending): Flying, (begin, timed): (Instant, Duration)) {
         match pending.wait() {
             Ok(receipt) => {
                 let at = begin.elapsed();
-                record(&mut self.latencies, at.saturating_sub(due));
+                if due >= timed {
+                    record(&mut self.latencies, at.saturating_sub(due));
+                }
                 self.accepted.push((id, receiver, at));
                 self.bytes += receipt.fingerprint.length;
             }
@@ -188,7 +198,7 @@ impl Sent {
     }
 }
 
-fn send(options: &Options, plan: &Plan, number: usize, begin: Instant) -> Result<Sent, String> {
+fn send(options: &Options, plan: &Plan, number: usize, (begin, timed): (Instant, Duration)) -> Result<Sent, String> {
     let sender = Sender::connect(options.clone(), &format!("bench-{number}")).map_err(|error| error.to_string())?;
     let interval = plan.rate.map(|rate| Duration::from_secs_f64(plan.senders as f64 / rate.max(1e-3)));
     let mut sent = Sent { latencies: histogram(), accepted: Vec::new(), bytes: 0, failed: 0 };
@@ -197,7 +207,8 @@ fn send(options: &Options, plan: &Plan, number: usize, begin: Instant) -> Result
         // channel or on their way into it.
         let (teller, outcomes) = sync_channel::<Flying>(plan.in_flight.saturating_sub(2));
         let settled = &mut sent;
-        let waiter = scope.spawn(move || outcomes.into_iter().for_each(|flying| settled.settle(flying, begin)));
+        let waiter =
+            scope.spawn(move || outcomes.into_iter().for_each(|flying| settled.settle(flying, (begin, timed))));
         let mut alone = Sent { latencies: histogram(), accepted: Vec::new(), bytes: 0, failed: 0 };
         for turn in 0u64.. {
             let mut due = begin.elapsed();
@@ -218,7 +229,7 @@ fn send(options: &Options, plan: &Plan, number: usize, begin: Instant) -> Result
             let pending = sender.submit(source, &name, &[to]).map_err(|error| error.to_string())?;
             let flying = ((number, turn), receiver, due, pending);
             if plan.in_flight <= 1 {
-                alone.settle(flying, begin);
+                alone.settle(flying, (begin, timed));
             } else if teller.send(flying).is_err() {
                 break;
             }
@@ -234,7 +245,7 @@ fn receive(
     options: &Options,
     plan: &Plan,
     name: &str,
-    begin: Instant,
+    (begin, timed): (Instant, Duration),
     is_over: &AtomicBool,
 ) -> Result<Received, String> {
     let mut inbox = Inbox::open(options.clone(), name).map_err(|error| error.to_string())?;
@@ -267,7 +278,10 @@ fn receive(
         received.last = at;
         let parts: Vec<u64> = delivery.head.name.split('.').filter_map(|part| part.parse().ok()).collect();
         if let &[sender, turn, content, due] = &parts[..] {
-            record(&mut received.latencies, at.saturating_sub(Duration::from_nanos(due)));
+            let due = Duration::from_nanos(due);
+            if due >= timed {
+                record(&mut received.latencies, at.saturating_sub(due));
+            }
             let is_new = received.ids.insert((sender as usize, turn));
             let before = last.insert(sender as usize, turn);
             received.audit.duplicates += u64::from(!is_new);

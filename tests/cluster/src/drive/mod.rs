@@ -67,6 +67,7 @@ struct State {
     power: Power,
     hold: Hold,
     flushes: u64,
+    flush_takes: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +89,15 @@ enum Hold {
 impl Drive {
     fn over(base: File) -> io::Result<Drive> {
         let length = base.metadata()?.len();
-        let state = State { base, length, cache: BTreeMap::new(), power: Power::On, hold: Hold::No, flushes: 0 };
+        let state = State {
+            base,
+            length,
+            cache: BTreeMap::new(),
+            power: Power::On,
+            hold: Hold::No,
+            flushes: 0,
+            flush_takes: Duration::ZERO,
+        };
         Ok(Drive { shared: Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new() }) })
     }
 
@@ -99,6 +108,11 @@ impl Drive {
     /// Flushes that succeeded so far.
     pub fn flushes(&self) -> u64 {
         self.lock().flushes
+    }
+
+    /// From now on every flush, and so every durable write, takes this much longer. The drive does nothing else meanwhile.
+    pub fn delay_flushes(&self, by: Duration) {
+        self.lock().flush_takes = by;
     }
 
     /// Blocks the next flush until `cut`, `fail_flushes` or `release`, so that something is unsynced at that moment.
@@ -188,6 +202,8 @@ impl Drive {
     }
 
     fn flush(&self) -> io::Result<()> {
+        let takes = self.lock().flush_takes;
+        std::thread::sleep(takes);
         let mut state = self.lock();
         if state.hold == Hold::Armed {
             state.hold = Hold::Held;
