@@ -49,7 +49,7 @@ pub fn focus(mutant: Mutant) -> Mask {
         Mutant::AdmitOlder => &[Fault::Join],
         Mutant::DropIdleCopy => &[Fault::Clog],
         Mutant::MarkAheadOfAck => &[Fault::PowerAll],
-        Mutant::CopiedBeforeSync => &[Fault::GivenUp, Fault::SlowDisk],
+        Mutant::CopiedBeforeSync => &[Fault::GivenUp, Fault::DyingDisk],
         Mutant::AnswerFromOldState => &[Fault::Reopen],
         _ => &[],
     })
