@@ -680,7 +680,7 @@ impl WantedChunks {
 impl Session {
     /// Body bytes that it may get in all: as it permitted, and at most a share of what this core sends.
     fn permitted(&self, share: u64) -> u64 {
-        self.credit.min(self.credit - self.first_credit + share)
+        self.credit.min((self.credit - self.first_credit).saturating_add(share))
     }
 
     /// Whether it receives by other means, such as HTTP. Acknowledgements there must not end its session: opening the inbox again

@@ -156,6 +156,15 @@ fn connection_that_opens_two_inboxes_at_once_ends_alone() {
     assert!(home.effects.is_empty(), "what it says after its end means nothing: {:?}", home.effects);
 }
 
+/// Found by the simulator: the sum of credit and share overflowed.
+#[test]
+fn receiver_may_permit_any_number_of_bytes() {
+    let mut home = home();
+    home.client(ClientRequest::InboxCredit { credit: u64::MAX });
+    home.note(CoreNote::InboxEntries { conn: CONN, entries: vec![entry(1)] });
+    assert_eq!(home.fetches(), [(1, 0)]);
+}
+
 #[test]
 fn receiver_without_credit_keeps_its_inbox_and_gets_no_images() {
     let mut home = greeted();
