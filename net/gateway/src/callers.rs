@@ -27,10 +27,16 @@ pub struct Caller {
     options: Options, // with the gateway's own key
     key: Option<Mutex<TokenKey>>,
     senders: Mutex<Vec<Known>>,                        // the one used last at the end
-    clients: Mutex<Vec<(Client, Option<KeySource>)>>,  // each with the key that it connects with
+    clients: Mutex<Vec<Connection>>,                   // idle ones
     limit: tokio::sync::Mutex<Option<(Instant, u64)>>, // the largest image, and when the cluster told it
     turns: Semaphore,                                  // a permit for each question that has just begun
     is_admitted: AtomicBool,                           // whether the cluster has ever answered it
+}
+
+/// A connection for questions.
+pub struct Connection {
+    client: Client,
+    key: Option<KeySource>, // with which it connects
 }
 
 /// A token, together with the authorities in the gateway's key file.
@@ -124,16 +130,30 @@ impl Caller {
 
     /// Asks the cluster something. May block.
     pub fn ask<T>(&self, ask: impl FnOnce(&mut Client) -> Result<T, ClientError>) -> Result<T, Problem> {
-        let key = self.key();
-        let idle = lock(&self.clients).pop().filter(|(_, used)| *used == key);
-        let mut client = idle.map_or_else(|| Client::new(self.options(&key)), |(client, _)| Ok(client))?;
-        let answer = ask(&mut client);
-        self.is_admitted.fetch_or(answer.is_ok(), Ordering::Relaxed);
+        let mut connection = lock(&self.clients).pop();
+        let answer = self.ask_on(&mut connection, ask);
         let mut clients = lock(&self.clients);
-        // A client whose session has failed never asks again.
-        if clients.len() < CLIENTS_IDLE_MAX && !matches!(answer, Err(ClientError::Session(_))) {
-            clients.push((client, key));
+        if clients.len() < CLIENTS_IDLE_MAX {
+            clients.extend(connection);
         }
+        answer
+    }
+
+    /// The same on a connection that the caller keeps. It is made or replaced as needed.
+    pub fn ask_on<T>(
+        &self,
+        kept: &mut Option<Connection>,
+        ask: impl FnOnce(&mut Client) -> Result<T, ClientError>,
+    ) -> Result<T, Problem> {
+        let key = self.key();
+        let mut connection = match kept.take().filter(|connection| connection.key == key) {
+            Some(connection) => connection,
+            None => Connection { client: Client::new(self.options(&key))?, key },
+        };
+        let answer = ask(&mut connection.client);
+        self.is_admitted.fetch_or(answer.is_ok(), Ordering::Relaxed);
+        // A client whose session has failed never asks again.
+        *kept = (!matches!(answer, Err(ClientError::Session(_)))).then_some(connection);
         Ok(answer?)
     }
 

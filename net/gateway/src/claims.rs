@@ -8,7 +8,7 @@
 //! gateways there. The newest one wins, so a dead or frozen receiver keeps nobody out. A claim is one request with an endless
 //! answer, so it needs no balancer to find the same gateway twice. The other routes do not ask for a claim.
 //!
-//! Each claim has a thread, a connection to the home, and one of the permits for watching an inbox.
+//! Each claim has a thread and a connection to the home, beside those that watch its inbox.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -16,27 +16,27 @@ use std::thread;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::HeaderMap;
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use client::session::SessionFailure;
 use client::{ClientError, InboxClaim};
 use futures_lite::{Stream, StreamExt, stream};
 use proto::ids::{InboxId, InboxSeq};
-use proto::inboxes::InboxStatus;
+use proto::inboxes::{InboxStatus, WaitingPage};
 use serde_json::json;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::callers::Caller;
 use crate::door::{Door, Shared};
 use crate::guard;
-use crate::limits::WATCH_EVERY;
+use crate::limits::CLAIM_GAP;
 use crate::openapi::Name;
 use crate::problem::{Path, Problem, Query};
 use crate::viewer::{Meant, Viewer};
+use crate::watch::{self, Permit};
 
 /// How often a claim is confirmed. The modules begin no image when two confirmations are missing.
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);
@@ -90,9 +90,10 @@ async fn claim(
     let mut viewer = Viewer { caller: caller.clone(), name: name.clone(), meant };
     // A request that is refused must not end the present receiver.
     let status = viewer.page(InboxSeq(0), true).await?.inbox;
-    let holder = Holder::new(door, caller, name.clone(), status.inbox)?;
-    let (id, fill) = (viewer.meant.inbox.clone(), Fill::of(&status));
-    let news = Box::pin(holder.news().or(arrivals(viewer, fill.last)));
+    let (id, fill, permit) = (viewer.meant.inbox.clone(), Fill::of(&status), watch::permit(&door)?);
+    let pages = watch::pages(viewer, fill.last, CLAIM_GAP, permit.clone())?;
+    let holder = Holder { caller, name: name.clone(), inbox: status.inbox, _permit: permit };
+    let news = Box::pin(holder.news().or(arrivals(pages)));
     let events = events(news, name, id, fill).map(Ok::<_, Infallible>);
     // Otherwise nginx gathers the stream in its buffers, and other proxies do to compress it.
     let unbuffered = [("x-accel-buffering", "no"), ("cache-control", "no-cache, no-transform")];
@@ -129,36 +130,21 @@ fn events(
     })
 }
 
-/// Tells when images have come after `last`. It never ends.
-fn arrivals(viewer: Viewer, last: InboxSeq) -> impl Stream<Item = News> {
-    stream::unfold((viewer, last), |(mut viewer, last)| async move {
-        loop {
-            sleep(WATCH_EVERY).await;
-            // Whatever ends the claim, the home says so.
-            let Ok(page) = viewer.page(last, false).await else { continue };
-            let fill = Fill::of(&page.inbox);
-            if fill.last > last {
-                return Some((News::Filled(fill), (viewer, fill.last)));
-            }
-        }
-    })
+/// Tells when images have come. It never ends: whatever ends the claim, the home says so.
+fn arrivals(mut pages: mpsc::Receiver<WaitingPage>) -> impl Stream<Item = News> {
+    let pages = stream::poll_fn(move |context| pages.poll_recv(context));
+    pages.map(|page| News::Filled(Fill::of(&page.inbox))).chain(stream::pending())
 }
 
-/// Holds a claim at the home. It has a permit for watching.
+/// Holds a claim at the home.
 struct Holder {
-    door: Arc<Door>,
     caller: Arc<Caller>,
     name: String,
     inbox: InboxId,
+    _permit: Permit,
 }
 
 impl Holder {
-    fn new(door: Arc<Door>, caller: Arc<Caller>, name: String, inbox: InboxId) -> Result<Holder, Problem> {
-        let text = "too many inboxes are being watched here; try again, or another node";
-        door.watches.try_acquire().map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))?.forget();
-        Ok(Holder { door, caller, name, inbox })
-    }
-
     /// Claims the inbox only once the answer is being sent. A request that waited at a frozen gateway has been given up by then,
     /// and must not end the claim that its receiver has made elsewhere.
     fn news(self) -> impl Stream<Item = News> {
@@ -191,11 +177,5 @@ impl Holder {
             while teller.blocking_send(News::Held).is_ok() && claim.keep(CONFIRM_EVERY)? {}
         }
         Ok(())
-    }
-}
-
-impl Drop for Holder {
-    fn drop(&mut self) {
-        self.door.watches.add_permits(1);
     }
 }

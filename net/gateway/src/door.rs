@@ -24,7 +24,7 @@ pub struct Door {
     pub spool: PathBuf,
     pub options: Options,
     pub node: Option<NodeId>,
-    pub watches: Semaphore,
+    pub watches: Arc<Semaphore>,
     pub resumables: Resumables,
     pub report: Report,
     pub metrics: Option<Metrics>,

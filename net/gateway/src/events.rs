@@ -8,27 +8,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::http::{HeaderMap, Uri};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use client::Details;
 use futures_lite::{StreamExt, stream};
 use proto::ids::InboxSeq;
-use proto::inboxes::WaitingImage;
+use proto::inboxes::{WaitingImage, WaitingPage};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::sync::mpsc;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::description::filter_of;
 use crate::door::{Door, Shared};
-use crate::guard;
-use crate::limits::WATCH_EVERY;
+use crate::limits::EVENTS_GAP;
 use crate::openapi::{Filter, Name};
 use crate::problem::{Notes, Path, Problem, Query, quoted};
 use crate::viewer::{Meant, Viewer};
+use crate::{guard, watch};
 
 /// A quiet stream has a comment this often. By default, proxies end one that is silent for 30 to 60 s.
 const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -52,9 +52,8 @@ struct Start {
 struct Watch {
     viewer: Viewer,
     wanted: Details,
-    after: InboxSeq,
     images: VecDeque<WaitingImage>,
-    door: Arc<Door>,
+    pages: mpsc::Receiver<WaitingPage>, // with the images after those
 }
 
 impl Watch {
@@ -62,26 +61,14 @@ impl Watch {
     async fn next(&mut self) -> Option<Event> {
         loop {
             while let Some(image) = self.images.pop_front() {
-                self.after = image.seq;
                 if !image.details.has_labels_of(&self.wanted) {
                     continue;
                 }
                 let event = Event::default().event("image").id(image.seq.to_string());
                 return Some(event.data(json!(self.viewer.describe(&image)).to_string()));
             }
-            sleep(WATCH_EVERY).await;
-            match self.viewer.page(self.after, false).await {
-                Ok(page) => self.images = page.images.into(),
-                Err(problem) if problem.status.is_client_error() => return None,
-                Err(_) => {} // While the cluster cannot be asked, nothing new can be told.
-            }
+            self.images = self.pages.recv().await?.images.into();
         }
-    }
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        self.door.watches.add_permits(1);
     }
 }
 
@@ -117,14 +104,9 @@ async fn events(
         after = InboxSeq(0);
         page = viewer.page(after, true).await?;
     }
-    match door.watches.try_acquire() {
-        Ok(permit) => permit.forget(), // `Watch` gives it back.
-        Err(_) => {
-            let text = "too many inboxes are being watched here; try again, or another node";
-            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
-        }
-    }
-    let watch = Watch { viewer, wanted, after, images: page.images.into(), door };
+    let after = page.images.last().map_or(after, |last| last.seq);
+    let pages = watch::pages(viewer.clone(), after, EVENTS_GAP, watch::permit(&door)?)?;
+    let watch = Watch { viewer, wanted, images: page.images.into(), pages };
     let images = stream::unfold(watch, |mut watch| async move { Some((watch.next().await?, watch)) });
     // Some proxies pass the head of an answer on only with its first bytes.
     let events = stream::once(Event::default().retry(RECONNECT_AFTER)).chain(images).map(Ok::<Event, Infallible>);

@@ -341,7 +341,7 @@ async fn acknowledge(
     check_conditions(&caller, &name, &headers).await?;
     let acknowledge = move || {
         let (inbox, cluster) = caller.ask(|client| Ok((client.inbox(&name)?, client.cluster())))?;
-        meant.check(cluster, &inbox)?;
+        meant.check(cluster, &name, inbox.inbox)?;
         // Images that come later are not meant.
         let upto = InboxSeq(upto.min(inbox.acked.0 + inbox.images));
         if upto <= inbox.acked {

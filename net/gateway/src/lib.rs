@@ -31,6 +31,7 @@ mod resumable;
 mod send;
 mod spool;
 mod viewer;
+mod watch;
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
@@ -127,7 +128,7 @@ pub fn serve_with(listener: TcpListener, gateway: Gateway, settings: Settings) -
     let address = listener.local_addr()?;
     let resumables = Resumables::new(node.map_or(0, |node| node.0), address.port());
     listener.set_nonblocking(true)?;
-    let watches = Semaphore::new(WATCHES_MAX);
+    let watches = Arc::new(Semaphore::new(WATCHES_MAX));
     let (certificates, has_keys) = (Arc::new(certificates), options.key.is_some());
     let (callers, guard) = (Callers::new(options.clone()), Guard::new(&names, certificates.clone(), has_keys));
     let readiness = Readiness::new(options.clone(), report.clone(), node.is_some());

@@ -76,8 +76,14 @@ pub const LIST_MAX: usize = 256;
 pub const LIST_TEXT_BYTES_MAX: usize = 512 << 10;
 /// Pages of an inbox that one request searches for labels. The next request continues.
 pub const LIST_PAGES_MAX: usize = 16;
-/// How often an inbox that somebody watches is looked at.
-pub const WATCH_EVERY: Duration = Duration::from_millis(300);
+/// How long a node waits for a new image of an inbox that somebody watches. A watch outlives its client by as much.
+pub const WATCH_WAIT: Duration = Duration::from_secs(2);
+/// The pause after the cluster could not be asked for that.
+pub const WATCH_AGAIN: Duration = Duration::from_millis(300);
+/// The least time between two such questions for a stream of events.
+pub const EVENTS_GAP: Duration = Duration::from_millis(1);
+/// The same for a claim. Its receiver lists and acknowledges after each piece of news, and a key may make 100 changes a second.
+pub const CLAIM_GAP: Duration = Duration::from_millis(25);
 /// Inboxes that are watched at the same time.
 pub const WATCHES_MAX: usize = 256;
 /// Bytes of a JSON document in a request.

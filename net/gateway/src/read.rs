@@ -65,7 +65,14 @@ async fn read(
     asked: HeaderMap,
 ) -> Result<Response, Problem> {
     let mut viewer = Viewer { caller: door.callers.of(guard::token(&asked)?)?, name, meant };
-    let Some(image) = viewer.find(place).await? else {
+    // A client that probably has the image needs none of its bytes.
+    let opened =
+        if asked.contains_key(header::IF_NONE_MATCH) { None } else { reader::open(&mut viewer, place).await? };
+    let (image, chunk) = match opened {
+        Some((image, chunk)) => (Some(image), Some(chunk)),
+        None => (viewer.find(place).await?, None),
+    };
+    let Some(image) = image else {
         let name = viewer.name;
         let text = format!("no image waits at place {place}: it was received, or comes later. See /v1/inboxes/{name}");
         return Err(Problem::new(StatusCode::NOT_FOUND, text));
@@ -100,7 +107,7 @@ async fn read(
     description::write_headers(&image.details, &mut headers, &notes);
     let given = image.details.content_type().and_then(kinds::harmless);
     let name = utf8_percent_encode(&image.name, ESCAPED).to_string();
-    let (kind, pieces) = Reader::new(viewer, image, (start, end)).begin().await?;
+    let (kind, pieces) = Reader::new(viewer, image, (start, end)).begin(chunk).await?;
     let shown = if kind.is_some() { "inline" } else { "attachment" };
     let described = [
         (header::CONTENT_TYPE, kind.or(given.as_deref()).unwrap_or("application/octet-stream").to_owned()),

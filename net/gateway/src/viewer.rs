@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use client::{Client, Details};
-use proto::ids::{ClusterId, InboxSeq};
+use proto::ids::{ClusterId, InboxId, InboxSeq};
 use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -26,14 +26,13 @@ pub struct Meant {
 
 impl Meant {
     /// The id of the inbox that was found, unless another one is meant.
-    pub fn check(&self, cluster: ClusterId, found: &InboxStatus) -> Result<String, Problem> {
-        let id = format!("{cluster}-{}", found.inbox.0);
+    pub fn check(&self, cluster: ClusterId, name: &str, found: InboxId) -> Result<String, Problem> {
+        let id = format!("{cluster}-{}", found.0);
         if self.inbox.as_ref().is_none_or(|meant| *meant == id) {
             return Ok(id);
         }
         let text = format!(
-            "'{}' has another inbox than before: it was registered anew, or this is another cluster. Begin again with its first image",
-            found.name
+            "'{name}' has another inbox than before: it was registered anew, or this is another cluster. Begin again with its first image"
         );
         Err(Problem::new(StatusCode::CONFLICT, text))
     }
@@ -65,6 +64,7 @@ pub struct List {
 }
 
 /// Somebody who looks at the images in one inbox.
+#[derive(Clone)]
 pub struct Viewer {
     pub caller: Arc<Caller>,
     pub name: String,
@@ -77,7 +77,7 @@ impl Viewer {
         let name = self.name.clone();
         let ask = move |client: &mut Client| Ok((client.waiting(&name, after, is_fresh)?, client.cluster()));
         let (page, cluster) = self.caller.ask_in_turn(ask).await?;
-        self.meant.inbox = Some(self.meant.check(cluster, &page.inbox)?);
+        self.meant.inbox = Some(self.meant.check(cluster, &self.name, page.inbox.inbox)?);
         Ok(page)
     }
 

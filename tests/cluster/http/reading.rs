@@ -3,9 +3,15 @@
 use std::io::Read;
 use std::net::TcpStream;
 
+use client::Inbox;
+use client::shell::connection::Connection;
+use proto::client::{ClientReply, ClientRequest, Target};
+use proto::error::Refusal;
+use proto::ids::{ClusterId, InboxSeq, RequestId};
+
 use crate::bodies::{Gallery, SEND, head_of, picture};
 use crate::ground::Judge;
-use crate::setup::helio;
+use crate::setup::{PATIENCE, helio};
 
 const READ: &str = "GET /v1/inboxes/gallery/1";
 
@@ -84,6 +90,98 @@ fn readers_that_stall_do_not_stop_others() {
     stalled.iter_mut().for_each(|stream| drop(head_of(stream)));
     assert!(gallery.ask(READ, &[("Range", "bytes=2000000-2199999")], b"").body == cat[2_000_000..2_200_000]);
     assert!(gallery.ask(READ, &[], b"").body == cat);
+}
+
+/// A client may ask 500 questions a second, and 1,000 at once. A node answers more with "busy", which a gateway would hide by
+/// asking again, so the requests are made directly.
+#[test]
+fn reading_images_and_hearing_of_them_is_not_rationed_like_questions() {
+    let gallery = Gallery::new();
+    gallery.ask(SEND, &[], b"picture");
+    let address = &gallery.cluster.address(1).client;
+    let (request, name) = (RequestId(1), "gallery".to_owned());
+    let is_ever_busy = |asked: ClientRequest| {
+        let (mut node, _) = Connection::open(address, None, Target::Any, ClusterId::UNKNOWN, PATIENCE).unwrap();
+        // Far faster than 500 a second, even on a crowded machine.
+        (0..200).any(|_| {
+            (0..16).for_each(|_| node.send(&asked, &[]).unwrap());
+            node.flush().unwrap();
+            let mut replies = (0..16).map(|_| node.receive(&mut Vec::new(), Some(PATIENCE)).unwrap().unwrap());
+            replies.any(|reply| matches!(reply, ClientReply::Failure { refusal: Refusal::Busy, .. }))
+        })
+    };
+    let peek = |offset| ClientRequest::Peek { request, name: name.clone(), seq: InboxSeq(1), offset };
+    let list =
+        |wait_ms| ClientRequest::Waiting { request, name: name.clone(), after: InboxSeq(0), is_fresh: false, wait_ms };
+    assert_eq!([peek(0), list(1000), peek(1 << 20), list(0)].map(is_ever_busy), [false, false, true, true]);
+}
+
+#[test]
+fn listing_waits_until_its_inbox_changes_or_its_time_is_up() {
+    let gallery = Gallery::new();
+    let address = &gallery.cluster.address(1).client;
+    let (mut node, _) = Connection::open(address, None, Target::Any, ClusterId::UNKNOWN, PATIENCE).unwrap();
+    // The answer to a listing that waits, which must come before that to a question after `change`.
+    let mut after_change = |after, change: &dyn Fn()| {
+        let (name, after) = ("gallery".to_owned(), InboxSeq(after));
+        let list = |wait_ms| ClientRequest::Waiting {
+            request: RequestId(1),
+            name: name.clone(),
+            after,
+            is_fresh: false,
+            wait_ms,
+        };
+        let mut ask = |requests: &[ClientRequest]| {
+            requests.iter().for_each(|request| node.send(request, &[]).unwrap());
+            node.flush().unwrap();
+            node.receive(&mut Vec::new(), Some(PATIENCE)).unwrap().unwrap()
+        };
+        let other = ClientRequest::Inboxes { request: RequestId(2), prefix: String::new(), after: String::new() };
+        assert!(matches!(ask(&[list(1)]), ClientReply::Waiting { page, .. } if page.images.is_empty()));
+        assert!(matches!(ask(&[list(u32::MAX), other.clone()]), ClientReply::Inboxes { .. }), "it waits");
+        change();
+        let answer = ask(&[other]);
+        assert!(matches!(ask(&[]), ClientReply::Inboxes { .. }), "it is answered first, but there was {answer:?}");
+        match answer {
+            ClientReply::Waiting { page, .. } => Ok((page.inbox.acked.0, page.images.len())),
+            ClientReply::Failure { refusal, .. } => Err(refusal),
+            other => panic!("{other:?}"),
+        }
+    };
+    let send = || drop(gallery.ask(SEND, &[], b"picture"));
+    assert_eq!(after_change(0, &send), Ok((0, 1)));
+    assert_eq!(after_change(1, &|| gallery.has(&[("", b"picture")])), Ok((1, 0)));
+    send();
+    let receive = || {
+        let mut inbox = Inbox::open(gallery.cluster.options_of(1, PATIENCE), "gallery").unwrap();
+        let place = inbox.receive(PATIENCE).unwrap().unwrap().head.seq;
+        assert!(inbox.acknowledge(place).and_then(|()| inbox.flush(PATIENCE)).unwrap());
+    };
+    assert_eq!(after_change(2, &receive), Ok((2, 0)));
+    let unregister = || drop(helio(address, &["unregister", "gallery", "--yes"]).ok());
+    assert_eq!(after_change(2, &unregister), Err(Refusal::UnknownReceiver));
+}
+
+#[test]
+fn same_bytes_at_the_same_place_of_another_inbox_are_not_the_image_that_was_meant() {
+    let gallery = Gallery::new();
+    gallery.ask(SEND, &[], b"picture");
+    let read = format!(
+        "GET {}",
+        gallery.ask("GET /v1/inboxes/gallery", &[], b"").json()["images"][0]["href"].as_str().unwrap()
+    );
+    assert_eq!(gallery.ask(&read, &[], b"").body, b"picture");
+    let mut events = gallery.begin("GET /v1/inboxes/gallery/events?after=1", "", b"");
+    head_of(&mut events);
+    helio(&gallery.cluster.address(1).client, &["unregister", "gallery", "--yes"]).ok();
+    gallery.ask("PUT /v1/inboxes/gallery", &[], b"");
+    gallery.ask(&read, &[], b"").fails(409, "another inbox");
+    (0..2).for_each(|_| drop(gallery.ask(SEND, &[], b"picture")));
+    gallery.ask(&read, &[], b"").fails(409, "another inbox");
+    gallery.ask("GET /v1/inboxes/gallery/0", &[], b"").fails(404, "no image waits");
+    let mut heard = String::new();
+    events.read_to_string(&mut heard).unwrap();
+    assert!(!heard.contains("event: image"), "{heard}");
 }
 
 #[test]

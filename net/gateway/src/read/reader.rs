@@ -1,7 +1,8 @@
 //! Fetches the bytes of one image from the cluster, piece by piece, as fast as the client takes them.
 //!
 //! Pieces are asked for by name and place, and a name may get another inbox meanwhile. So a whole image ends only if its checksum is right,
-//! and each piece of a range is followed by a look at the inbox.
+//! and each piece must be of the same inbox. A node of the first release does not say that, so a look at the inbox follows each piece
+//! of a range.
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
@@ -9,7 +10,7 @@ use client::Client;
 use futures_lite::{Stream, stream};
 use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::InboxSeq;
-use proto::inboxes::WaitingImage;
+use proto::inboxes::{PlacedImage, WaitingImage};
 use proto::limits::CHUNK_BYTES_MAX;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -41,6 +42,31 @@ pub struct Reader {
 #[error("the image cannot be read any more")]
 pub struct StreamEnd;
 
+/// The image at a place with its first chunk, by one question. `None` if `Viewer::find` must tell what is there.
+pub async fn open(viewer: &mut Viewer, place: u64) -> Result<Option<(WaitingImage, Vec<u8>)>, Problem> {
+    if place == 0 {
+        return Ok(None);
+    }
+    match peek(viewer, InboxSeq(place), 0).await {
+        Ok((chunk, image)) => Ok(image.map(|image| (image, chunk))),
+        Err(problem) if problem.status.is_server_error() => Err(problem),
+        Err(_) => Ok(None),
+    }
+}
+
+/// The chunk that begins at `offset`, and its image if the node tells it.
+async fn peek(viewer: &mut Viewer, seq: InboxSeq, offset: u64) -> Result<(Vec<u8>, Option<WaitingImage>), Problem> {
+    let Ok(permit) = timeout(PATIENCE, FETCHES.acquire()).await else {
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many images are being read here; try again"));
+    };
+    let name = viewer.name.clone();
+    let ask = move |client: &mut Client| Ok((client.peek_placed(&name, seq, offset)?, client.cluster(), permit));
+    let ((chunk, placed), cluster, _permit) = viewer.caller.ask_in_turn(ask).await?;
+    let Some(PlacedImage { inbox, image }) = placed else { return Ok((chunk, None)) };
+    viewer.meant.inbox = Some(viewer.meant.check(cluster, &viewer.name, inbox)?);
+    Ok((chunk, Some(image)))
+}
+
 impl Reader {
     /// Of the bytes from `start` to `end`.
     pub fn new(viewer: Viewer, image: WaitingImage, (start, end): (u64, u64)) -> Reader {
@@ -48,11 +74,16 @@ impl Reader {
         Reader { viewer, image, at: start, end, checksum }
     }
 
-    /// The media type of the image, if it is a picture, and the bytes. The first of them are fetched already.
+    /// The media type of the image, if it is a picture, and the bytes. The first of them are fetched already. `chunk` is the image's
+    /// first one, if the caller has it.
     pub async fn begin(
         mut self,
+        chunk: Option<Vec<u8>>,
     ) -> Result<(Option<&'static str>, impl Stream<Item = Result<Bytes, StreamEnd>>), Problem> {
-        let mut chunk = self.fetch(0).await?;
+        let mut chunk = match chunk {
+            Some(chunk) => chunk,
+            None => self.fetch(0).await?,
+        };
         let kind = kinds::picture(&chunk);
         if self.at >= CHUNK_BYTES_MAX as u64 {
             drop(chunk);
@@ -72,22 +103,11 @@ impl Reader {
     }
 
     /// The chunk that has the byte `at`.
-    async fn fetch(&self, at: u64) -> Result<Vec<u8>, Problem> {
-        let Ok(permit) = timeout(PATIENCE, FETCHES.acquire()).await else {
-            return Err(Problem::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "too many images are being read here; try again",
-            ));
-        };
-        let (caller, name, meant) = (self.viewer.caller.clone(), self.viewer.name.clone(), self.viewer.meant.clone());
-        let (seq, is_whole) = (self.image.seq, self.checksum.is_some());
-        let ask = move |client: &mut Client| {
-            let chunk = client.peek(&name, seq, at - at % CHUNK_BYTES_MAX as u64)?;
-            let page = (!is_whole).then(|| client.waiting(&name, InboxSeq(u64::MAX), false)).transpose()?;
-            Ok((chunk, page, client.cluster(), permit))
-        };
-        let (chunk, page, cluster, _permit) = caller.ask_in_turn(ask).await?;
-        page.map(|page| meant.check(cluster, &page.inbox)).transpose()?;
+    async fn fetch(&mut self, at: u64) -> Result<Vec<u8>, Problem> {
+        let (chunk, image) = peek(&mut self.viewer, self.image.seq, at - at % CHUNK_BYTES_MAX as u64).await?;
+        if image.is_none() && self.checksum.is_none() {
+            self.viewer.page(InboxSeq(u64::MAX), false).await?;
+        }
         Ok(chunk)
     }
 
