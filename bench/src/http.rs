@@ -1,41 +1,47 @@
-//! `bench http`: images sent through HTTP, beside the same images sent by our own client, turn by turn.
+//! `bench http`: each route through HTTP beside what our own client reaches, turn by turn.
 //!
-//! Both keep the same number of images in flight. After each turn everything that waits is deleted, so that every turn begins with the same
-//! room.
+//! Every turn ends with an empty inbox, so that all begin with the same room. The first round only warms up.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+mod ground;
+mod line;
+mod receiving;
+mod sending;
+mod tally;
+
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use ::node::units;
-use clap::Args;
-use client::{Client, MemorySource, Options, Routing, Sender};
-use cluster::Cluster;
-use gateway::{Gateway, serve};
-use proto::ids::InboxSeq;
-use serde_json::json;
+use clap::{Args, ValueEnum};
+use serde_json::{Value, json};
 
-use crate::failure::failed;
-use crate::node;
-use crate::numbers::{median, table};
+use self::ground::{Ground, Turn};
+use crate::numbers::{median, round, table};
+use crate::stream::Audit;
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const RECEIVER: &str = "bench";
-/// Part of the client's rate that HTTP must reach.
+/// Part of the client's rate that sending by HTTP must reach.
 const BAR: f64 = 0.5;
+/// Cameras for each image in flight, and the most, unless their number is given.
+const CAMERAS: (usize, usize) = (8, 500);
 
-/// `bench http`. Starts three nodes and a gateway on loopback.
+/// `bench http`. Starts three nodes and a gateway on loopback. Exit code 1 if an image was lost, changed, or came twice or out of
+/// order.
 #[derive(Args, Debug)]
 pub struct HttpArguments {
+    /// What to measure.
+    #[arg(long, value_delimiter = ',', default_value = "send,receive,events,python,cameras", value_name = "ROUTE,...")]
+    routes: Vec<Route>,
     /// Size of each image.
     #[arg(long, default_value_t = 256 << 10, value_name = "SIZE", value_parser = units::size::<usize>)]
     size: usize,
     /// Images in flight.
     #[arg(long, default_value_t = 64, value_name = "N")]
     in_flight: usize,
+    /// Cameras, each with a key and a connection [default: 8 for each image in flight, at most 500]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=2000))]
+    cameras: Option<u16>,
+    /// A Python that can import the module `heliograph`. Without one, that route is not measured.
+    #[arg(long, default_value = "python3", value_name = "PROGRAM")]
+    python: PathBuf,
     /// Turns of each.
     #[arg(long, default_value_t = 3, value_name = "N")]
     rounds: usize,
@@ -50,108 +56,156 @@ pub struct HttpArguments {
     json: bool,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Route {
+    /// One connection for each image in flight
+    Send,
+    /// One receiver lists, reads and acknowledges, one request at a time
+    Receive,
+    /// How soon a new image appears in the stream of events
+    Events,
+    /// The module for Python sends from 16 threads
+    Python,
+    /// Many senders with a key each, to a cluster with keys
+    Cameras,
+}
+
+/// What a route must reach, compared with its yardstick.
+#[derive(Clone, Copy)]
+enum Bar {
+    /// So much of its images a second.
+    Share(f64),
+    /// At most so many milliseconds more.
+    Within(f64),
+}
+
+/// A route's result.
+struct Row {
+    route: Route,
+    what: String,
+    found: f64,
+    yardstick: &'static str,
+    beside: f64,
+    bar: Bar,
+    audit: Audit,
+}
+
 /// Measures and prints.
 pub fn run(arguments: &HttpArguments) -> Result<(), String> {
-    let setup = node::setup(&arguments.dir, 1)?;
-    let cluster = Cluster::start(setup).map_err(|problem| problem.to_string())?;
-    let options = cluster.options(Routing::Home, PATIENCE);
-    let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;
-    client.register(RECEIVER).map_err(|error| error.to_string())?;
-    let listener = TcpListener::bind("127.0.0.1:0").map_err(failed("listen"))?;
-    let (spool, report) = (cluster.folder().to_owned(), Arc::new(|| json!({})));
-    let gateway = Gateway { options: options.clone(), spool, names: Vec::new(), report, node: None, metrics: None };
-    let door = serve(listener, gateway).map_err(|error| error.to_string())?;
-    let image = cluster::ledger::bytes_of(1, arguments.size.max(1));
-    let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
-    let in_flight = arguments.in_flight.max(1);
-    let (mut own, mut http) = (Vec::new(), Vec::new());
-    for round in 0..=arguments.rounds.max(1) {
-        let rates =
-            [by_client(&options, &image, in_flight, duration)?, by_http(door.address(), &image, in_flight, duration)?];
-        let inbox = client.inbox(RECEIVER).map_err(|error| error.to_string())?;
-        client.drop_images(&inbox, InboxSeq(u64::MAX), |_| {}).map_err(|error| error.to_string())?;
-        // The first round only warms up.
-        if round > 0 {
-            own.push(rates[0]);
-            http.push(rates[1]);
+    let (mut rows, mut omitted) = (Vec::new(), Vec::new());
+    for &route in &arguments.routes {
+        match (route == Route::Python).then(|| sending::check_python(&arguments.python)) {
+            Some(Err(why)) => omitted.push(why),
+            _ => rows.push(measure(arguments, route)?),
         }
     }
-    let (own, http) = (median(&mut own), median(&mut http));
     if arguments.json {
-        println!("{:#}", json!({ "image_bytes": arguments.size, "client": own, "http": http, "bar": BAR }));
-        return Ok(());
+        let send = rows.iter().find(|row| row.route == Route::Send);
+        let (own, http) = (send.map(|row| row.beside), send.map(|row| row.found));
+        let routes: Vec<Value> = rows.iter().map(Row::json).collect();
+        let all = json!({
+            "image_bytes": arguments.size, "client": own, "http": http, "bar": BAR, "routes": routes, "not_run": omitted,
+        });
+        println!("{all:#}");
+    } else {
+        println!(
+            "images of {} bytes, {} in flight; medians of {} rounds",
+            arguments.size, arguments.in_flight, arguments.rounds
+        );
+        let cells: Vec<Vec<String>> = rows.iter().map(Row::cells).collect();
+        println!(
+            "{}",
+            table(&["", "found", "beside", "", "result", "bar", "lost", "duplicates", "out of order"], &cells)
+        );
+        omitted.iter().for_each(|why| println!("not run: {why}"));
     }
-    println!("images of {} bytes, {in_flight} in flight; medians of {} rounds", arguments.size, arguments.rounds);
-    let verdict = format!("{:.0} %: {}", BAR * 100.0, if http >= BAR * own { "met" } else { "NOT met" });
-    let rows = [
-        vec!["client".to_owned(), format!("{own:.0}"), "-".to_owned(), "-".to_owned()],
-        vec!["HTTP".to_owned(), format!("{http:.0}"), format!("{:.0} %", http / own * 100.0), verdict],
-    ];
-    println!("{}", table(&["", "images/s", "of the client", "bar"], &rows));
-    Ok(())
+    match rows.iter().find(|row| !row.audit.is_good()) {
+        Some(row) => Err(format!("{}: {}", row.what, row.audit)),
+        None => Ok(()),
+    }
 }
 
-/// Accepted images a second.
-fn by_client(options: &Options, image: &Arc<Vec<u8>>, in_flight: usize, duration: Duration) -> Result<f64, String> {
-    let sender = Sender::connect(options.clone(), "bench").map_err(|error| error.to_string())?;
-    let submit = || sender.submit(Arc::new(MemorySource(image.clone())), "a.png", &[RECEIVER.to_owned()]);
-    let (start, mut count) = (Instant::now(), 0);
-    let mut flying = std::collections::VecDeque::new();
-    while start.elapsed() < duration || !flying.is_empty() {
-        while flying.len() < in_flight && start.elapsed() < duration {
-            flying.push_back(submit().map_err(|error| error.to_string())?);
-        }
-        if let Some(first) = flying.pop_front() {
-            first.wait().map_err(|error| error.to_string())?;
-            count += 1;
-        }
-    }
-    Ok(f64::from(count) / start.elapsed().as_secs_f64())
-}
-
-/// The same with one connection for each image in flight.
-fn by_http(address: SocketAddr, image: &Arc<Vec<u8>>, in_flight: usize, duration: Duration) -> Result<f64, String> {
-    let start = Instant::now();
-    let sending = |_| {
-        let image = image.clone();
-        thread::spawn(move || post(address, &image, start + duration))
-    };
-    let threads: Vec<_> = (0..in_flight).map(sending).collect();
-    let mut count = 0;
-    for thread in threads {
-        count += thread.join().map_err(|_| "a sender panicked".to_owned())??;
-    }
-    Ok(f64::from(count) / start.elapsed().as_secs_f64())
-}
-
-/// Sends until the time is up. Returns how many images were accepted.
-fn post(address: SocketAddr, image: &[u8], until: Instant) -> Result<u32, String> {
-    let stream = TcpStream::connect(address).map_err(failed("connect"))?;
-    stream.set_nodelay(true).map_err(failed("connect"))?;
-    let (mut writer, mut reader) = (stream.try_clone().map_err(failed("connect"))?, BufReader::new(stream));
-    let head = format!(
-        "POST /v1/images?from=bench-http&to={RECEIVER}&name=a.png HTTP/1.1\r\nHost: {address}\r\nContent-Length: {}\r\n\r\n",
-        image.len()
-    );
-    let mut count = 0;
-    while Instant::now() < until {
-        writer.write_all(head.as_bytes()).and_then(|()| writer.write_all(image)).map_err(failed("send"))?;
-        let (mut status, mut length) = (String::new(), 0);
-        reader.read_line(&mut status).map_err(failed("receive"))?;
-        loop {
-            let mut line = String::new();
-            reader.read_line(&mut line).map_err(failed("receive"))?;
-            let Some((name, value)) = line.trim().split_once(':') else { break };
-            if name.eq_ignore_ascii_case("content-length") {
-                length = value.trim().parse().map_err(|_| "no length".to_owned())?;
+fn measure(arguments: &HttpArguments, route: Route) -> Result<Row, String> {
+    let ground = Ground::start(
+        &arguments.dir,
+        route == Route::Cameras,
+        (arguments.size, arguments.in_flight, arguments.seconds),
+    )?;
+    let compare = |what: String, bar, (yardstick, beside): (_, &dyn Fn() -> _), found: &dyn Fn() -> _| {
+        let (mut figures, mut audit) = ([Vec::new(), Vec::new()], Audit::default());
+        for round in 0..=arguments.rounds.max(1) {
+            for (figures, turn) in figures.iter_mut().zip([beside, found]) {
+                let turn: Result<Turn, String> = turn();
+                let (figure, faults) = turn.map_err(|why| format!("{what}: {why}"))?;
+                figures.extend((round > 0).then_some(figure));
+                audit.add(faults);
             }
         }
-        let mut body = vec![0; length];
-        reader.read_exact(&mut body).map_err(failed("receive"))?;
-        if !status.contains(" 201 ") {
-            return Err(format!("{} {}", status.trim(), String::from_utf8_lossy(&body)));
+        let [beside, found] = figures.map(|mut figures| median(&mut figures));
+        Ok(Row { route, what, found, yardstick, beside, bar, audit })
+    };
+    let images: (_, &dyn Fn() -> _) = ("bench images", &|| ground.stream_rate());
+    match route {
+        Route::Send => {
+            let own = || sending::by_client(&ground);
+            compare("sending".into(), Bar::Share(BAR), ("our client", &own), &|| sending::by_http(&ground))
         }
-        count += 1;
+        Route::Receive => compare("receiving".into(), Bar::Share(0.6), images, &|| receiving::backlog(&ground)),
+        Route::Events => {
+            let own = || receiving::delivery_ms(&ground);
+            compare("events, p99".into(), Bar::Within(10.0), ("delivery", &own), &|| receiving::event_ms(&ground))
+        }
+        Route::Python => {
+            let what = format!("Python, {} threads", sending::PYTHON_THREADS);
+            compare(what, Bar::Share(0.6), images, &|| sending::by_python(&ground, &arguments.python))
+        }
+        Route::Cameras => {
+            let usual = arguments.in_flight.saturating_mul(CAMERAS.0).clamp(1, CAMERAS.1);
+            let tokens = ground.grant_cameras(arguments.cameras.map_or(usual, usize::from))?;
+            let what = format!("{} cameras with keys", tokens.len());
+            compare(what, Bar::Share(0.7), images, &|| sending::by_cameras(&ground, &tokens))
+        }
     }
-    Ok(count)
+}
+
+impl Row {
+    fn is_met(&self) -> bool {
+        match self.bar {
+            Bar::Share(share) => self.found >= share * self.beside,
+            Bar::Within(ms) => self.found <= self.beside + ms,
+        }
+    }
+
+    fn cells(&self) -> Vec<String> {
+        let Row { found, beside, audit, .. } = *self;
+        let verdict = if self.is_met() { "met" } else { "NOT met" };
+        let [found, beside, result, bar] = match self.bar {
+            Bar::Share(share) => [
+                format!("{found:.0}/s"),
+                format!("{beside:.0}/s"),
+                format!("{:.0} %", found / beside * 100.0),
+                format!("{:.0} %: {verdict}", share * 100.0),
+            ],
+            Bar::Within(ms) => [
+                format!("{found:.1} ms"),
+                format!("{beside:.1} ms"),
+                format!("{:+.1} ms", found - beside),
+                format!("{ms:+.0} ms: {verdict}"),
+            ],
+        };
+        let faults = [audit.lost, audit.duplicates, audit.out_of_order].map(|count| count.to_string());
+        [self.what.clone(), found, self.yardstick.to_owned(), beside, result, bar].into_iter().chain(faults).collect()
+    }
+
+    fn json(&self) -> Value {
+        let (unit, bar) = match self.bar {
+            Bar::Share(share) => ("images/s", share),
+            Bar::Within(ms) => ("ms", ms),
+        };
+        json!({
+            "route": self.route.to_possible_value().map(|value| value.get_name().to_owned()), "unit": unit,
+            "found": round(self.found), "yardstick": self.yardstick, "beside": round(self.beside), "bar": bar,
+            "met": self.is_met(), "audit": { "good": self.audit.is_good(), "text": self.audit.to_string() },
+        })
+    }
 }

@@ -1,0 +1,134 @@
+//! What a route is measured on: three nodes, a gateway that begins at the first, and one receiver.
+
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::net::TcpListener;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::node::keys::key_id;
+use client::{Client, Options, Routing};
+use cluster::Cluster;
+use cluster::ledger::bytes_of;
+use gateway::{Gateway, Running, serve};
+use proto::grants::Grant;
+use proto::ids::NodeId;
+use proto::members::ClusterChange;
+use proto::tunnel::{ADMINISTRATOR, ANY_NODE, name_of_node};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256};
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::failure::failed;
+use crate::node;
+use crate::stream::{self, Audit, Outcome, Plan};
+
+/// Without progress for so long, a measurement fails.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const RECEIVER: &str = "bench";
+
+/// A figure, and what was wrong with the images.
+pub type Turn = (f64, Audit);
+
+/// See the top of this file.
+pub struct Ground {
+    pub door: Running,
+    pub options: Options,
+    pub image: Arc<Vec<u8>>,
+    pub in_flight: usize,
+    pub duration: Duration, // of a turn
+    _cluster: Cluster,
+    _keys: Option<TempDir>,
+}
+
+impl Ground {
+    pub fn start(
+        dir: &Path,
+        has_keys: bool,
+        (size, in_flight, seconds): (usize, usize, f64),
+    ) -> Result<Ground, String> {
+        // Each camera takes several. If that fails, a connection says so.
+        let _ = ::disk::descriptors::raise();
+        let mut setup = node::setup(dir, 1)?;
+        let keys = has_keys.then(|| make_keys(setup.nodes)).transpose()?;
+        setup.keys = keys.as_ref().map(|keys| keys.path().to_owned());
+        let cluster = Cluster::start(setup).map_err(|problem| problem.to_string())?;
+        let options = cluster.options(Routing::Home, PATIENCE);
+        Client::new(options.clone()).and_then(|mut client| client.register(RECEIVER)).map_err(failed("register"))?;
+        let listener = TcpListener::bind("127.0.0.1:0").map_err(failed("listen"))?;
+        let (spool, report) = (cluster.folder().to_owned(), Arc::new(|| json!({})));
+        let gateway = Gateway { options: options.clone(), spool, names: Vec::new(), report, node: None, metrics: None };
+        Ok(Ground {
+            door: serve(listener, gateway).map_err(|error| error.to_string())?,
+            options,
+            image: bytes_of(1, size.max(1)),
+            in_flight: in_flight.max(1),
+            duration: Duration::from_secs_f64(seconds.clamp(0.1, 3600.0)),
+            _cluster: cluster,
+            _keys: keys,
+        })
+    }
+
+    /// A turn of `bench images`.
+    pub fn stream(&self, rate: Option<f64>) -> Result<Outcome, String> {
+        let plan = Plan {
+            contents: Arc::new(vec![self.image.clone()]),
+            senders: 1,
+            receivers: vec![RECEIVER.to_owned()],
+            in_flight: self.in_flight,
+            rate,
+            duration: self.duration,
+            keys: None,
+            there: None,
+        };
+        stream::run(&self.options, &plan)
+    }
+
+    /// Its images a second.
+    pub fn stream_rate(&self) -> Result<Turn, String> {
+        let Outcome { times, audit, .. } = self.stream(None)?;
+        Ok((times.len() as f64 / times.last().unwrap_or(&self.duration).as_secs_f64(), audit))
+    }
+
+    /// Makes keys that may send as `camera-0` and so on. Returns their tokens.
+    pub fn grant_cameras(&self, count: usize) -> Result<Vec<String>, String> {
+        let mut administrator = Client::new(self.options.clone()).map_err(|error| error.to_string())?;
+        let grant = |number: usize| {
+            let mut token = [0; client::credentials::TOKEN_BYTES];
+            getrandom::fill(&mut token).map_err(failed("random numbers"))?;
+            let name = format!("camera-{number}");
+            let (send_as, send_to) = (vec![name.clone()], vec![RECEIVER.to_owned()]);
+            let grant = Grant { key: key_id(&token), name, send_as, send_to, ..Grant::default() };
+            administrator.change_cluster(ClusterChange::Grant(grant)).map_err(failed("make a key"))?;
+            Ok(token.iter().map(|byte| format!("{byte:02x}")).collect())
+        };
+        (0..count).map(grant).collect()
+    }
+}
+
+/// A folder with the keys of nodes and an administrator, as `helio keys init` makes it.
+fn make_keys(nodes: u64) -> Result<TempDir, String> {
+    let folder = tempfile::tempdir().map_err(failed("a folder for keys"))?;
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(DnType::CommonName, "Authority of a benchmark");
+    let authority =
+        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).and_then(|pair| CertifiedIssuer::self_signed(params, pair));
+    let authority = authority.map_err(failed("make an authority"))?;
+    let text = |names: Vec<String>| {
+        let own = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let certificate = CertificateParams::new(names)?.signed_by(&own, &authority)?;
+        Ok::<_, rcgen::Error>([certificate.pem(), own.serialize_pem(), authority.pem()].concat())
+    };
+    let of_node = |node| (format!("node-{node}.pem"), vec![name_of_node(NodeId(node)), ANY_NODE.to_owned()]);
+    for (file, names) in (1..=nodes).map(of_node).chain([("admin.pem".to_owned(), vec![ADMINISTRATOR.to_owned()])]) {
+        write_secret(&folder.path().join(&file), &text(names).map_err(failed(&file))?).map_err(failed(&file))?;
+    }
+    Ok(folder)
+}
+
+fn write_secret(path: &Path, text: &str) -> std::io::Result<()> {
+    OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?.write_all(text.as_bytes())
+}

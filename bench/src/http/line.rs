@@ -1,0 +1,59 @@
+//! One connection to a gateway, with one request after the other.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+
+use super::ground::{Ground, PATIENCE};
+use crate::failure::failed;
+
+/// See the top of this file.
+pub struct Line {
+    stream: BufReader<TcpStream>,
+    headers: String, // of every request
+    body: Vec<u8>,   // of the last answer
+}
+
+impl Line {
+    pub fn open(ground: &Ground, token: Option<&str>) -> Result<Line, String> {
+        let address = ground.door.address();
+        let stream = TcpStream::connect(address).map_err(failed("connect"))?;
+        stream.set_nodelay(true).and_then(|()| stream.set_read_timeout(Some(PATIENCE))).map_err(failed("connect"))?;
+        let bearer = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
+        Ok(Line { stream: BufReader::new(stream), headers: format!("Host: {address}\r\n{bearer}"), body: Vec::new() })
+    }
+
+    /// The body of the answer, unless that is an error. `request` is the method and the path.
+    pub fn ask(&mut self, request: &str, body: &[u8]) -> Result<&[u8], String> {
+        self.begin(&format!("{request} HTTP/1.1"), body)?;
+        Ok(&self.body)
+    }
+
+    /// The lines of an answer without an end. HTTP/1.0 has no chunks.
+    pub fn listen(mut self, request: &str) -> Result<impl Iterator<Item = String> + use<>, String> {
+        self.begin(&format!("{request} HTTP/1.0"), b"")?;
+        Ok(self.stream.lines().map_while(Result::ok))
+    }
+
+    /// Sends a request, and reads as much of the answer as its head announces.
+    fn begin(&mut self, first_line: &str, body: &[u8]) -> Result<(), String> {
+        let head = format!("{first_line}\r\n{}Content-Length: {}\r\n\r\n", self.headers, body.len());
+        let stream = self.stream.get_mut();
+        stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body)).map_err(failed("send"))?;
+        let (mut status, mut length) = (String::new(), 0);
+        self.stream.read_line(&mut status).map_err(failed("receive"))?;
+        loop {
+            let mut line = String::new();
+            self.stream.read_line(&mut line).map_err(failed("receive"))?;
+            let Some((name, value)) = line.trim().split_once(':') else { break };
+            if name.eq_ignore_ascii_case("content-length") {
+                length = value.trim().parse().map_err(failed("length"))?;
+            }
+        }
+        self.body.resize(length, 0);
+        self.stream.read_exact(&mut self.body).map_err(failed("receive"))?;
+        if status.contains(" 200 ") || status.contains(" 201 ") {
+            return Ok(());
+        }
+        Err(format!("{first_line}: {} {}", status.trim(), String::from_utf8_lossy(&self.body)))
+    }
+}
