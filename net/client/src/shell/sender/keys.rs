@@ -6,11 +6,12 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use proto::checksum::session_key;
 use proto::description::Description;
 use proto::error::Refusal;
-use proto::ids::{ImageId, Sequence};
+use proto::ids::{Fingerprint, ImageId, Sequence};
 
 use super::{Command, PendingImage, Recalled, Sender, recalled};
 use crate::error::{ClientError, SendError};
 use crate::sender::Keyed;
+use crate::shell::sealing::Outgoing;
 use crate::shell::source::ImageSource;
 
 /// An idempotency key that the cluster is being asked about.
@@ -63,17 +64,24 @@ impl Sender {
         receivers: &[String],
     ) -> Result<PendingImage, SendError> {
         self.check_length(source.length())?;
-        match self.recall_under(key, source.clone(), description, receivers)? {
-            Recalled::Accepted(receipt) => Ok(PendingImage::accepted(receipt)),
-            Recalled::Other => {
-                let text = "another image was accepted under this key; use a new key".to_owned();
-                Err(SendError::Refused { refusal: Refusal::DifferentBytes, text })
-            }
-            Recalled::Nothing => {
-                let keyed = Keyed { image: key.next, secret: key.secret, is_recall: false };
-                self.submit_as(source, description, receivers, Some(keyed))
-            }
-        }
+        self.unless_accepted(key, |keyed| self.submit_as(source.clone(), description, receivers, Some(keyed)))
+    }
+
+    /// As `submit_under`, for bytes that are sent as they are: see `submit_known_described`.
+    pub fn submit_known_under(
+        &self,
+        key: OpenKey,
+        source: Arc<dyn ImageSource>,
+        fingerprint: Fingerprint,
+        description: &Description,
+        receivers: &[String],
+    ) -> Result<PendingImage, SendError> {
+        let seals = self.sealing().number_for(&*source, receivers)?;
+        self.unless_accepted(key, |keyed| {
+            let (source, description) = (source.clone(), description.clone());
+            let image = Outgoing { source, fingerprint, chunks: None, description, seals, repeat: None };
+            self.hand_over(image, receivers, Some(keyed))
+        })
     }
 
     /// Asks whether this image was accepted under the key, and never sends it.
@@ -84,11 +92,33 @@ impl Sender {
         description: &Description,
         receivers: &[String],
     ) -> Result<Recalled, SendError> {
+        self.recall_by(key, |keyed| self.submit_as(source.clone(), description, receivers, Some(keyed)))
+    }
+
+    fn unless_accepted(
+        &self,
+        key: OpenKey,
+        submit: impl Fn(Keyed) -> Result<PendingImage, SendError>,
+    ) -> Result<PendingImage, SendError> {
+        match self.recall_by(key, &submit)? {
+            Recalled::Accepted(receipt) => Ok(PendingImage::accepted(receipt)),
+            Recalled::Other => {
+                let text = "another image was accepted under this key; use a new key".to_owned();
+                Err(SendError::Refused { refusal: Refusal::DifferentBytes, text })
+            }
+            Recalled::Nothing => submit(Keyed { image: key.next, secret: key.secret, is_recall: false }),
+        }
+    }
+
+    fn recall_by(
+        &self,
+        key: OpenKey,
+        submit: impl Fn(Keyed) -> Result<PendingImage, SendError>,
+    ) -> Result<Recalled, SendError> {
         if !key.was_used() {
             return Ok(Recalled::Nothing);
         }
         let image = ImageId { sequence: Sequence(key.next.sequence.0 - 1), ..key.next };
-        let keyed = Keyed { image, secret: key.secret, is_recall: true };
-        recalled(self, self.submit_as(source, description, receivers, Some(keyed))?)
+        recalled(self, submit(Keyed { image, secret: key.secret, is_recall: true })?)
     }
 }
