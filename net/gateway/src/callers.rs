@@ -1,36 +1,56 @@
 //! Who asks: each key has its own connections to the cluster, which judges what that key may do.
 
-use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+mod kept;
+
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use client::credentials::TOKEN_BYTES;
-use client::{Client, ClientError, KeySource, Options, Sender};
+use client::{Client, ClientError, KeyError, KeySource, Options, Sender, read_key_file};
 use proto::limits::IMAGE_BYTES_MAX;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use self::kept::Kept;
 use crate::blocking::blocking;
-use crate::limits::{CALLERS_MAX, CLIENTS_IDLE_MAX, LIMIT_KEPT, PATIENCE, SENDER_IDLE, SENDERS_MAX, TURN};
+use crate::limits::{
+    CALLERS_MAX, CALLERS_MIN, CLIENTS_IDLE_MAX, CLIENTS_SPARE, CONNECT_PATIENCE, CONNECT_TURN, CONNECTS_MAX,
+    LIMIT_KEPT, PATIENCE, SENDER_IDLE, SENDERS_MAX, SENDERS_SPARE, TURN,
+};
 use crate::problem::Problem;
+use crate::turn::Turn;
 
 /// All who asked lately.
 pub struct Callers {
-    options: Options,
-    known: Mutex<Vec<(Option<String>, Arc<Caller>)>>, // by token, the one used last at the end
+    common: Arc<Common>,
+    known: Mutex<BTreeMap<Option<String>, Used>>, // by token
+    known_max: usize,
+}
+
+/// A key, and when it was last used.
+type Used = (Arc<Caller>, Instant);
+
+/// What all keys share.
+struct Common {
+    options: Options,                     // with the gateway's own key
+    limit: Mutex<Option<(Instant, u64)>>, // the largest image, and when the cluster told it
+    spare_senders: Arc<Semaphore>,
+    spare_clients: Arc<Semaphore>,
+    connects: Semaphore, // a permit for each encrypted connection that has just begun
 }
 
 /// The connections of one key.
 pub struct Caller {
-    options: Options, // with the gateway's own key
+    common: Arc<Common>,
     key: Option<Mutex<TokenKey>>,
-    senders: Mutex<Vec<Known>>,                        // the one used last at the end
-    clients: Mutex<Vec<Connection>>,                   // idle ones
-    limit: tokio::sync::Mutex<Option<(Instant, u64)>>, // the largest image, and when the cluster told it
-    turns: Semaphore,                                  // a permit for each question that has just begun
-    is_admitted: AtomicBool,                           // whether the cluster has ever answered it
+    senders: Mutex<Kept<Known>>,         // requests share them
+    lent: Mutex<Kept<Known>>,            // a request takes one for itself
+    clients: Mutex<Kept<Connection>>,    // the same
+    turns: Semaphore,                    // a permit for each question that has just begun
+    admission: tokio::sync::Mutex<()>,   // held while the cluster is asked for that
+    admitted_at: Mutex<Option<Instant>>, // when the cluster last did what it asked
 }
 
 /// A connection for questions.
@@ -42,68 +62,95 @@ pub struct Connection {
 /// A token, together with the authorities in the gateway's key file.
 struct TokenKey {
     token: String,
+    own: KeySource, // what that file said
     source: KeySource,
 }
 
-/// A session in which images of one sender are sent, in the order in which they came.
-struct Known {
+/// A connection on which images of one sender are sent.
+pub struct Known {
+    pub sender: Arc<Sender>,
     name: String,
-    sender: Arc<Sender>,
     key: Option<KeySource>,
     used: Instant,
 }
 
 impl Callers {
-    pub fn new(options: Options) -> Callers {
-        Callers { options: Options { deadline: Some(PATIENCE), ..options }, known: Mutex::default() }
+    /// For a gateway that serves `connections_max` clients. The connections of each key need descriptors, too.
+    pub fn new(options: Options, connections_max: usize) -> Callers {
+        let options = Options { deadline: Some(PATIENCE), ..options };
+        let [spare_senders, spare_clients] = [SENDERS_SPARE, CLIENTS_SPARE].map(Semaphore::new).map(Arc::new);
+        let common = Arc::new(Common {
+            options,
+            limit: Mutex::default(),
+            spare_senders,
+            spare_clients,
+            connects: Semaphore::new(CONNECTS_MAX),
+        });
+        Callers { common, known: Mutex::default(), known_max: (connections_max / 2).clamp(CALLERS_MIN, CALLERS_MAX) }
     }
 
     /// The connections for a token.
     pub fn of(&self, token: Option<String>) -> Result<Arc<Caller>, Problem> {
         let mut known = lock(&self.known);
-        if let Some(place) = known.iter().position(|(other, _)| *other == token) {
-            let found = known.remove(place);
-            let caller = found.1.clone();
-            known.push(found);
-            return Ok(caller);
+        if let Some((caller, used)) = known.get_mut(&token) {
+            *used = Instant::now();
+            return Ok(caller.clone());
         }
-        let key = match (&self.options.key, &token) {
-            (None, _) => None,
+        let caller = Arc::new(Caller::new(self.common.clone(), self.key_of(token.as_deref())?));
+        if known.len() >= self.known_max {
+            // Made-up tokens replace each other, and not the keys that are in use.
+            let oldest = known.iter().min_by_key(|(_, (caller, used))| (lock(&caller.admitted_at).is_some(), *used));
+            let forgotten = oldest.map(|(token, _)| token.clone()).and_then(|token| known.remove(&token));
+            // Ending its sessions waits for their threads.
+            drop(tokio::task::spawn_blocking(move || drop(forgotten)));
+        }
+        known.insert(token, (caller.clone(), Instant::now()));
+        Ok(caller)
+    }
+
+    fn key_of(&self, token: Option<&str>) -> Result<Option<TokenKey>, Problem> {
+        match (&self.common.options.key, token) {
+            (None, _) => Ok(None),
             (Some(_), Some(token)) if token.len() != 2 * TOKEN_BYTES => {
                 let text = "a token has 64 hex digits: copy it from a key file of `helio keys client`";
-                return Err(Problem::new(StatusCode::UNAUTHORIZED, text));
+                Err(Problem::new(StatusCode::UNAUTHORIZED, text))
             }
             (Some(key), Some(token)) => {
                 // That says nothing about the token: the file may be half written.
                 let unusable = |error| {
                     Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("the gateway's own key file: {error}"))
                 };
-                let source = key.of_client(token).map_err(unusable)?;
-                Some(Mutex::new(TokenKey { token: token.clone(), source }))
+                text_of(key).and_then(|own| TokenKey::new(token, own)).map(Some).map_err(unusable)
             }
             (Some(_), None) => {
                 let text = "this cluster admits only clients with a key: send `Authorization: Bearer TOKEN`, with the token of \
                             a key file from `helio keys client`";
-                return Err(Problem::new(StatusCode::UNAUTHORIZED, text));
+                Err(Problem::new(StatusCode::UNAUTHORIZED, text))
             }
-        };
-        let options = self.options.clone();
-        let (senders, clients, limit, is_admitted) = Default::default();
-        let turns = Semaphore::new(CLIENTS_IDLE_MAX);
-        let caller = Arc::new(Caller { options, key, senders, clients, limit, turns, is_admitted });
-        if known.len() >= CALLERS_MAX {
-            // Made-up tokens replace each other, and not the keys that are in use.
-            let stranger = known.iter().position(|(_, caller)| !caller.is_admitted.load(Ordering::Relaxed));
-            let forgotten = known.remove(stranger.unwrap_or(0));
-            // Ending its sessions waits for their threads.
-            drop(tokio::task::spawn_blocking(move || drop(forgotten)));
         }
-        known.push((token, caller.clone()));
-        Ok(caller)
+    }
+}
+
+impl TokenKey {
+    fn new(token: &str, own: KeySource) -> Result<TokenKey, KeyError> {
+        Ok(TokenKey { source: own.of_client(token)?, token: token.to_owned(), own })
     }
 }
 
 impl Caller {
+    fn new(common: Arc<Common>, key: Option<TokenKey>) -> Caller {
+        Caller {
+            key: key.map(Mutex::new),
+            senders: Mutex::new(Kept::new(&common.spare_senders, SENDERS_MAX)),
+            lent: Mutex::new(Kept::new(&common.spare_senders, SENDERS_MAX)),
+            clients: Mutex::new(Kept::new(&common.spare_clients, CLIENTS_IDLE_MAX)),
+            turns: Semaphore::new(CLIENTS_IDLE_MAX),
+            admission: tokio::sync::Mutex::default(),
+            admitted_at: Mutex::default(),
+            common,
+        }
+    }
+
     /// Whether the cluster has keys.
     pub fn has_key(&self) -> bool {
         self.key.is_some()
@@ -111,10 +158,11 @@ impl Caller {
 
     /// The key for new connections. It changes when the gateway's file names other authorities. May block.
     pub fn key(&self) -> Option<KeySource> {
+        let own = text_of(self.common.options.key.as_ref()?);
         let mut key = lock(self.key.as_ref()?);
         // While the file cannot be used, the former authorities stay in use.
-        if let Some(Ok(source)) = self.options.key.as_ref().map(|own| own.of_client(&key.token)) {
-            key.source = source;
+        if let Some(Ok(changed)) = own.ok().filter(|own| *own != key.own).map(|own| TokenKey::new(&key.token, own)) {
+            *key = changed;
         }
         Some(key.source.clone())
     }
@@ -125,17 +173,14 @@ impl Caller {
     }
 
     fn options(&self, key: &Option<KeySource>) -> Options {
-        Options { key: key.clone(), ..self.options.clone() }
+        Options { key: key.clone(), ..self.common.options.clone() }
     }
 
     /// Asks the cluster something. May block.
     pub fn ask<T>(&self, ask: impl FnOnce(&mut Client) -> Result<T, ClientError>) -> Result<T, Problem> {
-        let mut connection = lock(&self.clients).pop();
+        let mut connection = lock(&self.clients).take(|_| true);
         let answer = self.ask_on(&mut connection, ask);
-        let mut clients = lock(&self.clients);
-        if clients.len() < CLIENTS_IDLE_MAX {
-            clients.extend(connection);
-        }
+        drop(connection.and_then(|connection| lock(&self.clients).keep(connection)));
         answer
     }
 
@@ -151,82 +196,156 @@ impl Caller {
             None => Connection { client: Client::new(self.options(&key))?, key },
         };
         let answer = ask(&mut connection.client);
-        self.is_admitted.fetch_or(answer.is_ok(), Ordering::Relaxed);
+        if answer.is_ok() {
+            self.on_admitted();
+        }
         // A client whose session has failed never asks again.
         *kept = (!matches!(answer, Err(ClientError::Session(_)))).then_some(connection);
         Ok(answer?)
     }
 
     /// Asks on a thread for that. A crowd takes turns on the connections that are kept, instead of making a thread and a connection
-    /// each. A question that is slow gives up its turn, so that others do not wait with it.
+    /// each.
     pub async fn ask_in_turn<T: Send + 'static>(
         self: &Arc<Caller>,
         ask: impl FnOnce(&mut Client) -> Result<T, ClientError> + Send + 'static,
     ) -> Result<T, Problem> {
-        let (turn, caller) = (self.turns.acquire().await, self.clone());
-        let mut answer = pin!(blocking(move || caller.ask(ask)));
-        let early = timeout(TURN, &mut answer).await;
-        drop(turn);
-        match early {
-            Ok(answer) => answer?,
-            Err(_) => answer.await?,
-        }
+        let (mut turn, caller) = (Turn::within(Duration::MAX, &self.turns, 1).await, self.clone());
+        turn.keep_for(TURN, blocking(move || caller.ask(ask))).await?
     }
 
-    /// The largest image that the cluster accepts. Fails if it does not admit the key. Requests that come together share one question.
+    /// Does `work`. If that must connect first, it waits for a turn: hundreds of handshakes at once would all miss their deadlines,
+    /// and begin again.
+    pub async fn connected<T>(&self, is_connected: bool, work: impl Future<Output = T>) -> T {
+        let permits = u32::from(self.has_key() && !is_connected);
+        Turn::within(CONNECT_PATIENCE, &self.common.connects, permits).await.keep_for(CONNECT_TURN, work).await
+    }
+
+    /// Whether `sender` would need no new connection.
+    pub fn has_sender(&self, name: &str) -> bool {
+        lock(&self.senders).has(|known| known.name == name)
+    }
+
+    /// The same for `lend`.
+    pub fn can_lend(&self, name: &str) -> bool {
+        lock(&self.lent).has(|known| known.name == name)
+    }
+
+    /// The cluster has just done what this key asked.
+    pub fn on_admitted(&self) {
+        *lock(&self.admitted_at) = Some(Instant::now());
+    }
+
+    /// The largest image that the cluster accepts. Fails if it does not admit the key. Requests that come together share one question,
+    /// and a key whose images are being accepted needs none.
     pub async fn image_bytes_max(self: &Arc<Caller>) -> Result<u64, Problem> {
         let silent = |_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the cluster does not answer; try again");
-        let mut limit = timeout(PATIENCE, self.limit.lock()).await.map_err(silent)?;
-        if let Some((_, bytes_max)) = limit.filter(|(told, _)| told.elapsed() < LIMIT_KEPT) {
+        let _asking = timeout(PATIENCE, self.admission.lock()).await.map_err(silent)?;
+        let (admitted_at, limit) = (*lock(&self.admitted_at), *lock(&self.common.limit));
+        if let (Some(admitted_at), Some((told_at, bytes_max))) = (admitted_at, limit)
+            && admitted_at.min(told_at).elapsed() < LIMIT_KEPT
+        {
             return Ok(bytes_max);
         }
-        let caller = self.clone();
-        let settings = blocking(move || caller.ask(Client::status)).await??.settings;
+        let (caller, is_connected) = (self.clone(), lock(&self.clients).has(|_| true));
+        let settings = self.connected(is_connected, blocking(move || caller.ask(Client::status))).await??.settings;
         // A node that has applied nothing yet does not know it.
         let bytes_max = settings.image_bytes_max.filter(|bytes| *bytes > 0).unwrap_or(IMAGE_BYTES_MAX);
-        *limit = Some((Instant::now(), bytes_max));
+        *lock(&self.common.limit) = Some((Instant::now(), bytes_max));
         Ok(bytes_max)
     }
 
-    /// The session in which images of `name` are sent. May block.
+    /// The session in which images of `name` are sent, in the order in which they come. May block.
     pub fn sender(&self, name: &str) -> Result<Arc<Sender>, Problem> {
         let key = self.key();
-        {
-            let mut senders = lock(&self.senders);
-            senders.retain(|known| known.used.elapsed() < SENDER_IDLE && known.key == key);
-            if let Some(place) = senders.iter().position(|known| known.name == name) {
-                let found = Known { used: Instant::now(), ..senders.remove(place) };
-                let sender = found.sender.clone();
-                senders.push(found);
-                return Ok(sender);
-            }
+        let shared = |senders: &mut Kept<Known>| {
+            let known = senders.touch(|known| known.name == name)?;
+            known.used = Instant::now();
+            Some(known.sender.clone())
+        };
+        end_stale(&self.senders, &key);
+        if let Some(sender) = shared(&mut lock(&self.senders)) {
+            return Ok(sender);
         }
-        let sender = Arc::new(Sender::connect(self.options(&key), name)?);
-        self.is_admitted.store(true, Ordering::Relaxed);
+        let known = self.connect(name, key)?;
         let mut senders = lock(&self.senders);
         // Another request may have opened one meanwhile.
-        if let Some(known) = senders.iter().find(|known| known.name == name) {
-            return Ok(known.sender.clone());
+        if let Some(sender) = shared(&mut senders) {
+            return Ok(sender);
         }
-        if senders.len() >= SENDERS_MAX {
-            senders.remove(0);
-        }
-        senders.push(Known { name: name.to_owned(), sender: sender.clone(), key, used: Instant::now() });
+        let (sender, ended) = (known.sender.clone(), senders.keep(known));
+        drop((senders, ended));
         Ok(sender)
-    }
-
-    /// A session for one image that may be sent again under the same key. May block.
-    pub fn sender_once(&self, name: &str, idempotency_key: String) -> Result<Arc<Sender>, Problem> {
-        let options = Options { idempotency_key: Some(idempotency_key), ..self.connecting() };
-        Ok(Arc::new(Sender::connect(options, name)?))
     }
 
     /// This session has ended: the next image begins another one.
     pub fn forget(&self, sender: &Arc<Sender>) {
-        lock(&self.senders).retain(|known| !Arc::ptr_eq(&known.sender, sender));
+        lock(&self.senders).take(|known| Arc::ptr_eq(&known.sender, sender));
+    }
+
+    /// A connection of `name` that nobody else uses until it is given back. May block.
+    pub fn lend(&self, name: &str) -> Result<Known, Problem> {
+        let key = self.key();
+        end_stale(&self.lent, &key);
+        let idle = lock(&self.lent).take(|known| known.name == name);
+        idle.map_or_else(|| self.connect(name, key), Ok)
+    }
+
+    /// Returns a connection for which there is no room.
+    pub fn give_back(&self, known: Known) -> Option<Arc<Sender>> {
+        lock(&self.lent).keep(Known { used: Instant::now(), ..known }).map(|known| known.sender)
+    }
+
+    fn connect(&self, name: &str, key: Option<KeySource>) -> Result<Known, Problem> {
+        let sender = Arc::new(Sender::connect(self.options(&key), name)?);
+        self.on_admitted();
+        Ok(Known { sender, name: name.to_owned(), key, used: Instant::now() })
+    }
+}
+
+/// Ends the connections that were unused for long, or trust other authorities than `key`. May block.
+fn end_stale(senders: &Mutex<Kept<Known>>, key: &Option<KeySource>) {
+    let now = Instant::now();
+    let take = || lock(senders).take(|known| now > known.used + SENDER_IDLE || known.key != *key);
+    std::iter::from_fn(take).for_each(drop);
+}
+
+/// What a key file says now. May block.
+fn text_of(key: &KeySource) -> Result<KeySource, KeyError> {
+    match key {
+        KeySource::File(path) => Ok(KeySource::Text(read_key_file(path)?.into())),
+        KeySource::Text(_) => Ok(key.clone()),
     }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thousand_keys_are_remembered_and_made_up_tokens_do_not_replace_them() {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let _inside = runtime.enter();
+        let callers = Callers::new(Options::new(["127.0.0.1:1"]), crate::limits::CONNECTIONS_MAX);
+        let of = |number: usize| callers.of(Some(number.to_string())).unwrap();
+        let admit = |number| {
+            let caller = of(number);
+            caller.on_admitted();
+            caller
+        };
+        let cameras: Vec<Arc<Caller>> = (0..1000).map(admit).collect();
+        (1000..1200).for_each(|number| drop(of(number)));
+        assert!(cameras.iter().enumerate().all(|(number, camera)| Arc::ptr_eq(camera, &of(number))));
+        assert_eq!(lock(&callers.known).len(), CALLERS_MAX);
+        (2000..2000 + CALLERS_MAX - 999).for_each(|number| drop(admit(number)));
+        assert!(
+            Arc::ptr_eq(&cameras[1], &of(1)) && !Arc::ptr_eq(&cameras[0], &of(0)),
+            "the one unused for the longest goes"
+        );
+    }
 }

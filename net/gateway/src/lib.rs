@@ -30,6 +30,7 @@ mod relay;
 mod resumable;
 mod send;
 mod spool;
+mod turn;
 mod viewer;
 mod watch;
 
@@ -130,7 +131,8 @@ pub fn serve_with(listener: TcpListener, gateway: Gateway, settings: Settings) -
     listener.set_nonblocking(true)?;
     let watches = Arc::new(Semaphore::new(WATCHES_MAX));
     let (certificates, has_keys) = (Arc::new(certificates), options.key.is_some());
-    let (callers, guard) = (Callers::new(options.clone()), Guard::new(&names, certificates.clone(), has_keys));
+    let (callers, guard) =
+        (Callers::new(options.clone(), connections_max), Guard::new(&names, certificates.clone(), has_keys));
     let readiness = Readiness::new(options.clone(), report.clone(), node.is_some());
     let door = Door { callers, spool, options, node, watches, resumables, report, metrics };
     let (routes, tls) = (routes(door, guard, readiness), certificates.acceptor());

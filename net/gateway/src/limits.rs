@@ -58,17 +58,36 @@ pub const RESUMABLE_MAX: usize = 1024;
 pub const RESUMABLE_IDLE: Duration = Duration::from_secs(24 * 3600);
 /// How long another gateway may take to accept a connection.
 pub const RELAY_PATIENCE: Duration = Duration::from_secs(2);
-/// Keys that are remembered, each with its connections. The one unused for the longest is forgotten first.
-pub const CALLERS_MAX: usize = 64;
-/// Senders that are remembered for each key.
+/// Keys that are remembered, each with its connections: half as many as the gateway serves connections, and at most so many. The
+/// one unused for the longest is forgotten first.
+pub const CALLERS_MAX: usize = 1024;
+/// At least so many.
+pub const CALLERS_MIN: usize = 64;
+/// Senders that are remembered for each key; as many again for images with idempotency keys.
 pub const SENDERS_MAX: usize = 64;
+/// Those of all keys together, beside the first of each.
+pub const SENDERS_SPARE: usize = 3072;
+/// The same of idle connections for questions.
+pub const CLIENTS_SPARE: usize = 1024;
 /// Idle connections for questions that are kept for each key. So many of its questions have their turn at the same time.
 pub const CLIENTS_IDLE_MAX: usize = 16;
-/// A question that takes longer lets the next one begin.
+/// A question or an image that takes the cluster longer lets the next one begin.
 pub const TURN: Duration = Duration::from_millis(250);
+/// New connections to nodes with keys that have their turn at the same time.
+pub const CONNECTS_MAX: usize = 16;
+/// One whose first question or image takes longer lets the next one begin. A sender may connect twice, to reach a home.
+pub const CONNECT_TURN: Duration = Duration::from_secs(2);
+/// After so long, one begins without a turn.
+pub const CONNECT_PATIENCE: Duration = Duration::from_secs(15);
+/// Bytes of small images that have their turn at the same time. The others stay in their sockets, which costs less than a file.
+pub const TURNS_BYTES: usize = 16 << 20;
+/// One whose body takes longer to arrive lets the next one begin.
+pub const TURN_OF_BODY: Duration = Duration::from_millis(20);
+/// After so long, an image begins without a turn.
+pub const TURN_PATIENCE: Duration = Duration::from_secs(1);
 /// How long a request waits for the cluster.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-/// How long the cluster's limit for images is remembered.
+/// How long the cluster's limit for images is remembered, and that it admits a key.
 pub const LIMIT_KEPT: Duration = Duration::from_secs(1);
 /// Images in one answer, unless the request says otherwise. Also the most.
 pub const LIST_MAX: usize = 256;

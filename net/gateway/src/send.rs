@@ -3,7 +3,8 @@
 //! ```text
 //! body --content: digests, coding--> [parts --form-->] spool --way--> cluster
 //! ```
-//! Nothing is sent before the whole body has arrived and was found right. Until then a request has no session and no permit.
+//! Nothing is sent before the whole body has arrived and was found right. Until then a request has no session and no permit, and
+//! keeps its turn only for a moment.
 
 mod coding;
 mod content;
@@ -22,6 +23,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use serde::Serialize;
+use tokio::sync::Semaphore;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -37,9 +39,11 @@ use crate::callers::Caller;
 use crate::description::{Asked, Described, Offered};
 use crate::door::{Door, Shared};
 use crate::guard;
+use crate::limits::{MEMORY_BYTES_MAX, TURN, TURN_OF_BODY, TURN_PATIENCE, TURNS_BYTES};
 use crate::openapi::{Binary, Describing, FormOfFiles, IdempotencyKey, Name, Receivers};
 use crate::problem::{Notes, Problem, Query, quoted};
 use crate::spool::{self, Spool, Spooled};
+use crate::turn::Turn;
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -152,7 +156,8 @@ async fn send(
         Receipt { first: images[0].clone(), images, notes: Vec::new() }
     } else {
         let content = Content::open((&headers, body), (image_bytes_max, spool::too_large), &notes)?;
-        let image = read_picture(&door, content, image_bytes_max).await?;
+        let mut turn = turn_of(content.expected()).await;
+        let image = turn.keep_for(TURN_OF_BODY, read_picture(&door, content, image_bytes_max)).await?;
         if claims_form && (image.begins_with(b"--").await? || image.begins_with(b"\r\n--").await?) {
             return Err(parts::no_boundary());
         }
@@ -160,7 +165,8 @@ async fn send(
             notes.add("the body was stored whole, as one image: only multipart/form-data with a boundary is split");
         }
         let described = asked.describe(&named.unwrap_or_default().with_headers(&headers, &notes), &notes)?;
-        let first = send_one(caller, &address, (described, image), (key, is_named_by_header), &notes).await?;
+        let sent = send_one(caller, &address, (described, image), (key, is_named_by_header), &notes);
+        let first = turn.keep_for(TURN, sent).await?;
         Receipt { first, images: Vec::new(), notes: Vec::new() }
     };
     receipt.notes = notes.texts();
@@ -171,6 +177,13 @@ fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let key = head::single(headers, "idempotency-key")?;
     key.as_deref().map(|key| way::check_key(if key.is_ascii() { key } else { "" })).transpose()?;
     Ok(key)
+}
+
+/// Waits until an image of that length may be read, if it is to stay in memory. Reading more than the cluster takes gains nothing.
+async fn turn_of(bytes: u64) -> Turn<'static> {
+    static TURNS: Semaphore = Semaphore::const_new(TURNS_BYTES);
+    let bytes = if bytes <= MEMORY_BYTES_MAX as u64 { bytes as u32 } else { 0 };
+    Turn::within(TURN_PATIENCE, &TURNS, bytes).await
 }
 
 async fn read_picture(door: &Door, mut content: Content, bytes_max: u64) -> Result<Spooled, Problem> {

@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use gateway::Running;
 use serde_json::{Value, json};
 
+use crate::bodies::Gallery;
 use crate::ground::{Judge, ask, gateway};
 use crate::setup::{PATIENCE, cluster, helio};
 
@@ -59,6 +60,26 @@ fn image_sent_by_http_is_seen_and_acknowledged_at_every_node() {
     helio(&cluster.address(1).client, &["inbox", "gallery", "--out", out.to_str().unwrap()]).ok();
     let is_left = |name: &str| out.join(name).exists();
     assert!(is_left("000000000002-Bäume im Herbst.png") && !is_left("000000000001-Bäume im Herbst.png"));
+}
+
+/// The gateway uses the same connections for all of them.
+#[test]
+fn idempotency_keys_stay_apart() {
+    let gallery = Gallery::new();
+    let send = |key: &str, to: &str| {
+        let line = format!("POST /v1/images?from=camera&to={to}&name={key}");
+        gallery.ask(&line, &[("Idempotency-Key", key)], key.as_bytes())
+    };
+    let receipts = ["a", "b", "c"].map(|key| send(key, "gallery").json());
+    let repeated = std::thread::scope(|scope| {
+        let threads = ["a", "b", "c"].map(|key| scope.spawn(move || send(key, "gallery").json()));
+        threads.map(|thread| thread.join().unwrap())
+    });
+    assert_eq!(receipts, repeated);
+    send("d", "nobody").fails(404, "register it first");
+    assert_eq!(send("d", "gallery").status, 201, "a refusal does not use the key up");
+    send("d", "gallery,nobody").fails(422, "new one");
+    gallery.has(&[("a", b"a"), ("b", b"b"), ("c", b"c"), ("d", b"d")]);
 }
 
 #[test]

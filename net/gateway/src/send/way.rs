@@ -17,7 +17,7 @@ use crate::problem::{Notes, Problem, quoted};
 use crate::spool;
 use crate::spool::Spooled;
 
-/// Images that are sent from a file at the same time, each in a session of its own. Such a session needs memory for a chunk.
+/// Images that are sent from a file at the same time, each on a connection of its own, which needs memory for a chunk.
 const BUFFERS_MAX: usize = 48;
 
 /// Why a cluster keeps no details.
@@ -26,6 +26,9 @@ const NOT_UPGRADED: &str = "not all nodes of the cluster are upgraded yet";
 /// Images that this process is handing to the cluster. No permit is held while a client is waited for.
 static PERMITS: Semaphore = Semaphore::const_new(UPLOADS_MAX);
 static BUFFERS: Semaphore = Semaphore::const_new(BUFFERS_MAX);
+
+/// What became of an image, and a sender that its request does not need any more.
+type HandedOver = (Result<Receipt, SendError>, Option<Arc<Sender>>);
 
 /// Who sends an image to whom, and what it says about it.
 pub struct Sending {
@@ -140,35 +143,72 @@ impl Way {
         sent.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error))?
     }
 
-    async fn hand_over(self, image: Spooled, notes: Notes) -> Result<Receipt, Problem> {
-        let Way { caller, from, receivers, mut described, key, .. } = self;
-        let connecting = caller.clone();
-        let submit = move || {
-            let sender: Arc<Sender> = match key {
-                Some(key) => connecting.sender_once(&from, key)?,
-                None => connecting.sender(&from)?,
-            };
-            let is_optional = !described.is_demanded && !described.description.details().is_empty();
-            if is_optional && !sender.keeps_details(&receivers)? {
-                described.strip(NOT_UPGRADED, &notes);
-            }
-            let pending =
-                sender.submit_known_described(image.source, image.fingerprint, &described.description, &receivers);
-            Ok::<_, Problem>((sender, pending))
+    async fn hand_over(mut self, image: Spooled, notes: Notes) -> Result<Receipt, Problem> {
+        let caller = self.caller.clone();
+        let (outcome, ended) = match self.key.take() {
+            Some(key) => caller.connected(caller.can_lend(&self.from), self.hand_over_once(key, image, notes)).await?,
+            None => caller.connected(caller.has_sender(&self.from), self.hand_over_in_order(image, notes)).await?,
         };
-        let (sender, pending) = blocking(submit).await??;
-        let outcome = match pending {
-            Ok(pending) => pending.await,
-            Err(error) => Err(error),
-        };
-        if let Err(SendError::Client(_)) = outcome {
-            caller.forget(&sender);
+        if outcome.is_ok() {
+            caller.on_admitted();
         }
-        // Nobody else uses the session. Ending it waits for its thread.
-        if Arc::strong_count(&sender) == 1 {
+        // If nobody else uses the session, ending it waits for its thread.
+        if let Some(sender) = ended.and_then(Arc::into_inner) {
             drop(tokio::task::spawn_blocking(move || drop(sender)));
         }
         Ok(outcome?)
+    }
+
+    /// In the session that all requests of this sender share.
+    async fn hand_over_in_order(mut self, image: Spooled, notes: Notes) -> Result<HandedOver, Problem> {
+        let caller = self.caller.clone();
+        let submit = move || {
+            let sender = self.caller.sender(&self.from)?;
+            let pending = self.fit_details(&sender, &notes).and_then(|()| {
+                sender.submit_known_described(
+                    image.source,
+                    image.fingerprint,
+                    &self.described.description,
+                    &self.receivers,
+                )
+            });
+            Ok::<_, Problem>((sender, pending))
+        };
+        let (sender, pending) = blocking(submit).await??;
+        let outcome = async { pending?.await }.await;
+        if let Err(SendError::Client(_)) = outcome {
+            caller.forget(&sender);
+        }
+        Ok((outcome, Some(sender)))
+    }
+
+    /// In the session of its idempotency key. It has the connection for itself, so it waits for no other image, and a repetition
+    /// of the request may be under way beside it.
+    async fn hand_over_once(mut self, key: String, image: Spooled, notes: Notes) -> Result<HandedOver, Problem> {
+        // A sender remembers its receivers' public keys, which may have changed by the next request.
+        let (caller, is_sealed) = (self.caller.clone(), image.begins_with(seal::MAGIC).await?);
+        let submit = move || {
+            let known = self.caller.lend(&self.from)?;
+            let sender = &known.sender;
+            let pending = self.fit_details(sender, &notes).and_then(|()| {
+                let (key, description) = (sender.open_key(&key)?.wait()?, &self.described.description);
+                sender.submit_known_under(key, image.source, image.fingerprint, description, &self.receivers)
+            });
+            Ok::<_, Problem>((known, pending))
+        };
+        let (known, pending) = blocking(submit).await??;
+        let outcome = async { pending?.await }.await;
+        let ended = if outcome.is_ok() && !is_sealed { caller.give_back(known) } else { Some(known.sender) };
+        Ok((outcome, ended))
+    }
+
+    /// Leaves out details that nobody demanded, if the cluster cannot keep them. May block.
+    fn fit_details(&mut self, sender: &Sender, notes: &Notes) -> Result<(), SendError> {
+        let is_optional = !self.described.is_demanded && !self.described.description.details().is_empty();
+        if is_optional && !sender.keeps_details(&self.receivers)? {
+            self.described.strip(NOT_UPGRADED, notes);
+        }
+        Ok(())
     }
 }
 
