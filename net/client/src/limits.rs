@@ -21,6 +21,8 @@ pub(crate) const BATCH_IMAGES_MAX: usize = 128;
 pub(crate) const BATCH_BYTES_MAX: u64 = 32 << 20;
 /// How long they wait for the next one.
 pub(crate) const BATCH_PATIENCE: Duration = Duration::from_millis(2);
+/// After this long, a call begins no further batch.
+pub(crate) const BATCHES_TIME_MAX: Duration = Duration::from_millis(250);
 /// From so many files on, their whole filesystem is synced instead.
 pub(crate) const SYNC_TOGETHER_FILES_MIN: usize = 16;
 /// But not while the machine has more than this to write: most of that belongs to other programs.

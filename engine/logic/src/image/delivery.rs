@@ -186,6 +186,10 @@ impl Delivery {
         };
         // It may be ahead of what was sent here: an earlier connection delivered it. Applying clamps what is too much.
         if !is_outbox(&session.name) {
+            // A fast receiver would run out of places in its record before the next commit is due.
+            if upto.0 / DELIVERY_WINDOW > session.acked.0 / DELIVERY_WINDOW {
+                self.ack_again_us = 0;
+            }
             session.acked = session.acked.max(upto);
         } else if Mutant::MarkAheadOfAck.is_planted() {
             cx.reply(conn, ClientReply::Acked { inbox, upto });

@@ -10,6 +10,7 @@ use std::collections::HashSet;
 use std::fs::{File, FileTimes};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use proto::client::ImageHead;
@@ -47,19 +48,27 @@ pub(super) struct Whole {
     pub ending: &'static str, // follows its name
 }
 
-/// Where the images go.
-pub(super) struct Batch<'a> {
-    pub directory: &'a Directory,
-    pub record: &'a Record,
+/// Whole images, and where they go. Another thread may keep them while the next ones are received.
+pub(super) struct Batch {
+    pub directory: Arc<Directory>,
+    pub record: Arc<Record>,
     pub naming: Naming,
+    pub images: Vec<Whole>,
+    pub files: Vec<File>,
 }
 
 /// Names that the record has and no file has yet, in lower case: some filesystems ignore case.
 type Reserved = HashSet<String>;
 
-impl Batch<'_> {
-    /// Adds the images to `stored` in their order, each once it is durable under its name. After an error the others are not.
-    pub fn keep(&self, images: &[Whole], files: Vec<File>, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
+impl Batch {
+    /// Adds the images to `stored` in their order, each once it is durable under its name. After an error the others are thrown away.
+    pub fn keep(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
+        let files = std::mem::take(&mut self.files);
+        let kept = self.keep_all(&self.images, files, stored);
+        kept.inspect_err(|_| self.images.iter().for_each(|image| drop(self.directory.remove(&image.partial))))
+    }
+
+    fn keep_all(&self, images: &[Whole], files: Vec<File>, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
         for (Whole { head, .. }, file) in images.iter().zip(&files) {
             let time = head.details.modified().filter(|_| self.naming == Naming::Paths && !head.is_damaged);
             if let Some(Err(error)) = time.map(|time| set_modified(file, time)) {
@@ -120,7 +129,7 @@ impl Batch<'_> {
 
     /// Gives the file its planned name, or else the first one that works, and returns that. The record has it before the file does.
     fn rename(&self, image: &Whole, planned: Option<String>, reserved: &Reserved) -> Result<String, ClientError> {
-        let directory = self.directory;
+        let directory = &self.directory;
         let mut refusal = None;
         let mut is_done = |name: &str, renamed: io::Result<bool>| match renamed {
             Ok(is_renamed) => Ok(is_renamed),

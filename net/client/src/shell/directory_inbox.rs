@@ -1,14 +1,15 @@
 //! The receiver that stores images as files in a directory.
 
 use std::path::Path;
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use proto::client::ImageHead;
 use proto::ids::ClusterId;
 use proto::name::check_name;
 
 use crate::error::ClientError;
-use crate::limits::{BATCH_PATIENCE, INBOX_RECORD_PLACES};
+use crate::limits::{BATCH_PATIENCE, BATCHES_TIME_MAX, INBOX_RECORD_PLACES};
 use crate::shell::inbox::Inbox;
 use crate::shell::naming::Naming;
 use crate::shell::options::Options;
@@ -78,30 +79,58 @@ impl DirectoryInbox {
         if self.inbox.unconfirmed() >= INBOX_RECORD_PLACES && !self.flush(timeout)? {
             return Ok(Vec::new());
         }
-        let taken = self.take(count.min(INBOX_RECORD_PLACES - self.inbox.unconfirmed()), timeout);
-        // Nothing can be acknowledged any more, so the next receiver gets these images.
-        if let Err(error @ ClientError::Session(_)) = taken {
-            self.store.discard();
-            return Err(self.store.explain(error));
+        let mut left = count.min(INBOX_RECORD_PLACES - self.inbox.unconfirmed());
+        let mut outcome = self.take(&mut left, timeout);
+        let (mut stored, until) = (Vec::new(), Instant::now() + BATCHES_TIME_MAX);
+        loop {
+            // Nothing can be acknowledged any more, so the next receiver gets these images.
+            if matches!(outcome, Err(ClientError::Session(_))) {
+                self.store.discard();
+            }
+            let (mut places, before) = (self.store.places(), stored.len());
+            if places.is_empty() {
+                break;
+            }
+            let kept = if outcome.is_ok() && !self.store.has_room() && Instant::now() < until {
+                self.keep_beside(&mut stored, |inbox| outcome = inbox.take(&mut left, BATCH_PATIENCE))
+            } else {
+                self.store.keep(&mut stored)
+            };
+            if kept.is_err() {
+                places.extend(self.store.places());
+                self.store.discard();
+            }
+            let (durable, lost) = places.split_at(stored.len() - before);
+            let told = durable.iter().try_for_each(|&seq| self.inbox.acknowledge(seq));
+            let told = told.and_then(|()| lost.iter().try_for_each(|&seq| self.inbox.lose(seq)));
+            outcome = told.and(kept).and(outcome);
         }
-        let (places, mut stored) = (self.store.places(), Vec::new());
-        let kept = if places.is_empty() { Ok(()) } else { self.store.keep(&mut stored) };
-        let (durable, lost) = places.split_at(stored.len());
-        durable.iter().try_for_each(|&seq| self.inbox.acknowledge(seq))?;
-        lost.iter().try_for_each(|&seq| self.inbox.lose(seq))?;
         // The image that failed is the first of the next call, which reports the error if it lasts.
-        kept.and(taken).or_else(|error| if stored.is_empty() { Err(error) } else { Ok(()) })?;
+        outcome.or_else(|error| if stored.is_empty() { Err(self.store.explain(error)) } else { Ok(()) })?;
         Ok(stored)
     }
 
-    /// Writes up to `count` images, without syncing them.
-    fn take(&mut self, count: u64, timeout: Duration) -> Result<(), ClientError> {
+    /// Keeps the whole images on another thread, since that mostly waits for the disk.
+    fn keep_beside(
+        &mut self,
+        stored: &mut Vec<StoredFile>,
+        meanwhile: impl FnOnce(&mut Self),
+    ) -> Result<(), ClientError> {
+        let mut batch = self.store.take_batch();
+        let kept = thread::scope(|scope| {
+            let keeper = thread::Builder::new().spawn_scoped(scope, || batch.keep(stored)).ok()?;
+            meanwhile(self);
+            Some(keeper.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        });
+        // The process may have no more threads.
+        kept.unwrap_or_else(|| batch.keep(stored))
+    }
+
+    /// Writes images until a batch is full or none are `left`, without syncing them.
+    fn take(&mut self, left: &mut u64, timeout: Duration) -> Result<(), ClientError> {
         let mut patience = timeout;
-        for _ in 0..count {
-            if !self.store.has_room() || self.inbox.take_into(&mut self.store, patience)?.is_none() {
-                break;
-            }
-            patience = BATCH_PATIENCE;
+        while *left > 0 && self.store.has_room() && self.inbox.take_into(&mut self.store, patience)?.is_some() {
+            (*left, patience) = (*left - 1, BATCH_PATIENCE);
         }
         Ok(())
     }

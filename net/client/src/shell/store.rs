@@ -7,7 +7,7 @@
 //! DIR/.heliograph-inbox          whose images these are, and what was received: `record`
 //! DIR/DCIM/photo.jpg             an image under its own path, if the user wants that: `naming`
 //! ```
-//! An image is written under a partial name. `keep` makes those that are whole durable under their own names (`batch`); only then
+//! An image is written under a partial name. A `Batch` makes those that are whole durable under their own names; only then
 //! may they be acknowledged. One that comes again counts as received only if the record names it and its file has the right
 //! bytes, and all of that is synced before the acknowledgement.
 //!
@@ -17,6 +17,7 @@ use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use proto::checksum::{Sums, crc64};
 use proto::client::ImageHead;
@@ -39,14 +40,18 @@ use crate::shell::record::{Entry, Owner, RECORD, Record};
 /// The file of the image that is being received.
 pub(super) const PARTIAL: &str = ".heliograph-partial";
 
+/// Enough for a batch that is being kept, the next one, and an image that has begun.
+const PARTIALS: usize = 2 * BATCH_IMAGES_MAX + 1;
+
 /// The directory of one receiver.
 #[derive(Debug)]
 pub(super) struct Store {
-    directory: Directory,
+    directory: Arc<Directory>,
     pub naming: Naming,
-    record: Option<Record>, // none before `bind`
+    record: Option<Arc<Record>>, // none before `bind`
     current: Option<(ImageHead, File)>,
     partial: String,           // the name of the current file, if there is one
+    number: usize,             // of the next partial name; they are used in turn
     whole: Vec<(Whole, File)>, // at most BATCH_IMAGES_MAX, in the order of the inbox
     seals: SealOptions,
     keys: Option<Keys>, // to open sealed images
@@ -62,7 +67,7 @@ impl Store {
             return Err(ClientError::DirectoryOfOtherReceiver { path: path.to_owned(), found: found.clone() });
         }
         // That also removes what a receiver left when it was killed.
-        let clear = |_| (0..=BATCH_IMAGES_MAX).try_for_each(|number| directory.remove(&partial_name(number)));
+        let clear = |_| (0..PARTIALS).try_for_each(|number| directory.remove(&partial_name(number)));
         let probe = directory.create(PARTIAL).and_then(clear);
         probe.map_err(|error| match error.kind() {
             ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => directory
@@ -70,9 +75,10 @@ impl Store {
             _ => directory.at("", error),
         })?;
         Ok(Store {
-            directory,
+            directory: Arc::new(directory),
             naming: Naming::Places,
-            record,
+            record: record.map(Arc::new),
+            number: 0,
             current: None,
             partial: String::new(),
             whole: Vec::new(),
@@ -92,7 +98,7 @@ impl Store {
             Some(record) => assert_eq!(record.owner, owner, "the inbox is opened only if it is the one of the record"),
             None => {
                 let made = Record::create(&self.directory, PARTIAL, owner);
-                self.record = Some(made.map_err(|error| self.directory.at(RECORD, error))?);
+                self.record = Some(Arc::new(made.map_err(|error| self.directory.at(RECORD, error))?));
             }
         }
         Ok(())
@@ -124,12 +130,19 @@ impl Store {
         self.whole.iter().map(|(image, _)| image.head.seq).collect()
     }
 
-    /// Makes the whole images durable under their names, and adds them to `stored`. After an error the others are thrown away.
+    /// The whole images. They must be kept before the next batch is taken.
+    pub fn take_batch(&mut self) -> Batch {
+        let (images, files) = self.whole.drain(..).unzip();
+        let record = self.record.clone().expect("`bind` was before any image");
+        Batch { directory: self.directory.clone(), record, naming: self.naming, images, files }
+    }
+
+    /// Keeps the whole images at once: see `Batch::keep`.
     pub fn keep(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
-        let (images, files): (Vec<Whole>, Vec<File>) = self.whole.drain(..).unzip();
-        let (directory, record) = (&self.directory, self.record.as_ref().expect("`bind` was before any image"));
-        let kept = Batch { directory, record, naming: self.naming }.keep(&images, files, stored);
-        kept.inspect_err(|_| images.iter().for_each(|image| drop(directory.remove(&image.partial))))
+        if self.current.is_none() {
+            self.number = 0;
+        }
+        self.take_batch().keep(stored)
     }
 
     /// Throws away the images that are whole.
@@ -141,14 +154,7 @@ impl Store {
     fn set_aside(&mut self, content: Fingerprint, ending: &'static str) {
         let (head, file) = self.current.take().expect("`begin` was first");
         self.whole.push((Whole { head, partial: std::mem::take(&mut self.partial), content, ending }, file));
-    }
-
-    /// Takes the first partial name that no whole image has.
-    fn choose_partial(&mut self) {
-        // Names are taken in ascending order, but for the first image, which may have begun before the last `keep`.
-        let is_free = |name: &String| self.whole.iter().all(|(image, _)| image.partial != *name);
-        let free = (self.whole.len().saturating_sub(1)..=BATCH_IMAGES_MAX).map(partial_name).find(is_free);
-        self.partial = free.expect("there is one name more than a batch has images");
+        self.number = (self.number + 1) % PARTIALS;
     }
 
     /// Replaces the received file by the picture in it, if it is a sealed image. Returns the fingerprint of what is there then.
@@ -238,7 +244,7 @@ impl ImageSink for Store {
 
     fn begin(&mut self, head: &ImageHead) -> Result<(), ClientError> {
         self.abort();
-        self.choose_partial();
+        self.partial = partial_name(self.number);
         let file = self.directory.create(&self.partial).map_err(|error| self.directory.at(&self.partial, error))?;
         self.current = Some((head.clone(), file));
         Ok(())
