@@ -33,6 +33,10 @@ const BAR_FACTOR: f64 = 2.0;
 /// Bar: commits per second with `BAR_RATE_IN_FLIGHT` requests in flight.
 const BAR_RATE: f64 = 20_000.0;
 const BAR_RATE_IN_FLIGHT: usize = 64;
+/// Bar: p99 may be this many times p50.
+const BAR_P99_FACTOR: f64 = 3.0;
+/// Bar: with 1 request in flight, p99.9 may be this many times that of bare durable writes.
+const BAR_TAIL_FACTOR: f64 = 2.0;
 
 #[derive(Args, Debug)]
 pub struct CommitArguments {
@@ -92,6 +96,8 @@ struct Costs {
     flush: f64,
     // A 4 KiB write that bypasses the page cache.
     direct: f64,
+    // Its p99.9.
+    direct_tail: f64,
     round_trip: f64,
 }
 
@@ -147,9 +153,12 @@ fn baseline(arguments: &CommitArguments) -> Result<Costs, String> {
     let p50 = |samples: ::disk::baseline::Samples| samples.percentile(50.0).as_secs_f64() * 1e6;
     let dir = &arguments.dir;
     let flush = ::disk::baseline::fdatasync_latency(dir, FLOOR_COUNT).map_err(failed("fdatasync baseline"))?;
-    let direct = ::disk::baseline::flush_floor(dir, 4096, FLOOR_COUNT).map_err(failed("flush baseline"))?;
+    // About as many as there are commits with 1 in flight, so that both meet the disk's rare pauses.
+    let count = (FLOOR_COUNT as f64 * (2.0 * arguments.seconds).clamp(1.0, 20.0)) as usize;
+    let direct = ::disk::baseline::flush_floor(dir, 4096, count).map_err(failed("flush baseline"))?;
     let trips = loopback::round_trips(ROUND_TRIP_TIME).map_err(failed("loopback baseline"))?;
-    Ok(Costs { flush: p50(flush), direct: p50(direct), round_trip: at_us(&trips, 50.0) })
+    let direct_tail = direct.percentile(99.9).as_secs_f64() * 1e6;
+    Ok(Costs { flush: p50(flush), direct: p50(direct), direct_tail, round_trip: at_us(&trips, 50.0) })
 }
 
 fn subject(arguments: &CommitArguments) -> Result<Subject, String> {
@@ -255,6 +264,19 @@ impl Report<'_> {
             let found = step.per_second;
             let text = format!("{BAR_RATE_IN_FLIGHT} in flight: {found:.0} commits/s >= {BAR_RATE:.0}");
             bars.push(Bar { text, limit: BAR_RATE, found, is_met: found >= BAR_RATE });
+        }
+        for Step { in_flight, latencies, .. } in &self.steps {
+            let mut add = |name: &str, found: f64, (factor, of, base): (f64, &str, f64)| {
+                let limit = factor * base;
+                let text =
+                    format!("{in_flight} in flight: {name} {found:.0} us <= {factor} x {of} {base:.0} = {limit:.0} us");
+                bars.push(Bar { text, limit, found, is_met: found <= limit });
+            };
+            add("p99", at_us(latencies, 99.0), (BAR_P99_FACTOR, "p50", at_us(latencies, 50.0)));
+            if *in_flight == 1 {
+                let bare = self.baseline.least(|costs| costs.direct_tail);
+                add("p99.9", at_us(latencies, 99.9), (BAR_TAIL_FACTOR, "that of bare durable writes", bare));
+            }
         }
         bars
     }

@@ -10,6 +10,7 @@ use client::{Client, Options, Routing};
 use cluster::ledger::bytes_of;
 use serde_json::json;
 
+use crate::failure::failed;
 use crate::images;
 use crate::numbers::{median, table};
 use crate::stream::{self, Plan};
@@ -18,7 +19,7 @@ use crate::stream::{self, Plan};
 const BAR: f64 = 0.7;
 const IN_FLIGHT: usize = 64;
 /// Images that are accepted before this do not count: the clients are still connecting.
-const WARM_UP: Duration = Duration::from_secs(2);
+const WARM_UP: Duration = Duration::from_secs(4);
 
 /// `bench crowd`. Starts three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of order.
 #[derive(Args, Debug)]
@@ -49,6 +50,8 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
         return Err("--seconds: name a time between 0.1 s and an hour".to_owned());
     }
     let cluster = images::start(&arguments.dir, 1)?;
+    // Each of some thousand threads would fill megabytes of huge pages. The nodes have started, and keep theirs.
+    rustix::thread::disable_transparent_huge_pages(true).map_err(failed("huge pages"))?;
     let options = cluster.options(Routing::Home, Duration::from_secs(60));
     let receivers: Vec<String> = (0..arguments.clients).map(|number| format!("bench-{number}")).collect();
     let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;

@@ -5,9 +5,10 @@ use std::fs;
 use std::os::linux::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread;
 use std::time::{Duration, Instant};
 
-use ::disk::baseline::flush_floor;
+use ::disk::baseline::{FloorFile, flush_floor};
 use ::node::units;
 use clap::Args;
 use client::{Client, Options};
@@ -31,6 +32,11 @@ const ROUND_TRIP_TIME: Duration = Duration::from_millis(500);
 const HOPS: f64 = 7.0;
 /// Bar: with 1 in flight, p50 may be this many times the physical costs.
 const BAR_FACTOR: f64 = 2.0;
+/// Durable writes of 1 MiB that are under way while the disk's limit is measured, and for how long.
+const LIMIT_WRITERS: usize = 8;
+const LIMIT_TIME: Duration = Duration::from_millis(400);
+/// Copies of each image, by default.
+const COPIES: f64 = 2.0;
 /// Kernel ticks in a second.
 const TICKS: f64 = 100.0;
 
@@ -86,7 +92,8 @@ struct Costs {
     image_write: f64,
     log_write: f64,
     hop: f64,
-    model: f64, // all of them together, by three nodes that share this machine
+    model: f64,              // all of them together, by three nodes that share this machine
+    disk_mb_per_second: f64, // not a latency: what the disk writes durably
 }
 
 /// What the machine did during a step.
@@ -212,7 +219,34 @@ fn baseline(dir: &Path, image_bytes: usize) -> Result<Costs, String> {
     };
     let trips = loopback::round_trips(ROUND_TRIP_TIME).map_err(failed("loopback baseline"))?;
     let model = at_us(&model::acceptances(dir, blocks, FLOOR_COUNT).map_err(failed("bare model"))?, 50.0);
-    Ok(Costs { image_write: p50(blocks)?, log_write: p50(4096)?, hop: at_us(&trips, 50.0) / 2.0, model })
+    let disk_mb_per_second = disk_limit(dir).map_err(failed("the disk's limit"))?;
+    Ok(Costs {
+        image_write: p50(blocks)?,
+        log_write: p50(4096)?,
+        hop: at_us(&trips, 50.0) / 2.0,
+        model,
+        disk_mb_per_second,
+    })
+}
+
+/// Megabytes a second that the disk writes durably, to blocks that were written before.
+fn disk_limit(dir: &Path) -> std::io::Result<f64> {
+    let files = (0..LIMIT_WRITERS).map(|_| FloorFile::new(dir, 1 << 20)).collect::<Result<Vec<_>, _>>()?;
+    let begin = Instant::now();
+    let write = |mut file: FloorFile| {
+        let mut writes = 0u32;
+        while begin.elapsed() < LIMIT_TIME {
+            file.write()?;
+            writes += 1;
+        }
+        Ok::<_, std::io::Error>((f64::from(writes) * f64::from(1 << 20) / 1e6 / begin.elapsed().as_secs_f64(), file))
+    };
+    thread::scope(|scope| {
+        let writers: Vec<_> = files.into_iter().map(|file| scope.spawn(|| write(file))).collect();
+        // The files are removed only when all have ended.
+        let ended: Vec<_> = writers.into_iter().map(|writer| writer.join().expect("a write does not panic")).collect();
+        ended.into_iter().map(|ended| Ok(ended?.0)).sum()
+    })
 }
 
 impl Counts {
@@ -288,6 +322,11 @@ impl Report<'_> {
         at_us(&step.outcome.accepted, 50.0) / self.least_us().max(1e-9)
     }
 
+    /// The part of the disk's limit that all copies of the images take.
+    fn disk_share(&self, step: &Step) -> f64 {
+        COPIES * step.megabytes() / self.costs.disk_mb_per_second.max(1e-9)
+    }
+
     fn print(&self) {
         println!("images of {} bytes on average; latencies in milliseconds", self.mean);
         let head = ["in flight", "", "images/s", "MB/s", "p50", "p90", "p99", "p99.9", "max"];
@@ -332,11 +371,14 @@ impl Report<'_> {
             })
             .collect();
         println!("{}", table(&head, &rows));
-        let Costs { image_write, log_write, hop, model } = self.costs;
+        let Costs { image_write, log_write, hop, model, disk_mb_per_second } = self.costs;
         println!(
             "baseline: durable write of an image {image_write:.0} us, of the log {log_write:.0} us, one hop over loopback {hop:.0} us"
         );
         println!("bare model: three nodes on this disk that only transfer and write, 1 in flight: p50 {model:.0} us");
+        let share = |step: &Step| format!("{:.0} % with {} in flight", self.disk_share(step) * 100.0, step.in_flight);
+        let shares: Vec<String> = self.steps.iter().map(share).collect();
+        println!("the disk writes {disk_mb_per_second:.0} MB/s durably; {COPIES} copies take {}", shares.join(", "));
         for step in self.steps.iter().filter(|step| step.in_flight <= 1) {
             let (limit, found) = (BAR_FACTOR * self.least_us(), at_us(&step.outcome.accepted, 50.0));
             let is_met = if found <= limit { "met" } else { "NOT met" };
@@ -355,14 +397,15 @@ impl Report<'_> {
                 "delivered": percentiles_json(&step.outcome.delivered), "ratio_to_baseline": round(self.ratio(step)),
                 "each": { "node_cpu_us": cpu, "client_cpu_us": client, "disk_writes": writes, "disk_flushes": flushes, "packets": packets },
                 "audit": { "good": step.outcome.audit.is_good(), "text": step.outcome.audit.to_string() },
-                "load": step.load.json(),
+                "load": step.load.json(), "disk_share": (self.disk_share(step) * 1e3).round() / 1e3,
             })
         });
         json!({
             "mean_bytes": self.mean, "senders": self.arguments.senders, "receivers": self.arguments.receivers,
             "rate": self.arguments.rate,
             "baseline": { "image_write_us": round(self.costs.image_write), "log_write_us": round(self.costs.log_write),
-                "hop_us": round(self.costs.hop), "bare_model_us": round(self.costs.model) },
+                "hop_us": round(self.costs.hop), "bare_model_us": round(self.costs.model),
+                "disk_mb_per_second": round(self.costs.disk_mb_per_second) },
             "steps": steps.collect::<Vec<_>>(),
         })
     }
