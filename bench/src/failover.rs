@@ -72,7 +72,9 @@ struct Series {
 /// Measures and prints.
 pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
     if !arguments.slow.is_empty() {
-        return slow::run(arguments);
+        let FailoverArguments { rate, seconds, size, in_flight, cores, json, .. } = *arguments;
+        let (slow, dir) = (arguments.slow.clone(), arguments.dir.clone());
+        return slow::run(&slow::Arguments { slow, rate, seconds, size, in_flight, dir, cores, json });
     }
     let mut cluster = images::start(&arguments.dir, arguments.cores)?;
     let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(|error| error.to_string())?;

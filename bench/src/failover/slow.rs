@@ -3,7 +3,7 @@
 //! Every node is the home of one receiver, whose sender is connected to it. So the slow node has clients, too.
 
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::thread;
@@ -18,12 +18,12 @@ use cluster::nodes::Place;
 use hdrhistogram::Histogram;
 use serde_json::json;
 
-use super::{FailoverArguments, PATIENCE};
 use crate::failure::failed;
 use crate::node;
 use crate::numbers::{at_us, histogram, percentiles_json, round, table};
 use crate::stream::{self, Audit, Plan};
 
+const PATIENCE: Duration = Duration::from_secs(30);
 /// Images flow for this long before anything is timed or slowed.
 const WARM_UP: Duration = Duration::from_secs(1);
 /// The time that the cluster gets to avoid the slow node.
@@ -45,6 +45,18 @@ pub enum Way {
     Pauses,
     /// Its disk takes 100 ms for each durable write. Needs root: all nodes run on ext4 over FUSE.
     Disk,
+}
+
+/// The flags of the same names.
+pub struct Arguments {
+    pub slow: Vec<Way>,
+    pub rate: u32,
+    pub seconds: Duration,
+    pub size: usize,
+    pub in_flight: usize,
+    pub dir: PathBuf,
+    pub cores: u16,
+    pub json: bool,
 }
 
 /// What was measured in one phase.
@@ -72,7 +84,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
+pub fn run(arguments: &Arguments) -> Result<(), String> {
     if arguments.slow.contains(&Way::Disk) {
         take_own_mounts()?;
     }
@@ -102,7 +114,7 @@ fn take_own_mounts() -> Result<(), String> {
 }
 
 /// Measures a new cluster: healthy, and then with its leader or a follower slowed.
-fn measure(arguments: &FailoverArguments, way: Way, leads: bool) -> Result<Series, String> {
+fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, String> {
     let text = |problem: cluster::Problem| problem.to_string();
     let dir = std::path::absolute(&arguments.dir).map_err(failed("--dir"))?;
     let folder = tempfile::Builder::new().prefix("heliograph-").tempdir_in(dir).map_err(failed("--dir"))?;
@@ -163,12 +175,7 @@ fn register(cluster: &Cluster) -> Result<Vec<String>, String> {
 }
 
 /// Sends a stream to each receiver, and times it from `timed` on.
-fn flow(
-    arguments: &FailoverArguments,
-    options: &Options,
-    receivers: &[String],
-    timed: Duration,
-) -> Result<Phase, String> {
+fn flow(arguments: &Arguments, options: &Options, receivers: &[String], timed: Duration) -> Result<Phase, String> {
     let contents = Arc::new((0..8).map(|seed| cluster::ledger::bytes_of(seed, arguments.size.max(1))).collect());
     let plan = |receiver: &String| Plan {
         contents: Arc::clone(&contents),
@@ -208,7 +215,7 @@ impl Series {
     }
 }
 
-fn print(arguments: &FailoverArguments, series: &[Series], audit: Audit) {
+fn print(arguments: &Arguments, series: &[Series], audit: Audit) {
     if arguments.json {
         let phase = |phase: &Phase| json!({ "accepted": percentiles_json(&phase.accepted), "delivered": percentiles_json(&phase.delivered) });
         let series = series.iter().map(|series| {
