@@ -3,6 +3,7 @@
 mod backlog;
 mod commit;
 mod crowd;
+mod cores;
 mod disk;
 mod failover;
 mod failure;
@@ -36,6 +37,7 @@ Examples:
   bench images                                images a second, latencies, and the cost of each, at 1 and 64 in flight
   bench images --pictures tools/images --html curves.html
   bench failover                              how long no image is accepted after a node was killed
+  bench cores                                 latency of one node that polls on a CPU of its own, beside its defaults
   bench links                                 images a second over a link, with a round trip of 0 and of 40 ms
   bench http                                  images a second through HTTP, beside our own client
   bench folders                               files a second of `helio send` and `helio inbox`, beside their limits
@@ -65,6 +67,8 @@ enum Command {
     Images(images::ImagesArguments),
     /// Kill the leader, and then homes of receivers, under load, and measure how long no image is accepted
     Failover(failover::FailoverArguments),
+    /// Measure what pinning and polling do to the latency of one node
+    Cores(cores::CoresArguments),
     /// Measure how fast images get from one cluster to another
     Links(links::LinksArguments),
     /// Measure how fast images are accepted through HTTP, beside our own client
@@ -101,6 +105,7 @@ fn main() -> ExitCode {
         Command::Commit(arguments) => commit::run(&arguments),
         Command::Images(arguments) => images::run(&arguments),
         Command::Failover(arguments) => failover::run(&arguments),
+        Command::Cores(arguments) => cores::run(&arguments),
         Command::Links(arguments) => links::run(&arguments),
         Command::Http(arguments) => http::run(&arguments),
         Command::Folders(arguments) => folders::run(&arguments),

@@ -32,6 +32,11 @@ pub fn limit() -> io::Result<u64> {
     read().map(|limit| limit.rlim_cur)
 }
 
+/// How far `raise` can raise that limit.
+pub(crate) fn hard_limit() -> io::Result<u64> {
+    read().map(|limit| limit.rlim_max)
+}
+
 /// Raises the soft limit of open files of this process to the hard limit, and returns it.
 #[allow(unsafe_code)]
 pub fn raise() -> io::Result<u64> {

@@ -15,6 +15,7 @@
 pub mod baseline;
 mod budget;
 pub mod buffers;
+pub mod capacity;
 pub mod chunk_file_header;
 pub mod chunk_files;
 pub mod descriptors;

@@ -18,18 +18,16 @@ use crate::error::is_no_space;
 pub use crate::finding::{Finding, Severity};
 
 /// Locked memory that one executor takes of the user's budget (measured: 0.23 MiB).
-const MEMLOCK_PER_CORE_BYTES: u64 = 256 << 10;
+pub(crate) const MEMLOCK_PER_CORE_BYTES: u64 = 256 << 10;
 /// Maximum cores for each CPU in a new directory. More would only wait for each other.
 const CORES_PER_CPU_MAX: usize = 4;
 
-/// Checks everything a node needs: CPUs, io_uring, locked memory and descriptors for `cores` executors and `clients`, and a
+/// Checks what a node needs beside CPUs: io_uring, locked memory and descriptors for `cores` executors and `clients`, and a
 /// filesystem with O_DIRECT and `bytes_needed` free. `data_dir` need not exist yet. Without findings the node can start.
 #[must_use]
 pub fn check(data_dir: &Path, cores: u16, bytes_needed: u64, clients: u32) -> Vec<Finding> {
     let view = DataDirView::open(data_dir).ok();
-    let cpus = std::thread::available_parallelism().map_or(1, |count| count.get());
-    let mut findings: Vec<Finding> = check_cpus(cores, cpus, view.is_some()).into_iter().collect();
-    findings.extend(check_memlock(cores));
+    let mut findings: Vec<Finding> = check_memlock(cores).into_iter().collect();
     findings.extend(check_descriptors(cores, view.as_ref().map_or(0, chunk_file_count), clients));
     if let Err(error) = executor::probe() {
         // Its text names the remedy.
@@ -39,8 +37,9 @@ pub fn check(data_dir: &Path, cores: u16, bytes_needed: u64, clients: u32) -> Ve
     findings
 }
 
-/// A directory that was made for more cores must still start, because its number of cores cannot change.
-fn check_cpus(cores: u16, cpus: usize, is_made: bool) -> Option<Finding> {
+/// Checks that `cpus` are enough. A directory that was made for more cores must still start, because its number of cores cannot change.
+#[must_use]
+pub fn check_cpus(cores: u16, cpus: usize, is_made: bool) -> Option<Finding> {
     if usize::from(cores) <= cpus {
         return None;
     }

@@ -8,7 +8,7 @@
 //! - **Little registered memory.** All processes of a user share one limit of locked memory, often 8 MiB.
 //! - **More than one blocking thread.** rename, unlink and truncate share the pool with page faults of the log.
 //! - **No executor ends before its blocking work.** A thread of the pool panics if its executor is gone.
-//! - **Not pinned, never real-time.** Other processes use the same cores.
+//! - **Pinned only on request, never real-time.** Other processes may use the same CPUs, and the kernel's workers do.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -97,6 +97,15 @@ const ENFILE: i32 = 23;
 const EMFILE: i32 = 24;
 const ENOSYS: i32 = 38;
 
+/// A CPU that an executor has to itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OwnCpu {
+    /// Its number.
+    pub cpu: usize,
+    /// The executor polls for work instead of sleeping.
+    pub polls: bool,
+}
+
 /// A running executor. It goes on if the handle is dropped.
 #[derive(Debug)]
 #[must_use = "join it, or nobody notices when the executor ends"]
@@ -133,12 +142,22 @@ where
     F: Future<Output = T> + 'static,
     T: Send + 'static,
 {
+    spawn_on(name, None, make)
+}
+
+/// Like `spawn`, and pins the executor if it has a CPU. Its blocking threads stay on the CPUs of the caller.
+pub fn spawn_on<G, F, T>(name: &str, own: Option<OwnCpu>, make: G) -> Result<JoinHandle<T>, StartError>
+where
+    G: FnOnce() -> F + Send + 'static,
+    F: Future<Output = T> + 'static,
+    T: Send + 'static,
+{
     let (started_sender, started) = mpsc::sync_channel(1);
     let executor_name = name.to_owned();
     let thread = thread::Builder::new()
         .name(name.to_owned())
         .spawn(move || {
-            let executor = match make_executor(&executor_name) {
+            let executor = match make_executor(&executor_name, own) {
                 Ok(executor) => executor,
                 Err(error) => {
                     // The receiver waits below. If it is gone, nobody needs the error.
@@ -159,7 +178,7 @@ where
 
 /// Runs a future to its end on an executor of this thread.
 pub fn run<T>(name: &str, future: impl Future<Output = T>) -> Result<T, StartError> {
-    Ok(make_executor(name)?.run(future))
+    Ok(make_executor(name, None)?.run(future))
 }
 
 /// Tests whether executors can run here: makes one and drops it.
@@ -207,8 +226,10 @@ pub fn blocking_under_way() -> usize {
     BLOCKING.get()
 }
 
-fn make_executor(name: &str) -> Result<LocalExecutor, StartError> {
-    LocalExecutorBuilder::new(Placement::Unbound)
+fn make_executor(name: &str, own: Option<OwnCpu>) -> Result<LocalExecutor, StartError> {
+    let spin = if own.is_some_and(|own| own.polls) { Duration::MAX } else { Duration::ZERO };
+    LocalExecutorBuilder::new(own.map_or(Placement::Unbound, |own| Placement::Fixed(own.cpu)))
+        .spin_before_park(spin)
         .name(name)
         .preempt_timer(PREEMPT_TIMER)
         .io_memory(IO_MEMORY_BYTES)

@@ -17,21 +17,21 @@ use std::path::{Path, PathBuf};
 use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
 use client::text_file;
 use disk::DataDirView;
+use disk::capacity::Capacity;
 use serde::{Deserialize, Serialize};
 
 use proto::ids::{ClusterId, NodeId};
 use proto::limits::{CORES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, IMAGE_BYTES_MAX_DEFAULT, NODES_MAX};
 use proto::name::is_address;
 
+use crate::cpus;
+use crate::limits::CORE_BUFFER_BYTES;
 use crate::units::{self, SECONDS};
 
 /// Default address for clients. Without keys, only programs on this machine may connect.
 pub const CLIENT_ADDRESS_DEFAULT: &str = "127.0.0.1:7400";
 /// Default address for peers.
 pub const PEER_ADDRESS_DEFAULT: &str = "127.0.0.1:7500";
-/// Largest default number of cores. Only core 0 runs the consensus group, and four cores outrun any
-/// one disk measured so far; each core costs memory for its buffers and one more connection to every shard.
-pub const CORES_DEFAULT_MAX: u16 = 4;
 /// Smallest segment of the log: smaller ones would roll over in the middle of one large batch.
 pub const SEGMENT_BYTES_MIN: u32 = 1 << 20;
 /// Largest segment of the log: offsets in it are 32 bits wide, and it is mapped whole.
@@ -104,9 +104,15 @@ pub struct NodeConfig {
     /// in the command for later starts.
     #[arg(long, value_name = "HOST:PORT")]
     pub join: String,
-    /// Cores to use; a data directory keeps its number [default: for a new one half of the CPUs, at most 4]
+    /// Cores to use; a data directory keeps its number [default: for a new one those of --cpus, else half of the CPUs, as memory and limits allow]
     #[arg(long, value_name = "N")]
     pub cores: u16,
+    /// Pin the event loops to these CPUs, one to each core, like 2-5,8. The node's other threads leave them.
+    #[arg(long, value_name = "LIST")]
+    pub cpus: String,
+    /// Poll instead of sleeping: lower latency, but the CPUs of --cpus are always fully busy.
+    #[arg(long)]
+    pub poll: bool,
     /// Nodes that must store an image before it is accepted [default: one more than the voters that may fail]
     #[arg(long, value_name = "N")]
     pub copies: u8,
@@ -248,6 +254,8 @@ impl Default for NodeConfig {
             advertise_peer: String::new(),
             members: Vec::new(),
             cores: 0,
+            cpus: String::new(),
+            poll: false,
             copies: 0,
             image_bytes_max: IMAGE_BYTES_MAX_DEFAULT,
             segment_bytes: SEGMENT_BYTES_DEFAULT,
@@ -288,6 +296,7 @@ impl NodeConfig {
         // A switch that is missing on the command line reads as false, and names add up.
         self.https_only |= file.https_only;
         self.insecure |= file.insecure;
+        self.poll |= file.poll;
         if flags.contains_id("http_names") {
             self.http_names.splice(..0, file.http_names);
         }
@@ -347,6 +356,7 @@ impl NodeConfig {
         }
         self.check_members()?;
         within("cores", u64::from(self.cores), 0, CORES_MAX as u64)?;
+        self.check_cpus()?;
         within("copies", u64::from(self.copies), 0, HOLDERS_MAX as u64)?;
         within("image_bytes_max", self.image_bytes_max, 1, IMAGE_BYTES_MAX)?;
         within("segment_bytes", self.segment_bytes.into(), SEGMENT_BYTES_MIN.into(), SEGMENT_BYTES_MAX.into())?;
@@ -363,6 +373,24 @@ impl NodeConfig {
         }
         within("client_percent", self.client_percent.into(), 1, 100)?;
         within("connections_max", self.connections_max.into(), 1, CONNECTIONS_MAX_BOUND.into())
+    }
+
+    fn check_cpus(&self) -> Result<(), ConfigError> {
+        let named = cpus::parse(&self.cpus).map_err(|rule| value("cpus", &self.cpus, &rule))?.len();
+        if named == 0 && self.poll {
+            return Err(value("poll", true, "needs CPUs that nothing else uses; name them with `cpus`"));
+        }
+        if named > CORES_MAX {
+            return Err(value("cpus", &self.cpus, &format!("must name at most {CORES_MAX} CPUs")));
+        }
+        if named > 0 && named != usize::from(self.cores_or_default()) {
+            let cores = self.cores_or_default();
+            let rule = format!(
+                "must name one CPU for each core, and this node has {cores}; a data directory keeps its number"
+            );
+            return Err(value("cpus", &self.cpus, &rule));
+        }
+        Ok(())
     }
 
     fn check_members(&self) -> Result<(), ConfigError> {
@@ -395,8 +423,8 @@ impl NodeConfig {
         NodeId(self.node)
     }
 
-    /// How many cores the node uses: as configured, or as many as its data directory was made for. A new one is made for half of
-    /// the CPUs: the kernel's part of the work, network and disk, takes about as much time as ours.
+    /// How many cores the node uses: as configured, or as many as its data directory was made for. A new one gets one for each of
+    /// `cpus`, or as many as the machine has room for.
     pub fn cores_or_default(&self) -> u16 {
         if self.cores > 0 {
             return self.cores;
@@ -404,8 +432,15 @@ impl NodeConfig {
         if let Ok(dir) = DataDirView::open(&self.data) {
             return dir.cores();
         }
-        let available = std::thread::available_parallelism().map_or(1, |count| count.get());
-        u16::try_from(available.div_ceil(2)).unwrap_or(u16::MAX).min(CORES_DEFAULT_MAX)
+        match self.own_cpus().len() {
+            0 => Capacity::of_process(&self.data).cores(CORE_BUFFER_BYTES + self.cache_bytes),
+            named => named as u16,
+        }
+    }
+
+    /// The CPU of each event loop; none if they are not pinned.
+    pub(crate) fn own_cpus(&self) -> Vec<usize> {
+        cpus::parse(&self.cpus).unwrap_or_default()
     }
 
     /// The key file, if there is one.

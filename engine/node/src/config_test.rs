@@ -61,6 +61,14 @@ fn values_have_bounds_and_a_remedy() {
     check(&with("advertise_client = \"[::]:1\""), "advertise_client = [::]:1: nobody can connect there");
     check(&with("advertise_client = \"a:0\""), "advertise_client = a:0: nobody can connect there");
     check(&with("cores = 257"), "cores = 257: must be 0 to 256");
+    check(&with("cpus = \"2-4, 0\"\npoll = true\ncores = 4"), "ok");
+    check(&with("cpus = \"2-4\"\ncores = 2"), "cpus = 2-4: must name one CPU for each core, and this node has 2");
+    check(&with("cpus = \"0-2,1\""), "cpus = 0-2,1: names CPU 1 twice");
+    check(&with("cpus = \"0-999\""), "cpus = 0-999: must name at most 256");
+    for list in ["3-1", "1,", "all", "-1", "0-99999999999"] {
+        check(&with(&format!("cpus = {list:?}")), &format!("cpus = {list}: must be a list of CPUs"));
+    }
+    check(&with("poll = true"), "poll = true: needs CPUs");
     check(&with("copies = 8"), "copies = 8: must be 0 to 7");
     check(&with("image_bytes_max = 0"), "image_bytes_max = 0: must be 1 to 1073741824");
     check(&with("image_bytes_max = 1073741825"), "image_bytes_max = 1073741825: must be 1 to");
@@ -145,6 +153,9 @@ fn directory_keeps_its_number_of_cores_unless_another_one_is_configured() {
     drop(DataDir::open(&path, NodeId(1), 7, true).unwrap());
     let mut config = NodeConfig::new(1, &path);
     assert_eq!(config.cores_or_default(), 7);
+    config.cpus = "0-2".to_owned();
+    assert!(config.check().unwrap_err().to_string().contains("this node has 7"));
+    assert_eq!(NodeConfig { data: folder.path().join("new"), ..config.clone() }.cores_or_default(), 3);
     config.cores = 2;
     assert_eq!(config.cores_or_default(), 2);
 }
@@ -166,7 +177,7 @@ fn flags_replace_only_the_keys_that_they_name() {
         config.apply(&Flags::from_arg_matches(&matches).unwrap());
         config
     };
-    let file = "cores = 3\ninsecure = true\nhttps_only = true\nhttp_names = [\"a\"]\nclient = \"c:1\"";
+    let file = "cores = 3\npoll = true\ninsecure = true\nhttps_only = true\nhttp_names = [\"a\"]\nclient = \"c:1\"";
     let unchanged = NodeConfig::parse(&with(file), "node.toml").unwrap();
     assert_eq!(applied(file, ""), unchanged);
     let http_names = vec!["a".to_owned(), "b".to_owned()];

@@ -97,6 +97,13 @@ impl NodeError {
         }
     }
 
+    /// The error for threads that cannot be moved.
+    pub(crate) fn of_cpus(error: std::io::Error) -> NodeError {
+        NodeError::Machine {
+            text: format!("cannot choose the CPUs of this process: {error}; allow that, or remove `cpus`"),
+        }
+    }
+
     /// The kind of the cause.
     pub fn kind(&self) -> ErrorKind {
         match self {

@@ -13,6 +13,7 @@
 //! clients    connections of clients
 //! relaying   sends images to other clusters
 //! storage    carries out disk operations
+//! cpus       which CPUs the threads run on
 //! core       what the tasks of one core share
 //! ```
 
@@ -25,6 +26,7 @@
 mod clients;
 pub mod config;
 mod core;
+pub mod cpus;
 mod error;
 pub mod keys;
 mod limits;
@@ -44,5 +46,5 @@ pub use recovery::forecast::{Forecast, forecast};
 pub use recovery::repair;
 pub use run::{Listeners, run, run_beside, run_with};
 pub use setup::beginning::is_new;
-pub use setup::obstacles::obstacles;
+pub use setup::obstacles::{obstacles, of_machine as machine_obstacles};
 pub use stop::StopHandle;

@@ -35,6 +35,8 @@ pub const TAKE_OVER: Duration = Duration::from_secs(1);
 /// Maximum bytes of chunks of one lane on one core. At this limit the core stops reading from its connections. The full
 /// credit of two connections fits; further bytes wait in their sockets.
 pub const LANE_BUFFER_BYTES: u64 = 2 * LANE_CREDIT_BYTES + (2 << 20);
+/// The buffers of one core when all are in use: for clients, for two lanes, and for reads.
+pub const CORE_BUFFER_BYTES: u64 = CLIENT_BUFFER_BYTES + 3 * LANE_BUFFER_BYTES;
 /// Maximum bytes that wait for room in the queue of one connection. Bytes from clients and peers are already limited by their
 /// buffers; this limits the bytes that logic read from the disk to send them again.
 pub const WAITING_BYTES_MAX: u64 = 256 << 20;

@@ -16,7 +16,7 @@ use disk::DataDir;
 use disk::descriptors::{self, Connections};
 use disk::log_device::FlushMethod;
 use disk::machine::{self, Severity};
-use executor::JoinHandle;
+use executor::{JoinHandle, OwnCpu};
 use link::{Bound, Keys, ListenError};
 
 use logic::seam::start::{Beginning, InitialMember, ShardConfig};
@@ -29,10 +29,11 @@ use crate::config::{FlushChoice, NodeConfig, resolve};
 use crate::core::clock::Clock;
 use crate::core::ending::Ending;
 use crate::core::hanging::Writes;
+use crate::cpus;
 use crate::error::NodeError;
 use crate::keys::KeyFile;
 use crate::limits::{BIND_PATIENCE, BIND_PAUSE, END_PATIENCE, PEER_CONNECTIONS_MAX, STOP_SECONDS_MAX, WATCH_INTERVAL};
-use crate::setup::{beginning, join, rejoin};
+use crate::setup::{beginning, join, obstacles, rejoin};
 use crate::stop::StopHandle;
 
 /// The two listening sockets of a node, bound but not yet accepting.
@@ -155,7 +156,7 @@ fn check_machine(config: &NodeConfig, cores: u16, is_new: bool) -> Result<(), No
     // A new node needs its first segments of the log; one that was there before must start even if the disk is full, since
     // only then can it free anything.
     let bytes = if is_new { 2 * u64::from(config.segment_bytes) } else { 0 };
-    for finding in machine::check(&config.data, cores, bytes, config.connections_max) {
+    for finding in obstacles::of_machine(config, cores, bytes) {
         match finding.severity {
             Severity::Refusal => return Err(NodeError::Machine { text: finding.text }),
             Severity::Warning => tracing::warn!("{finding}"),
@@ -192,6 +193,8 @@ fn start_cores(
     let (clock, start) = (Clock::start(), draw()?[0]);
     let writes = Writes::new(clock);
     let connections = connections(config, dir)?;
+    let own_cpus = config.own_cpus();
+    let other_cpus = (!own_cpus.is_empty()).then(|| cpus::vacate(&own_cpus)).transpose().map_err(NodeError::of_cpus)?;
     let (ready_sender, ready) = mpsc::channel();
     let mut listeners = Some(CoreListeners {
         client: listeners.client,
@@ -205,7 +208,9 @@ fn start_cores(
     join::seek_later(config, &endpoints[0]);
     for (endpoint, core) in endpoints.into_iter().zip(0..) {
         let (go_sender, go) = mpsc::channel();
+        let own_cpu = own_cpus.get(usize::from(core)).map(|&cpu| OwnCpu { cpu, polls: config.poll });
         let core_start = CoreStart {
+            cpus: own_cpu.map(|own| own.cpu).zip(other_cpus.clone()),
             config: shard_config(config, core, cores)?,
             cluster: config.cluster,
             dir: dir.clone(),
@@ -224,7 +229,7 @@ fn start_cores(
             go,
         };
         let name = format!("node-{}-core-{core}", config.node);
-        match executor::spawn(&name, move || run_core(core_start)) {
+        match executor::spawn_on(&name, own_cpu, move || run_core(core_start)) {
             Ok(handle) => threads.push(CoreThread { core, handle }),
             Err(error) => {
                 drop(goes);

@@ -36,7 +36,7 @@ pub struct DoctorArguments {
     /// The data directory that a node would use. Without it, only the machine is checked, and the disk of this folder.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Cores that a node would use [default: as many as the data directory has, else half of the CPUs, at most 4]
+    /// Cores that a node would use [default: as many as the data directory has, else as many as a new node takes]
     #[arg(long, value_name = "N")]
     pub cores: Option<u16>,
     /// Print JSON.
@@ -58,7 +58,7 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
         // It starts on a full disk, too.
         Some(_) => 0,
     };
-    findings.extend(machine::check(data, cores, bytes, config.connections_max));
+    findings.extend(node::machine_obstacles(&config, cores, bytes));
     if file.is_some() || arguments.data.is_some() {
         findings.extend(check_directory(data));
     }

@@ -42,6 +42,7 @@ use crate::core::shares::Shares;
 use crate::core::slow_chunks::SlowChunks;
 use crate::core::waiting::Waiting;
 use crate::core::{Belonging, Core, GroupFiles, MeshItem};
+use crate::cpus;
 use crate::error::NodeError;
 use crate::limits::{CANCEL_TURNS, CLIENT_BUFFER_BYTES, FAREWELL, OPERATIONS_END};
 use crate::peers::{self, route};
@@ -53,6 +54,8 @@ use crate::storage::{self, snapshots};
 /// The parameters of a core's thread.
 pub(crate) struct CoreStart {
     pub(crate) config: ShardConfig,
+    /// If it is pinned: its CPU, and those for other threads.
+    pub(crate) cpus: Option<(usize, Vec<usize>)>,
     /// The cluster that this node is to join, if it is known.
     pub(crate) cluster: ClusterId,
     pub(crate) dir: Arc<DataDir>,
@@ -94,6 +97,7 @@ pub(crate) struct CoreListeners {
 pub(crate) async fn run_core(start: CoreStart) {
     let CoreStart {
         config,
+        cpus,
         cluster,
         dir,
         flush,
@@ -113,7 +117,7 @@ pub(crate) async fn run_core(start: CoreStart) {
     let me = config.address;
     let mut effects = Vec::new();
     let pools = Pools::new();
-    let recovered = recover(&config, &dir, flush, clock, &pools, &mut effects).await;
+    let recovered = unpinned(cpus, recover(&config, &dir, flush, clock, &pools, &mut effects)).await;
     let (mut shard, files) = match recovered {
         Ok(recovered) => recovered,
         Err(error) => return drop(ready.send(Err(error))),
@@ -187,6 +191,18 @@ pub(crate) async fn run_core(start: CoreStart) {
             end(&core, None).await;
         }
     }
+}
+
+/// Runs `work` on the CPUs for other threads, because the threads that it starts inherit them.
+async fn unpinned<T>(
+    cpus: Option<(usize, Vec<usize>)>,
+    work: impl Future<Output = Result<T, NodeError>>,
+) -> Result<T, NodeError> {
+    let Some((own, others)) = cpus else { return work.await };
+    cpus::confine(&others).map_err(NodeError::of_cpus)?;
+    let done = work.await?;
+    cpus::confine(&[own]).map_err(NodeError::of_cpus)?;
+    Ok(done)
 }
 
 struct Recovered {

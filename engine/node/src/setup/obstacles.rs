@@ -1,10 +1,11 @@
-//! What a start with a configuration would stumble over, apart from the machine and the log: for `helio doctor`.
+//! What a start with a configuration would stumble over, apart from the log: for `helio doctor`.
 
-use disk::machine::{Finding, Severity};
+use disk::machine::{self, Finding, Severity};
 use disk::{DataDir, DataDirView, DirError};
 use link::{Bound, ListenError};
 
 use crate::config::{NodeConfig, resolve};
+use crate::cpus;
 use crate::error::NodeError;
 use crate::keys::KeyFile;
 use crate::setup::{beginning, join};
@@ -17,6 +18,18 @@ pub fn obstacles(config: &NodeConfig) -> Vec<Finding> {
     findings.extend(of_addresses(config));
     findings.extend(config.address_warnings().into_iter().map(warning));
     findings
+}
+
+/// Checks the machine for a node with so many cores, which needs `bytes` of free disk space. A start does the same. Blocking.
+pub fn of_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<Finding> {
+    let of_cpus = match &config.own_cpus()[..] {
+        [] => {
+            let cpus = std::thread::available_parallelism().map_or(1, |count| count.get());
+            machine::check_cpus(cores, cpus, DataDirView::open(&config.data).is_ok())
+        }
+        named => cpus::check(named, config.poll),
+    };
+    of_cpus.into_iter().chain(machine::check(&config.data, cores, bytes, config.connections_max)).collect()
 }
 
 fn of_directory(config: &NodeConfig) -> Option<Finding> {

@@ -1,0 +1,98 @@
+//! Which CPUs the threads of a node run on.
+//!
+//! Event loops that are pinned have their CPUs to themselves: every other thread of the process leaves those, unless no other is left.
+
+use std::fs;
+use std::io;
+use std::thread;
+
+use disk::machine::{Finding, Severity};
+use rustix::io::Errno;
+use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
+
+/// Reads a list as `taskset` takes it, like "2-5,8". The order stays. An error is the rule that the text breaks.
+pub(crate) fn parse(text: &str) -> Result<Vec<usize>, String> {
+    let shape = || format!("must be a list of CPUs below {}, like \"2-5,8\"", CpuSet::MAX_CPU);
+    let number = |text: &str| text.trim().parse().ok().filter(|cpu| *cpu < CpuSet::MAX_CPU).ok_or_else(shape);
+    let mut cpus = Vec::new();
+    for part in text.split(',').filter(|_| !text.is_empty()) {
+        let (first, last) = part.split_once('-').unwrap_or((part, part));
+        let (first, last): (usize, usize) = (number(first)?, number(last)?);
+        if first > last {
+            return Err(shape());
+        }
+        for cpu in first..=last {
+            if cpus.contains(&cpu) {
+                return Err(format!("names CPU {cpu} twice; each event loop needs its own"));
+            }
+            cpus.push(cpu);
+        }
+    }
+    Ok(cpus)
+}
+
+/// The CPUs on which the calling thread may run, ascending.
+pub fn allowed() -> io::Result<Vec<usize>> {
+    let set = sched_getaffinity(None)?;
+    Ok((0..CpuSet::MAX_CPU).filter(|&cpu| set.is_set(cpu)).collect())
+}
+
+/// Keeps the calling thread on these CPUs, and the threads that it starts from now on.
+pub fn confine(cpus: &[usize]) -> io::Result<()> {
+    Ok(sched_setaffinity(None, &set_of(cpus))?)
+}
+
+/// Moves every thread of this process off the CPUs of the event loops. Returns the CPUs on which they run now.
+pub(crate) fn vacate(loops: &[usize]) -> io::Result<Vec<usize>> {
+    let others = others(loops)?;
+    if others.is_empty() {
+        return allowed();
+    }
+    for entry in fs::read_dir("/proc/self/task")? {
+        let thread = entry?.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?));
+        match sched_setaffinity(thread, &set_of(&others)) {
+            // It has ended, or it is a worker of io_uring, which the kernel places.
+            Ok(()) | Err(Errno::SRCH | Errno::INVAL) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(others)
+}
+
+/// Checks that event loops can run on these CPUs. It tries them, since isolated CPUs are usable although a process does not start on them.
+pub(crate) fn check(loops: &[usize], polls: bool) -> Option<Finding> {
+    let finding = |severity, text| Some(Finding { severity, text });
+    let try_all = || loops.iter().find_map(|&cpu| Some((cpu, confine(&[cpu]).err()?)));
+    if let Ok(Some((cpu, error))) = thread::scope(|scope| scope.spawn(try_all).join()) {
+        let text = format!(
+            "this process cannot run on CPU {cpu} ({error}): correct `cpus` (`lscpu` lists them), or give the container or service that CPU"
+        );
+        return finding(Severity::Refusal, text);
+    }
+    // It is less than the allowed CPUs only under a quota.
+    let quota = thread::available_parallelism().ok()?.get();
+    if polls && quota < allowed().ok()?.len() && quota <= loops.len() {
+        let text = format!(
+            "polling uses up this process's quota of CPU time, and then the whole node is stopped for a while: raise the quota to {} CPUs, \
+             or turn `poll` off",
+            loops.len() + 1
+        );
+        return finding(Severity::Warning, text);
+    }
+    if polls && others(loops).ok()?.is_empty() {
+        let text = "event loops poll on every CPU of this process, so HTTP and the creation of files wait for their turn: leave one CPU \
+                    out of `cpus`";
+        return finding(Severity::Warning, text.to_owned());
+    }
+    None
+}
+
+fn others(loops: &[usize]) -> io::Result<Vec<usize>> {
+    Ok(allowed()?.into_iter().filter(|cpu| !loops.contains(cpu)).collect())
+}
+
+fn set_of(cpus: &[usize]) -> CpuSet {
+    let mut set = CpuSet::new();
+    cpus.iter().for_each(|&cpu| set.set(cpu));
+    set
+}
