@@ -2,8 +2,9 @@
 
 mod backlog;
 mod commit;
-mod crowd;
+mod copies;
 mod cores;
+mod crowd;
 mod disk;
 mod failover;
 mod failure;
@@ -38,6 +39,7 @@ Examples:
   bench images --pictures tools/images --html curves.html
   bench failover                              how long no image is accepted after a node was killed
   bench cores                                 latency of one node that polls on a CPU of its own, beside its defaults
+  bench copies                                how fast the images of a lost node are copied, alone and beside a sender
   bench links                                 images a second over a link, with a round trip of 0 and of 40 ms
   bench http                                  images a second through HTTP, beside our own client
   bench folders                               files a second of `helio send` and `helio inbox`, beside their limits
@@ -69,6 +71,8 @@ enum Command {
     Failover(failover::FailoverArguments),
     /// Measure what pinning and polling do to the latency of one node
     Cores(cores::CoresArguments),
+    /// Measure how fast the images of a lost node get new copies, and what that does to a sender
+    Copies(copies::CopiesArguments),
     /// Measure how fast images get from one cluster to another
     Links(links::LinksArguments),
     /// Measure how fast images are accepted through HTTP, beside our own client
@@ -106,6 +110,7 @@ fn main() -> ExitCode {
         Command::Images(arguments) => images::run(&arguments),
         Command::Failover(arguments) => failover::run(&arguments),
         Command::Cores(arguments) => cores::run(&arguments),
+        Command::Copies(arguments) => copies::run(&arguments),
         Command::Links(arguments) => links::run(&arguments),
         Command::Http(arguments) => http::run(&arguments),
         Command::Folders(arguments) => folders::run(&arguments),

@@ -157,6 +157,20 @@ pub fn bandwidth(dir: &Path, bytes: u64, in_flight: usize) -> io::Result<Bandwid
     Ok(Bandwidth { write, read })
 }
 
+/// Measures durable writes of 1 MiB like `bandwidth`, and then copies, which read each piece first. Returns the bytes per second of both.
+pub fn durable_bandwidths(dir: &Path, bytes: u64, in_flight: usize) -> io::Result<(f64, f64)> {
+    let scratch = Scratch::new(dir)?;
+    let pieces = bytes.div_ceil(TRANSFER_BYTES as u64);
+    let file = |name| direct_file(&scratch.path.join(name), pieces * TRANSFER_BYTES as u64);
+    let (source, target) = (file("source")?, file("target")?);
+    let write = |offset, buffer: &mut AlignedBytes| write_durable(&source, buffer.bytes(), offset);
+    let copy = |offset, buffer: &mut AlignedBytes| {
+        source.read_exact_at(buffer.bytes_mut(), offset)?;
+        write_durable(&target, buffer.bytes(), offset)
+    };
+    Ok((timed_transfers(pieces, in_flight, write, || Ok(()))?, timed_transfers(pieces, in_flight, copy, || Ok(()))?))
+}
+
 /// Flushes the log for about `time`, one flush at a time, each with `batch` records of `record_bytes`.
 ///
 /// Runs on its own executor. Each flush writes to the segment and to the file of rounds, as in a node.

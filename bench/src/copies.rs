@@ -1,0 +1,235 @@
+//! `bench copies`: how fast the images of a lost node get new copies, and what that does to senders.
+//!
+//! ```text
+//! fill -> kill a holder -> senders alone -> the node is gone: senders beside the copying -> the copying alone -> receive and audit
+//! ```
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use ::disk::baseline::durable_bandwidths;
+use ::node::units;
+use clap::Args;
+use client::{Client, Inbox, MemorySource, Routing, Sender};
+use cluster::ledger::bytes_of;
+use cluster::{Cluster, Problem};
+use proto::ids::NodeId;
+use proto::members::ClusterChange;
+use serde_json::json;
+
+use crate::failure::failed;
+use crate::images;
+use crate::numbers::{at_us, round, table};
+use crate::stream::{self, Audit, Plan};
+
+const PATIENCE: Duration = Duration::from_secs(600);
+/// The receiver of the images that wait.
+const ABSENT: &str = "absent";
+/// Longer than nodes wait until they take the cluster for idle.
+const QUIET: Duration = Duration::from_millis(3100);
+/// Bar: without load, copying reaches this part of the disk's limit.
+const BAR_SHARE: f64 = 0.6;
+/// Bar: the senders' p99 grows by at most this factor.
+const BAR_FACTOR: f64 = 2.0;
+
+/// `bench copies`. Starts three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of order.
+#[derive(Args, Debug)]
+pub struct CopiesArguments {
+    /// Bytes of the images that wait. The disk needs room for three times as much.
+    #[arg(long, default_value = "4G", value_name = "SIZE", value_parser = units::size::<usize>)]
+    stored: usize,
+    /// Size of each of them.
+    #[arg(long, default_value = "1M", value_name = "SIZE", value_parser = units::size::<usize>)]
+    stored_size: usize,
+    /// Size of each image of the sender.
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = units::size::<usize>)]
+    size: usize,
+    /// Images in flight of the sender; each number is measured by itself.
+    #[arg(long, value_delimiter = ',', default_value = "1,16", value_name = "N,...")]
+    in_flight: Vec<usize>,
+    /// How long to measure each number, alone and beside the copying.
+    #[arg(long, default_value_t = 3.0, value_name = "SECONDS", value_parser = units::seconds)]
+    seconds: f64,
+    /// Directory for the nodes' data, and for measuring the speed of the disk.
+    #[arg(long, default_value = ".", value_name = "DIR")]
+    dir: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// What a sender saw for some seconds. Rates are per second.
+struct Sending {
+    images: f64,
+    p99_us: f64,
+    copied_bytes: f64,
+    audit: Audit,
+}
+
+struct Report {
+    disk: (f64, f64),                      // bytes per second that it writes, and that it copies
+    idle_bytes: f64,                       // per second
+    steps: Vec<(usize, Sending, Sending)>, // in flight, alone, beside the copying
+}
+
+/// Measures and prints.
+pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
+    let text = |problem: Problem| problem.to_string();
+    let mut cluster = images::start(&arguments.dir, 1)?;
+    let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(failed("client"))?;
+    for name in [ABSENT, "bench-0"] {
+        client.register(name).map_err(failed(name))?;
+    }
+    let holders = fill(arguments, &cluster)?;
+    let (lost, target) = (holders[0], cluster.numbers().into_iter().find(|number| !holders.contains(number)));
+    let target = target.ok_or("every node has the images already")?;
+    cluster.kill(lost).map_err(text)?;
+    cluster.wait_ready(PATIENCE).map_err(text)?;
+    let each = |cluster: &Cluster| -> Result<Vec<Sending>, String> {
+        arguments.in_flight.iter().map(|&in_flight| send(arguments, cluster, target, in_flight)).collect()
+    };
+    each(&cluster)?; // Files, connections and caches are ready after this.
+    let alone = each(&cluster)?;
+    client.change_cluster(ClusterChange::Gone(NodeId(lost))).map_err(failed("giving the node up"))?;
+    let beside = each(&cluster)?;
+
+    thread::sleep(QUIET);
+    let (before, begin) = (stored(&cluster, target)?, Instant::now());
+    if before > arguments.stored as f64 * 0.75 {
+        return Err("too little was left to copy without load: raise --stored".to_owned());
+    }
+    let is_copied = |cluster: &mut Cluster| match cluster.status(target)?.few_copies {
+        0 => Ok(()),
+        few => Err(Problem(format!("{few} images lack a copy"))),
+    };
+    cluster.wait_for("the copying", PATIENCE, is_copied).map_err(text)?;
+    let idle_bytes = (stored(&cluster, target)? - before) / begin.elapsed().as_secs_f64();
+
+    let disk = durable_bandwidths(&arguments.dir, 1 << 30, 16).map_err(failed("disk baseline"))?;
+    receive(arguments, &cluster)?;
+    let mut audit = Audit::default();
+    alone.iter().chain(&beside).for_each(|sending| audit.add(sending.audit));
+    let steps =
+        arguments.in_flight.iter().zip(alone).zip(beside).map(|((&count, alone), beside)| (count, alone, beside));
+    Report { disk, idle_bytes, steps: steps.collect() }.print(arguments, audit);
+    if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
+}
+
+/// The contents of the images that wait, in turn, and how many images there are. Each is named by its number.
+fn waiting(arguments: &CopiesArguments) -> ([Arc<Vec<u8>>; 3], usize) {
+    let size = arguments.stored_size.max(1);
+    ([1, 2, 3].map(|seed| bytes_of(seed, size)), arguments.stored.div_ceil(size).max(1))
+}
+
+/// Sends the images that wait. Returns the nodes that store the last one.
+fn fill(arguments: &CopiesArguments, cluster: &Cluster) -> Result<Vec<u64>, String> {
+    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "filler").map_err(failed("sender"))?;
+    let (contents, count) = waiting(arguments);
+    let (mut flying, mut holders) = (VecDeque::new(), Vec::new());
+    for image in 0..count {
+        let source = Arc::new(MemorySource(contents[image % contents.len()].clone()));
+        flying.push_back(sender.submit(source, &image.to_string(), &[ABSENT.to_owned()]).map_err(failed("filling"))?);
+        let kept = if image + 1 == count { 0 } else { 32 };
+        for pending in flying.drain(..flying.len().saturating_sub(kept)) {
+            holders = pending.wait().map_err(failed("filling"))?.holders;
+        }
+    }
+    Ok(holders.iter().map(|holder| holder.address.node.0).collect())
+}
+
+/// Receives the images that waited, and checks their order and bytes.
+fn receive(arguments: &CopiesArguments, cluster: &Cluster) -> Result<(), String> {
+    let mut inbox = Inbox::open(cluster.options(Routing::Home, PATIENCE), ABSENT).map_err(failed("inbox"))?;
+    let (contents, count) = waiting(arguments);
+    for image in 0..count {
+        let delivery = inbox.receive(PATIENCE).map_err(failed("receiving"))?;
+        let delivery = delivery.ok_or_else(|| format!("image {image} is lost"))?;
+        if delivery.head.name != image.to_string() || delivery.bytes != *contents[image % contents.len()] {
+            return Err(format!("expected image {image}, got {} or other bytes", delivery.head.name));
+        }
+        inbox.acknowledge(delivery.head.seq).map_err(failed("acknowledging"))?;
+    }
+    Ok(())
+}
+
+/// Sends images that are received at once, so they add next to nothing to what `target` stores.
+fn send(arguments: &CopiesArguments, cluster: &Cluster, target: u64, in_flight: usize) -> Result<Sending, String> {
+    let plan = Plan {
+        contents: Arc::new((0..16).map(|seed| bytes_of(seed, arguments.size.max(1))).collect()),
+        senders: 1,
+        receivers: vec!["bench-0".to_owned()],
+        in_flight: in_flight.max(1),
+        rate: None,
+        duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
+        keys: None,
+        there: None,
+    };
+    let (before, begin) = (stored(cluster, target)?, Instant::now());
+    let outcome = stream::run(&cluster.options(Routing::Home, PATIENCE), &plan)?;
+    Ok(Sending {
+        images: outcome.times.len() as f64 / plan.duration.as_secs_f64(),
+        p99_us: at_us(&outcome.accepted, 99.0),
+        copied_bytes: (stored(cluster, target)? - before) / begin.elapsed().as_secs_f64(),
+        audit: outcome.audit,
+    })
+}
+
+/// Image bytes on the disk of a node.
+fn stored(cluster: &Cluster, number: u64) -> Result<f64, String> {
+    let status = cluster.status(number).map_err(|problem| problem.to_string())?;
+    Ok(status.drives.iter().map(|drive| drive.image_bytes as f64).sum())
+}
+
+impl Report {
+    fn print(&self, arguments: &CopiesArguments, audit: Audit) {
+        // Both nodes use one disk here, so it reads and writes each byte.
+        let [write, limit, idle] = [self.disk.0, self.disk.1, self.idle_bytes].map(|bytes| bytes / 1e6);
+        let factor = |alone: &Sending, beside: &Sending| beside.p99_us / alone.p99_us.max(1e-9);
+        if arguments.json {
+            let of = |sending: &Sending| json!({ "images_per_second": round(sending.images), "p99_us": round(sending.p99_us) });
+            let steps = self.steps.iter().map(|(in_flight, alone, beside)| {
+                json!({ "in_flight": in_flight, "alone": of(alone), "beside": of(beside),
+                    "copied_mb_per_second": round(beside.copied_bytes / 1e6), "met": factor(alone, beside) <= BAR_FACTOR })
+            });
+            let report = json!({
+                "disk": { "write_mb_per_second": round(write), "copy_mb_per_second": round(limit) },
+                "idle": { "copied_mb_per_second": round(idle), "met": idle >= BAR_SHARE * limit },
+                "steps": steps.collect::<Vec<_>>(), "audit": { "good": audit.is_good(), "text": audit.to_string() },
+            });
+            return println!("{report:#}");
+        }
+        let word = |is_met| if is_met { "met" } else { "NOT met" };
+        println!("a sender of {} bytes, alone and beside the copying; latencies in microseconds", arguments.size);
+        let row = |(in_flight, alone, beside): &(usize, Sending, Sending)| {
+            let numbers = [
+                *in_flight as f64,
+                alone.images,
+                beside.images,
+                alone.p99_us,
+                beside.p99_us,
+                beside.copied_bytes / 1e6,
+            ];
+            numbers.map(|number| format!("{number:.0}")).to_vec()
+        };
+        let head = ["in flight", "images/s alone", "beside", "p99 alone", "beside", "copied MB/s"];
+        println!("{}", table(&head, &self.steps.iter().map(row).collect::<Vec<_>>()));
+        println!(
+            "baseline: the disk writes {write:.0} MB/s durably; reading each byte first, it copies {limit:.0} MB/s"
+        );
+        println!(
+            "bar: without load {idle:.0} MB/s, {:.0}% of that ({:.0}% of writing alone) >= {:.0}%: {}",
+            idle / limit * 100.0,
+            idle / write * 100.0,
+            BAR_SHARE * 100.0,
+            word(idle >= BAR_SHARE * limit)
+        );
+        for (in_flight, alone, beside) in &self.steps {
+            let factor = factor(alone, beside);
+            println!("bar: {in_flight} in flight: p99 x {factor:.2} <= {BAR_FACTOR}: {}", word(factor <= BAR_FACTOR));
+        }
+        println!("audit of every image: {audit}");
+    }
+}
