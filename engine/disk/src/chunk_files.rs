@@ -6,7 +6,7 @@
 //! Invariants:
 //! - A completed write is durable.
 //! - The slot table of a closed file names every chunk in it. Those of an open file are found by reading all of it.
-//! - At most `IO_UNITS_MAX` reads and writes are under way; further ones wait in order.
+//! - At most `IO_UNITS_MAX` reads and writes are under way on each drive; further ones wait in order.
 //! - A chunk file appears under its name only when it is complete: allocated, its header and slot table durable.
 
 use std::cell::RefCell;
@@ -21,22 +21,24 @@ use std::rc::Rc;
 
 use glommio::allocate_dma_buffer_global;
 use glommio::io::{DmaBuffer, DmaFile};
-use logic::image::store::layout::{DATA_OFFSET, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES, TABLE_OFFSET};
+use logic::image::store::layout::{
+    DATA_OFFSET, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES, TABLE_OFFSET, drive_of,
+};
 use logic::image::store::slot::{Slot, damaged_slots, signature_at};
-use logic::seam::io::{DiskError, Extent, FileId, Room};
+use logic::seam::io::{DiskError, DriveId, Extent, FileId, Room};
 use logic::seam::start::ChunkFileStart;
 use proto::ids::CoreId;
 use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
-use crate::budget::Budget;
+use crate::budget::{Acquire, Budget};
 use crate::buffers::{BufferPool, ChunkBuffer};
 use crate::chunk_file_header::{ChunkFileHeader, ChunkHeaderError};
 use crate::descriptors;
-use crate::dir::{DataDir, DataDirView, remove_unfinished, sync_dir};
+use crate::dir::{DataDir, DataDirView, chunk_files_in, remove_unfinished, sync_dir};
 use crate::direct_io;
 use crate::error::{Outcome, from_glommio, outcome};
 use crate::machine;
-use crate::new_file::{self, NewFile, blocking};
+use crate::new_file::{self, NewFile};
 use crate::reading;
 use crate::repair::{Repair, lengthen};
 
@@ -111,7 +113,7 @@ struct Inner {
     core: CoreId,
     pool: BufferPool,
     open: RefCell<BTreeMap<FileId, Rc<DmaFile>>>,
-    io: Budget,
+    io: BTreeMap<DriveId, Budget>,
 }
 
 impl ChunkFiles {
@@ -121,10 +123,12 @@ impl ChunkFiles {
         core: CoreId,
     ) -> Result<impl Iterator<Item = Result<FoundChunkFile, ChunkOpenError>>, ChunkOpenError> {
         let dir = dir.view().clone();
-        let core_dir = dir.core_dir(core);
-        remove_unfinished(&core_dir).map_err(failed(&core_dir, "remove unfinished files"))?;
-        sync_dir(&core_dir).map_err(failed(&core_dir, "sync it"))?;
-        let files = dir.chunk_files(core).map_err(failed(&core_dir, "list it"))?;
+        let mut files = Vec::new();
+        for (drive, core_dir) in dir.core_dirs(core) {
+            remove_unfinished(&core_dir).map_err(failed(&core_dir, "remove unfinished files"))?;
+            sync_dir(&core_dir).map_err(failed(&core_dir, "sync it"))?;
+            files.extend(chunk_files_in(drive, &core_dir).map_err(failed(&core_dir, "list it"))?);
+        }
         Ok(files.into_iter().map(move |file| load_file(&dir, core, file, true)))
     }
 
@@ -136,14 +140,14 @@ impl ChunkFiles {
         mend(&path, &header, &found.table).map_err(failed(&path, "repair it"))
     }
 
-    /// As `load`, but changes nothing. For inspectors; a running node may write meanwhile. Blocking.
-    pub fn inspect(
-        dir: &DataDirView,
-        core: CoreId,
-    ) -> Result<impl Iterator<Item = Result<FoundChunkFile, ChunkOpenError>>, ChunkOpenError> {
-        let core_dir = dir.core_dir(core);
-        let files = dir.chunk_files(core).map_err(failed(&core_dir, "list it"))?;
-        Ok(files.into_iter().map(move |file| load_file(dir, core, file, false)))
+    /// As `load`, but changes nothing, and goes on after a drive that cannot be listed. For inspectors; a running node may write
+    /// meanwhile. Blocking.
+    pub fn inspect(dir: &DataDirView, core: CoreId) -> impl Iterator<Item = Result<FoundChunkFile, ChunkOpenError>> {
+        let files = dir.core_dirs(core).flat_map(|(drive, core_dir)| match chunk_files_in(drive, &core_dir) {
+            Ok(files) => files.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(failed(&core_dir, "list it")(error))],
+        });
+        files.map(move |file| load_file(dir, core, file?, false))
     }
 
     /// Opens every chunk file of the core on this executor.
@@ -153,7 +157,8 @@ impl ChunkFiles {
         for file in dir.chunk_files(core)? {
             open.insert(file, Rc::new(direct_io::open(&dir.chunk_path(core, file), libc::O_DSYNC).await?));
         }
-        let inner = Inner { dir, core, pool, open: RefCell::new(open), io: Budget::new(IO_UNITS_MAX) };
+        let io = dir.drives().map(|(drive, _)| (drive, Budget::new(IO_UNITS_MAX))).collect();
+        let inner = Inner { dir, core, pool, open: RefCell::new(open), io };
         Ok(ChunkFiles { inner: Rc::new(inner) })
     }
 
@@ -179,12 +184,12 @@ impl ChunkFiles {
         let file = self.inner.file(extent.file)?;
         if let [(chunk, slot)] = &chunks[..] {
             chunk.set_slot(slot);
-            let _unit = self.inner.io.acquire(1).await;
+            let _unit = self.inner.turn(extent.file).await;
             return direct_io::write_shared(&file, chunk.dma().clone(), offset_of(extent)).await;
         }
         let mut joined = allocate_dma_buffer_global(blocks as usize * BLOCK_BYTES);
         join(&chunks, &mut joined);
-        let _unit = self.inner.io.acquire(1).await;
+        let _unit = self.inner.turn(extent.file).await;
         direct_io::write(&file, joined, offset_of(extent)).await
     }
 
@@ -199,7 +204,7 @@ impl ChunkFiles {
         let opened = self.inner.file(file)?;
         for (number, piece) in table.chunks(TABLE_PIECE_BYTES).enumerate() {
             let buffer = direct_io::padded(piece);
-            let _unit = self.inner.io.acquire(1).await;
+            let _unit = self.inner.turn(file).await;
             direct_io::write(&opened, buffer, TABLE_OFFSET + (number * TABLE_PIECE_BYTES) as u64).await?;
         }
         self.write_header(file, signature, false).await
@@ -218,7 +223,7 @@ impl ChunkFiles {
     pub async fn read(&self, extent: Extent) -> Result<ChunkBuffer, DiskError> {
         let offset = offset_of(extent);
         let bytes = extent.blocks as usize * BLOCK_BYTES;
-        let _unit = self.inner.io.acquire(1).await;
+        let _unit = self.inner.turn(extent.file).await;
         let read = async { direct_io::read(&*self.inner.file(extent.file)?, offset, bytes).await };
         match read.await {
             Ok(result) => Ok(self.inner.pool.adopt_read(DmaBuffer::from(result))),
@@ -241,21 +246,32 @@ impl ChunkFiles {
         Ok(())
     }
 
-    /// Room for new files.
-    pub async fn room(&self) -> io::Result<Room> {
+    /// Where a file is.
+    #[must_use]
+    pub fn path(&self, file: FileId) -> PathBuf {
+        self.inner.dir.chunk_path(self.inner.core, file)
+    }
+
+    /// Room for new files on each drive.
+    pub async fn rooms(&self) -> Vec<(DriveId, io::Result<Room>)> {
         let dir = self.inner.dir.clone();
         let files = self.inner.open.borrow().len() as u64;
-        blocking(move || room(&dir, files)).await
+        executor::blocking(move || dir.drives().map(|(drive, path)| (drive, room(&dir, path, files))).collect()).await
     }
 }
 
-/// Room for new files of a core that already has `files`. Blocking.
-pub fn room(dir: &DataDirView, files: u64) -> io::Result<Room> {
-    let files_max = descriptors::chunk_files_max(descriptors::limit()?, dir.cores());
-    Ok(Room { free_bytes: machine::free_bytes(dir.path())?, files: files_max.saturating_sub(files) })
+/// Room on a drive for new files of a core that already has `files`. The drives share the descriptors equally. Blocking.
+pub fn room(dir: &DataDirView, drive: &Path, files: u64) -> io::Result<Room> {
+    let left = descriptors::chunk_files_max(descriptors::limit()?, dir.cores()).saturating_sub(files);
+    Ok(Room { free_bytes: machine::free_bytes(drive)?, files: left.div_ceil(dir.drives().count() as u64) })
 }
 
 impl Inner {
+    /// Waits until the file's drive takes another read or write.
+    fn turn(&self, file: FileId) -> Acquire {
+        self.io[&drive_of(file)].acquire(1)
+    }
+
     fn header(&self, file: FileId, signature: u64, is_open: bool) -> Box<[u8; SECTOR_BYTES]> {
         ChunkFileHeader { node: self.dir.node(), core: self.core, file, signature, is_open }.encode()
     }

@@ -154,7 +154,7 @@ fn chunk_keeps_its_address_from_the_buffer_to_the_disk_and_many_are_written_at_o
             assert_eq!(read.payload(1), [number as u8]);
             assert_eq!(read.bytes().as_ptr() as usize % SECTOR_BYTES, 0);
         }
-        let room = files.room().await.unwrap();
+        let room = files.rooms().await.remove(0).1.unwrap();
         assert!(room.free_bytes > 0 && room.files > 0, "{room:?}");
     })
     .unwrap();
@@ -197,7 +197,7 @@ fn changed(change: impl FnOnce(&File)) -> (tempfile::TempDir, DataDir, [Slot; 3]
 fn check_repaired(dir: &DataDir, repairs: &[Repair], damaged_slots: usize, slots: &[Slot]) {
     let path = dir.view().chunk_path(CORE, FILE);
     let before = fs::read(&path).unwrap();
-    let foreseen = ChunkFiles::inspect(dir.view(), CORE).unwrap().next().unwrap().unwrap();
+    let foreseen = ChunkFiles::inspect(dir.view(), CORE).next().unwrap().unwrap();
     let found = load(dir);
     assert_eq!((&foreseen.repairs[..], &found[0].repairs[..], &found[1].repairs[..]), (repairs, repairs, &[][..]));
     assert_eq!((foreseen.damaged_slots, slots_of(&found[0])), (damaged_slots, slots.to_vec()));

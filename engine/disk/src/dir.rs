@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! LOCK                      flock of the process that uses the directory; its pid inside
-//! HELIOGRAPH                marker: format, node, cores (text, see `Marker`)
+//! HELIOGRAPH                marker: format, node, cores, further drives (text, see `Marker`)
 //! identity                  written by the node when it knows its cluster
 //! vote                      term and vote, two copies
 //! log/<16 digits>.seg       segments, in log order
@@ -22,30 +22,35 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-use logic::seam::io::{FileId, SegmentId};
+use logic::image::store::layout::drive_of;
+use logic::seam::io::{DriveId, FileId, SegmentId};
 use proto::ids::{CoreId, LogIndex, NodeId};
-use proto::limits::SECTOR_BYTES;
+use proto::limits::{DRIVES_MAX, SECTOR_BYTES};
 
 use crate::reading;
 
-const LOCK: &str = "LOCK";
+pub(crate) const LOCK: &str = "LOCK";
 const MARKER: &str = "HELIOGRAPH";
 const MARKER_NEW: &str = "HELIOGRAPH.new";
 const IDENTITY: &str = "identity";
 const VOTE: &str = "vote";
 /// The beginning of the name of a folder with old contents.
 pub(crate) const SET_ASIDE: &str = "before-rejoin-";
+/// The beginning of the name of a core's folder.
+pub(crate) const CORE: &str = "core-";
 const LOG: &str = "log";
 const ROUNDS: &str = "rounds";
 const SPARE: &str = "spare";
 const SNAPSHOTS: &str = "snapshots";
 const BALLAST: &str = "ballast";
 /// `mkfs` creates this in a new filesystem.
-const LOST_AND_FOUND: &str = "lost+found";
+pub(crate) const LOST_AND_FOUND: &str = "lost+found";
 /// Version of the marker and of the directory's layout. The files in it have versions of their own.
 const FORMAT: u32 = 1;
-/// A marker is smaller than this.
-const MARKER_BYTES_MAX: u64 = 4096;
+/// That of a directory with further drives. A program that would see only a part of its images refuses it.
+const FORMAT_WITH_DRIVES: u32 = 2;
+/// A marker is smaller than this: a path has at most 4,096 bytes.
+const MARKER_BYTES_MAX: u64 = DRIVES_MAX as u64 * 8192;
 /// An identity file of the first format is smaller than this.
 const IDENTITY_BYTES_MAX: u64 = 1 << 20;
 
@@ -156,8 +161,8 @@ pub(crate) fn system(path: &Path, action: &'static str) -> impl FnOnce(io::Error
 #[derive(Debug)]
 pub struct DataDir {
     view: DataDirView,
-    // Held for its flock.
-    _lock: File,
+    // Held for their flocks: that of the directory, then those of its drives.
+    locks: Vec<File>,
 }
 
 impl DataDir {
@@ -179,7 +184,7 @@ impl DataDir {
 
     fn lock(path: &Path, node: NodeId, cores: u16, create: bool) -> Result<DataDir, DirError> {
         assert!(cores > 0, "a node has at least one core");
-        let ours = Marker { format: FORMAT, node: node.0, cores };
+        let mut ours = Marker { node: node.0, cores, drives: Vec::new() };
         match first_foreign(path)? {
             Content::Nothing if !create => return Err(DirError::Missing { path: path.to_owned() }),
             Content::Nothing => make_directory(path)?,
@@ -189,11 +194,24 @@ impl DataDir {
         let lock = take_lock(path)?;
         // Check again under the lock: two processes may have found an empty directory at the same time.
         match Marker::read(path)? {
-            Some(found) => found.check(&ours, path)?,
+            Some(found) => {
+                found.check(&ours, path)?;
+                ours = found;
+            }
             None => make_parts(path, &ours)?,
         }
         let view = DataDirView { path: path.to_owned(), marker: ours };
-        Ok(DataDir { view, _lock: lock })
+        Ok(DataDir { view, locks: vec![lock] })
+    }
+
+    /// Lists these drives in the marker, durably, and keeps their locks.
+    pub(crate) fn set_drives(&mut self, drives: Vec<Drive>, locks: Vec<File>) -> Result<(), DirError> {
+        self.locks.extend(locks);
+        if self.view.marker.drives == drives {
+            return Ok(());
+        }
+        self.view.marker.drives = drives;
+        self.view.marker.write(&self.view.path)
     }
 
     /// Whether the directory exists and is empty, as on a new filesystem or where a volume is not mounted.
@@ -236,9 +254,6 @@ impl DataDirView {
             Content::Foreign(found) => Err(DirError::Foreign { path: path.to_owned(), found }),
             Content::Ours => {
                 let marker = Marker::read(path)?.ok_or_else(|| DirError::Missing { path: path.to_owned() })?;
-                if marker.format != FORMAT {
-                    return Err(DirError::Format { path: path.to_owned(), found: marker.format, known: FORMAT });
-                }
                 Ok(DataDirView { path: path.to_owned(), marker })
             }
         }
@@ -325,16 +340,38 @@ impl DataDirView {
         self.path.join(IDENTITY)
     }
 
-    /// The directory of a core's chunk files.
-    #[must_use]
-    pub fn core_dir(&self, core: CoreId) -> PathBuf {
-        self.path.join(format!("core-{}", core.0))
+    /// The directories for chunk files, ascending: this one, and the further drives where the last start found them.
+    pub fn drives(&self) -> impl Iterator<Item = (DriveId, &Path)> {
+        let further = self.listed().iter().map(|drive| (drive.number, drive.path.as_path()));
+        [(DriveId(0), self.path())].into_iter().chain(further)
     }
 
-    /// A chunk file.
+    /// The paths of the further drives.
+    #[must_use]
+    pub fn drive_paths(&self) -> Vec<PathBuf> {
+        self.listed().iter().map(|drive| drive.path.clone()).collect()
+    }
+
+    pub(crate) fn listed(&self) -> &[Drive] {
+        &self.marker.drives
+    }
+
+    /// The directory of a core's chunk files on the first drive.
+    #[must_use]
+    pub fn core_dir(&self, core: CoreId) -> PathBuf {
+        core_dir_in(&self.path, core)
+    }
+
+    /// Those on all drives.
+    pub(crate) fn core_dirs(&self, core: CoreId) -> impl Iterator<Item = (DriveId, PathBuf)> {
+        self.drives().map(move |(drive, path)| (drive, core_dir_in(path, core)))
+    }
+
+    /// A chunk file on one of the drives.
     #[must_use]
     pub fn chunk_path(&self, core: CoreId, file: FileId) -> PathBuf {
-        self.core_dir(core).join(format!("{:016}.chk", file.0))
+        let (_, drive) = self.drives().find(|(drive, _)| *drive == drive_of(file)).expect("files are on listed drives");
+        core_dir_in(drive, core).join(format!("{:016}.chk", file.0))
     }
 
     /// The segments that exist, ascending. Blocking.
@@ -344,7 +381,7 @@ impl DataDirView {
 
     /// Unfinished files. The next start removes them. Blocking.
     pub fn unfinished(&self) -> io::Result<Vec<PathBuf>> {
-        let cores = (0..self.cores()).map(|core| self.core_dir(CoreId(core)));
+        let cores = (0..self.cores()).flat_map(|core| self.core_dirs(CoreId(core))).map(|(_, dir)| dir);
         let mut all = Vec::new();
         for dir in [self.log_dir(), self.snapshots_dir()].into_iter().chain(cores) {
             match unfinished(&dir) {
@@ -357,7 +394,8 @@ impl DataDirView {
 
     /// The chunk files of a core that exist, ascending. Blocking.
     pub fn chunk_files(&self, core: CoreId) -> io::Result<Vec<FileId>> {
-        Ok(numbered(&self.core_dir(core), "chk")?.into_iter().map(FileId).collect())
+        let each = self.core_dirs(core).map(|(drive, dir)| chunk_files_in(drive, &dir));
+        Ok(each.collect::<io::Result<Vec<_>>>()?.concat())
     }
 
     /// Checks that all parts exist that the node cannot recreate by itself.
@@ -378,35 +416,78 @@ pub fn segments_in(folder: &Path) -> io::Result<Vec<(SegmentId, PathBuf)>> {
     Ok(segments.map(|segment| (segment, segment_path_in(folder, segment))).collect())
 }
 
+/// The directory of a core's chunk files on a drive.
+pub(crate) fn core_dir_in(drive: &Path, core: CoreId) -> PathBuf {
+    drive.join(format!("{CORE}{}", core.0))
+}
+
+/// The chunk files in a core's directory on a drive, ascending. One of another drive is an error: its images would be missed. Blocking.
+pub(crate) fn chunk_files_in(drive: DriveId, core_dir: &Path) -> io::Result<Vec<FileId>> {
+    let files: Vec<FileId> = numbered(core_dir, "chk")?.into_iter().map(FileId).collect();
+    match files.iter().find(|file| drive_of(**file) != drive) {
+        Some(FileId(stray)) => Err(io::Error::other(format!("{stray:016}.chk belongs on another drive: put it back"))),
+        None => Ok(files),
+    }
+}
+
 fn segment_path_in(folder: &Path, segment: SegmentId) -> PathBuf {
     folder.join(format!("{:016}.seg", segment.0))
 }
 
+/// A further directory for chunk files, as the marker lists it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Drive {
+    pub(crate) number: DriveId,
+    /// Random; the drive's own marker has it, too.
+    pub(crate) id: String,
+    /// Where the last start found it: absolute, UTF-8, on one line.
+    pub(crate) path: PathBuf,
+}
+
 /// The marker file: one `key value` a line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Marker {
-    format: u32,
     node: u64,
     cores: u16,
+    drives: Vec<Drive>, // ascending
 }
 
 impl Marker {
     fn encode(&self) -> String {
-        format!("heliograph data directory\nformat {}\nnode {}\ncores {}\n", self.format, self.node, self.cores)
+        let format = if self.drives.is_empty() { FORMAT } else { FORMAT_WITH_DRIVES };
+        let mut text =
+            format!("heliograph data directory\nformat {format}\nnode {}\ncores {}\n", self.node, self.cores);
+        if format == FORMAT_WITH_DRIVES {
+            text += &format!("drives {}\n", self.drives.len());
+        }
+        for Drive { number, id, path } in &self.drives {
+            text += &format!("drive {} {id} {}\n", number.0, path.display());
+        }
+        text
     }
 
-    fn decode(text: &str) -> Option<Marker> {
+    /// `None` if it is damaged. An error is a format whose other lines cannot be read.
+    fn decode(text: &str) -> Option<Result<Marker, u32>> {
         let mut lines = text.lines();
         if lines.next() != Some("heliograph data directory") {
             return None;
         }
         let mut value = |key: &str| lines.next()?.strip_prefix(key)?.strip_prefix(' ');
         let format = value("format")?.parse().ok()?;
-        if format != FORMAT {
-            // The other lines of an unknown format cannot be read.
-            return Some(Marker { format, node: 0, cores: 0 });
+        if ![FORMAT, FORMAT_WITH_DRIVES].contains(&format) {
+            return Some(Err(format));
         }
-        Some(Marker { format, node: value("node")?.parse().ok()?, cores: value("cores")?.parse().ok()? })
+        let (node, cores) = (value("node")?.parse().ok()?, value("cores")?.parse().ok()?);
+        let count: usize = if format == FORMAT { 0 } else { value("drives")?.parse().ok()? };
+        let mut drives: Vec<Drive> = Vec::new();
+        for _ in 0..count {
+            let (number, rest) = value("drive")?.split_once(' ')?;
+            let (id, path) = rest.split_once(' ')?;
+            let allowed = drives.last().map_or(0, |last| last.number.0) + 1..DRIVES_MAX as u64;
+            let number = number.parse().ok().filter(|number| allowed.contains(number))?;
+            drives.push(Drive { number: DriveId(number), id: id.to_owned(), path: path.into() });
+        }
+        Some(Ok(Marker { node, cores, drives }))
     }
 
     fn read(dir: &Path) -> Result<Option<Marker>, DirError> {
@@ -418,15 +499,18 @@ impl Marker {
         };
         let mut bytes = Vec::new();
         file.take(MARKER_BYTES_MAX).read_to_end(&mut bytes).map_err(system(&path, "read it"))?;
-        let marker = std::str::from_utf8(&bytes).ok().and_then(Marker::decode);
-        marker.map(Some).ok_or(DirError::MarkerDamaged { path })
+        let marker =
+            std::str::from_utf8(&bytes).ok().and_then(Marker::decode).ok_or(DirError::MarkerDamaged { path })?;
+        marker.map(Some).map_err(|found| DirError::Format { path: dir.to_owned(), found, known: FORMAT_WITH_DRIVES })
+    }
+
+    fn write(&self, dir: &Path) -> Result<(), DirError> {
+        let target = dir.join(MARKER);
+        replace_file(&target, &dir.join(MARKER_NEW), self.encode().as_bytes()).map_err(system(&target, "write it"))
     }
 
     fn check(&self, ours: &Marker, path: &Path) -> Result<(), DirError> {
         let path = path.to_owned();
-        if self.format != ours.format {
-            return Err(DirError::Format { path, found: self.format, known: ours.format });
-        }
         if self.node != ours.node {
             return Err(DirError::OtherNode { path, found: self.node, node: ours.node });
         }
@@ -466,7 +550,7 @@ fn first_foreign(path: &Path) -> Result<Content, DirError> {
         let text = name.to_string_lossy();
         // What an interrupted `make_parts` leaves.
         let made_by_us = [LOCK, MARKER_NEW, LOG, SNAPSHOTS, LOST_AND_FOUND].contains(&text.as_ref())
-            || ["core-", SET_ASIDE].iter().any(|start| text.starts_with(start));
+            || [CORE, SET_ASIDE].iter().any(|start| text.starts_with(start));
         if [IDENTITY, VOTE].contains(&text.as_ref()) && path.join(LOG).is_dir() {
             return Err(DirError::MarkerDamaged { path: path.join(MARKER) });
         }
@@ -492,7 +576,7 @@ fn has_first_format(dir: &Path) -> bool {
 }
 
 /// Creates the directory durably, but not its parents: a mistyped path must be an error.
-fn make_directory(path: &Path) -> Result<(), DirError> {
+pub(crate) fn make_directory(path: &Path) -> Result<(), DirError> {
     let path = std::path::absolute(path).map_err(system(path, "resolve it"))?;
     let Some(parent) = path.parent() else { return Ok(()) };
     match fs::create_dir(&path) {
@@ -506,12 +590,11 @@ fn make_directory(path: &Path) -> Result<(), DirError> {
 }
 
 fn make_parts(path: &Path, marker: &Marker) -> Result<(), DirError> {
-    let cores = (0..marker.cores).map(|core| path.join(format!("core-{core}")));
+    let cores = (0..marker.cores).map(|core| core_dir_in(path, CoreId(core)));
     for part in cores.chain([path.join(LOG), path.join(SNAPSHOTS)]) {
         make_part(&part)?;
     }
-    let target = path.join(MARKER);
-    replace_file(&target, &path.join(MARKER_NEW), marker.encode().as_bytes()).map_err(system(&target, "write it"))
+    marker.write(path)
 }
 
 pub(crate) fn make_part(part: &Path) -> Result<(), DirError> {
@@ -521,7 +604,7 @@ pub(crate) fn make_part(part: &Path) -> Result<(), DirError> {
     }
 }
 
-fn take_lock(path: &Path) -> Result<File, DirError> {
+pub(crate) fn take_lock(path: &Path) -> Result<File, DirError> {
     let lock_path = path.join(LOCK);
     let mut file = OpenOptions::new()
         .read(true)

@@ -89,8 +89,8 @@ fn damaged_marker_unknown_format_and_missing_part_are_told_apart() {
     fs::remove_dir(temp.path().join("core-1")).unwrap();
     assert!(matches!(open(temp.path()), Err(DirError::PartMissing { part }) if part.ends_with("core-1")));
     let marker = temp.path().join(MARKER);
-    fs::write(&marker, "heliograph data directory\nformat 2\nshape round\n").unwrap();
-    assert!(matches!(open(temp.path()), Err(DirError::Format { found: 2, known: FORMAT, .. })));
+    fs::write(&marker, "heliograph data directory\nformat 3\nshape round\n").unwrap();
+    assert!(matches!(open(temp.path()), Err(DirError::Format { found: 3, known: FORMAT_WITH_DRIVES, .. })));
     for text in [&b"heliograph data directory\nformat 1\nnode x\n"[..], b"", b"\xff\xfe"] {
         fs::write(&marker, text).unwrap();
         assert!(matches!(open(temp.path()), Err(DirError::MarkerDamaged { .. })));

@@ -21,6 +21,7 @@ pub mod chunk_files;
 pub mod descriptors;
 pub mod dir;
 mod direct_io;
+pub mod drives;
 pub mod error;
 mod finding;
 pub mod log_device;

@@ -92,7 +92,9 @@ fn check_memlock(cores: u16) -> Option<Finding> {
     Some(Finding::warning(what, format!("raise it with `ulimit -l {kib}` or `LimitMEMLOCK={kib}K`")))
 }
 
-fn check_filesystem(data_dir: &Path, bytes_needed: u64, is_made: bool) -> Vec<Finding> {
+/// Checks that a directory for chunk files has O_DIRECT and `bytes_needed` free. It need not exist, unless a node has made it.
+#[must_use]
+pub fn check_filesystem(data_dir: &Path, bytes_needed: u64, is_made: bool) -> Vec<Finding> {
     let Some(base) = data_dir.ancestors().find(|ancestor| ancestor.is_dir()).map(existing) else {
         return vec![Finding::refusal(
             format!("{}: no part of this path exists", data_dir.display()),
@@ -171,7 +173,11 @@ fn probe_direct(base: &Path, is_made: bool) -> Option<Finding> {
             "use ext4 or xfs on a disk with sectors of 512 or 4096 bytes",
         ),
         Some(libc::EOPNOTSUPP) => ("cannot preallocate files".to_owned(), "use ext4 or xfs"),
-        Some(libc::EACCES | libc::EPERM | libc::EROFS) => {
+        Some(libc::EROFS) => (
+            "cannot be written by this user, it is read-only".to_owned(),
+            "mount it for writing; for a systemd service, name it in `ReadWritePaths=`",
+        ),
+        Some(libc::EACCES | libc::EPERM) => {
             ("cannot be written by this user".to_owned(), "change its owner (`chown -R`), or name another directory")
         }
         _ if is_no_space(&error) => ("is full".to_owned(), "free some space or name another directory"),

@@ -3,7 +3,7 @@
 //! ```text
 //! before-rejoin-<n>/    core-<c>/, snapshots/, log/, vote, identity as they were
 //! ```
-//! Chunk files are moved first and the identity last. After a crash in between, an ordinary start is refused, and the next
+//! Each further drive gets such a folder for its chunk files. Chunk files are moved first and the identity last. After a crash in between, an ordinary start is refused, and the next
 //! attempt moves the rest.
 
 use std::fs;
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use proto::ids::CoreId;
 
-use crate::dir::{DataDir, DirError, SET_ASIDE, make_part, sync_dir, system};
+use crate::dir::{CORE, DataDir, DirError, SET_ASIDE, core_dir_in, make_part, sync_dir, system};
 
 impl DataDir {
     /// Moves everything that the node wrote into a new folder in the data directory, durably, and creates the parts of
@@ -20,21 +20,23 @@ impl DataDir {
     /// is open.
     pub fn set_aside(&self) -> Result<Option<PathBuf>, DirError> {
         let view = self.view();
+        for drive in view.drive_paths() {
+            if let Some(folder) = chunk_files(&drive)? {
+                (0..view.cores()).try_for_each(|core| make_part(&core_dir_in(&drive, CoreId(core))))?;
+                sync_both(&drive, &folder)?;
+                tracing::warn!(folder = %folder.display(), "set aside the images on a drive");
+            }
+        }
         let parts: Vec<PathBuf> = (0..view.cores())
             .map(|core| view.core_dir(CoreId(core)))
             .chain([view.snapshots_dir(), view.log_dir()])
             .collect();
         let files = [view.vote_path(), view.identity_path()];
-        let holds = |path: &Path| match fs::read_dir(path) {
-            Ok(mut entries) => Ok(entries.next().is_some()),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(system(path, "list it")(error)),
-        };
         let mut is_empty = !files.iter().any(|file| file.exists());
         for part in &parts {
             is_empty &= !holds(part)?;
         }
-        let folder = (!is_empty).then(|| self.make_folder()).transpose()?;
+        let folder = (!is_empty).then(|| make_folder(view.path())).transpose()?;
         for part in &parts {
             if let Some(folder) = folder.as_ref().filter(|_| part.exists()) {
                 move_into(folder, part)?;
@@ -49,16 +51,43 @@ impl DataDir {
         sync_both(view.path(), &folder)?;
         Ok(Some(folder))
     }
+}
 
-    fn make_folder(&self) -> Result<PathBuf, DirError> {
-        let mut number = 1;
-        loop {
-            let folder = self.view().path().join(format!("{SET_ASIDE}{number}"));
-            match fs::create_dir(&folder) {
-                Ok(()) => return Ok(folder),
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
-                Err(error) => return Err(system(&folder, "create it")(error)),
-            }
+/// Moves the directories of all cores on a further drive into a new folder there, durably, unless they are empty. Returns the folder.
+pub(crate) fn chunk_files(drive: &Path) -> Result<Option<PathBuf>, DirError> {
+    let mut parts = Vec::new();
+    for entry in fs::read_dir(drive).map_err(system(drive, "list it"))? {
+        let entry = entry.map_err(system(drive, "list it"))?;
+        if entry.file_name().to_string_lossy().starts_with(CORE) && holds(&entry.path())? {
+            parts.push(entry.path());
+        }
+    }
+    if parts.is_empty() {
+        return Ok(None);
+    }
+    let folder = make_folder(drive)?;
+    parts.iter().try_for_each(|part| move_into(&folder, part))?;
+    sync_both(drive, &folder)?;
+    Ok(Some(folder))
+}
+
+/// Whether a directory exists and is not empty.
+pub(crate) fn holds(path: &Path) -> Result<bool, DirError> {
+    match fs::read_dir(path) {
+        Ok(mut entries) => Ok(entries.next().is_some()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(system(path, "list it")(error)),
+    }
+}
+
+fn make_folder(dir: &Path) -> Result<PathBuf, DirError> {
+    let mut number = 1;
+    loop {
+        let folder = dir.join(format!("{SET_ASIDE}{number}"));
+        match fs::create_dir(&folder) {
+            Ok(()) => return Ok(folder),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
+            Err(error) => return Err(system(&folder, "create it")(error)),
         }
     }
 }

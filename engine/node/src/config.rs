@@ -18,10 +18,11 @@ use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
 use client::text_file;
 use disk::DataDirView;
 use disk::capacity::Capacity;
+use disk::drives::Wanted;
 use serde::{Deserialize, Serialize};
 
 use proto::ids::{ClusterId, NodeId};
-use proto::limits::{CORES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, IMAGE_BYTES_MAX_DEFAULT, NODES_MAX};
+use proto::limits::{CORES_MAX, DRIVES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, IMAGE_BYTES_MAX_DEFAULT, NODES_MAX};
 use proto::name::is_address;
 
 use crate::cpus;
@@ -84,6 +85,9 @@ pub struct NodeConfig {
     /// The data directory.
     #[arg(long, value_name = "DIR", required_unless_present = "config")]
     pub data: PathBuf,
+    /// A further directory for images, on another disk. Repeat this for each.
+    #[arg(long = "drive", value_name = "DIR")]
+    pub drives: Vec<PathBuf>,
     /// Where to listen for clients [default: from this node's --member, else 127.0.0.1:7400]
     #[arg(long, value_name = "HOST:PORT")]
     pub client: String,
@@ -188,6 +192,11 @@ pub struct NodeConfig {
     #[arg(long, conflicts_with = "rejoin")]
     #[serde(skip)]
     pub new: bool,
+    /// Give up a drive that is lost or no longer named. Its images are fetched from other nodes; those that only it had
+    /// are lost. A start without the drive tells its id.
+    #[arg(long, value_name = "ID")]
+    #[serde(skip)]
+    pub forget_drive: Vec<String>,
     /// The cluster that `join` leads to, once it is known.
     #[arg(skip)]
     #[serde(skip)]
@@ -248,6 +257,8 @@ impl Default for NodeConfig {
         NodeConfig {
             node: 0,
             data: PathBuf::new(),
+            drives: Vec::new(),
+            forget_drive: Vec::new(),
             client: CLIENT_ADDRESS_DEFAULT.to_owned(),
             peer: PEER_ADDRESS_DEFAULT.to_owned(),
             advertise_client: String::new(),
@@ -334,6 +345,7 @@ impl NodeConfig {
         if self.data.as_os_str().is_empty() {
             return Err(value("data", "", "name the directory that holds this node's data"));
         }
+        self.check_drives()?;
         check_address("client", &self.client)?;
         check_address("peer", &self.peer)?;
         if self.client == self.peer && !self.client.ends_with(":0") {
@@ -373,6 +385,21 @@ impl NodeConfig {
         }
         within("client_percent", self.client_percent.into(), 1, 100)?;
         within("connections_max", self.connections_max.into(), 1, CONNECTIONS_MAX_BOUND.into())
+    }
+
+    fn check_drives(&self) -> Result<(), ConfigError> {
+        if self.drives.len() >= DRIVES_MAX {
+            let rule = format!("must be at most {}; join disks with LVM or RAID", DRIVES_MAX - 1);
+            return Err(value("drives", format!("{} directories", self.drives.len()), &rule));
+        }
+        // The data directory lists them as lines of text.
+        let is_text = |path: PathBuf| path.to_str().is_some_and(|text| !text.contains(char::is_control));
+        match self.drives.iter().find(|path| !std::path::absolute(path).is_ok_and(is_text)) {
+            Some(path) => {
+                Err(value("drives", format!("{path:?}"), "name a directory, in UTF-8 without control characters"))
+            }
+            None => Ok(()),
+        }
     }
 
     fn check_cpus(&self) -> Result<(), ConfigError> {
@@ -436,6 +463,11 @@ impl NodeConfig {
             0 => Capacity::of_process(&self.data).cores(CORE_BUFFER_BYTES + self.cache_bytes),
             named => named as u16,
         }
+    }
+
+    /// The further drives that a start asks for.
+    pub(crate) fn wanted_drives(&self) -> Wanted<'_> {
+        Wanted { paths: &self.drives, forget: &self.forget_drive, rejoins: self.rejoin }
     }
 
     /// The CPU of each event loop; none if they are not pinned.

@@ -69,6 +69,9 @@ fn values_have_bounds_and_a_remedy() {
         check(&with(&format!("cpus = {list:?}")), &format!("cpus = {list}: must be a list of CPUs"));
     }
     check(&with("poll = true"), "poll = true: needs CPUs");
+    check(&with("drives = [\"/a\", \"\"]"), "drives = \"\": name a directory");
+    check(&with("drives = [\"/a\\nb\"]"), "drives = \"/a\\nb\": name a directory");
+    check(&with(&format!("drives = {:?}", ["/a"; 64])), "drives = 64 directories: must be at most 63");
     check(&with("copies = 8"), "copies = 8: must be 0 to 7");
     check(&with("image_bytes_max = 0"), "image_bytes_max = 0: must be 1 to 1073741824");
     check(&with("image_bytes_max = 1073741825"), "image_bytes_max = 1073741825: must be 1 to");
@@ -177,7 +180,7 @@ fn flags_replace_only_the_keys_that_they_name() {
         config.apply(&Flags::from_arg_matches(&matches).unwrap());
         config
     };
-    let file = "cores = 3\npoll = true\ninsecure = true\nhttps_only = true\nhttp_names = [\"a\"]\nclient = \"c:1\"";
+    let file = "drives = [\"/a\"]\ncores = 3\npoll = true\ninsecure = true\nhttps_only = true\nhttp_names = [\"a\"]\nclient = \"c:1\"";
     let unchanged = NodeConfig::parse(&with(file), "node.toml").unwrap();
     assert_eq!(applied(file, ""), unchanged);
     let http_names = vec!["a".to_owned(), "b".to_owned()];

@@ -2,6 +2,7 @@
 //! `helio node`.
 
 use disk::DirError;
+use disk::drives::DriveError;
 
 use crate::config::ConfigError;
 
@@ -94,6 +95,14 @@ impl NodeError {
         match error {
             DirError::InUse { .. } => NodeError::DataInUse { text },
             _ => NodeError::Data { text },
+        }
+    }
+
+    /// The error for drives that cannot be used.
+    pub(crate) fn of_drive(error: DriveError) -> NodeError {
+        match error {
+            DriveError::Dir(error) => NodeError::of_dir(error),
+            error => NodeError::Data { text: error.to_string() },
         }
     }
 

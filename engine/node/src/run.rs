@@ -12,10 +12,10 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use disk::DataDir;
 use disk::descriptors::{self, Connections};
 use disk::log_device::FlushMethod;
 use disk::machine::{self, Severity};
+use disk::{DataDir, drives};
 use executor::{JoinHandle, OwnCpu};
 use link::{Bound, Keys, ListenError};
 
@@ -132,10 +132,11 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     if begins {
         beginning::check(&config)?;
     }
+    drives::check(&config.data, config.node_id(), config.wanted_drives()).map_err(NodeError::of_drive)?;
     check_machine(&config, cores, is_new)?;
     let dir = Arc::new(match config.rejoin {
         true => rejoin::open(&config, cores)?,
-        false => DataDir::open(&config.data, config.node_id(), cores, true).map_err(NodeError::of_dir)?,
+        false => open(&config, cores)?,
     });
     tracing::info!(node = config.node, data = %config.data.display(), cores, "starting");
     if begins {
@@ -150,6 +151,12 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     let ended = watch(handles, key.as_mut(), &ending);
     tracing::info!(node = config.node, "stopped");
     ending.take_failure().map_or(ended, Err)
+}
+
+fn open(config: &NodeConfig, cores: u16) -> Result<DataDir, NodeError> {
+    let mut dir = DataDir::open(&config.data, config.node_id(), cores, true).map_err(NodeError::of_dir)?;
+    dir.attach(config.wanted_drives()).map_err(NodeError::of_drive)?;
+    Ok(dir)
 }
 
 fn check_machine(config: &NodeConfig, cores: u16, is_new: bool) -> Result<(), NodeError> {
@@ -191,7 +198,7 @@ fn start_cores(
 ) -> Result<Vec<CoreThread>, NodeError> {
     let own_peer_address = listeners.peer_address().to_string();
     let (clock, start) = (Clock::start(), draw()?[0]);
-    let writes = Writes::new(clock);
+    let writes = Writes::new(clock, dir.view().drives().map(|(drive, _)| drive));
     let connections = connections(config, dir)?;
     let own_cpus = config.own_cpus();
     let other_cpus = (!own_cpus.is_empty()).then(|| cpus::vacate(&own_cpus)).transpose().map_err(NodeError::of_cpus)?;

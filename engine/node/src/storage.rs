@@ -13,7 +13,7 @@ use disk::{ChunkBuffer, SmallFiles};
 use glommio::timer::sleep;
 use link::breathe;
 
-use logic::image::store::layout::SLOT_BYTES;
+use logic::image::store::layout::{SLOT_BYTES, drive_of};
 use logic::seam::io::{BufId, DriveId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};
 use proto::checksum::Sums;
 use proto::ids::ClusterId;
@@ -31,13 +31,13 @@ pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunk
     let used: Vec<_> = chunks.iter().map(|&(buf, _)| own.buffers.use_for(buf, Use::Store)).collect();
     let parts = used.iter().zip(chunks).map(|(used, (_, slot))| (used.chunk().clone(), slot)).collect();
     core.operate("chunk write", async move {
-        let _write = own.writes.begin();
+        let _write = own.writes.begin(drive_of(extent.file));
         match own.chunks.write(extent, parts).await {
             Ok(()) => {
                 used.iter().for_each(BufferUse::set_stored);
                 own.inputs.push(Input::ChunkWritten { ticket });
             }
-            Err(error) => fatal(&own, "write a chunk", &error),
+            Err(error) => fatal_in(&own, extent.file, "write a chunk", &error),
         }
     });
 }
@@ -79,7 +79,7 @@ pub(crate) fn file_create(core: &Rc<Core>, file: FileId) {
         };
         match own.chunks.create(file, signature).await {
             Ok(result) => own.inputs.push(Input::FileCreated { file, result: result.map(|()| signature) }),
-            Err(error) => fatal(&own, "create a chunk file", &error),
+            Err(error) => fatal_in(&own, file, "create a chunk file", &error),
         }
     });
 }
@@ -90,7 +90,7 @@ pub(crate) fn file_open(core: &Rc<Core>, file: FileId, signature: u64) {
     core.operate("opening of a chunk file", async move {
         match own.chunks.open(file, signature).await {
             Ok(()) => own.inputs.push(Input::FileOpened { file }),
-            Err(error) => fatal(&own, "open a chunk file", &error),
+            Err(error) => fatal_in(&own, file, "open a chunk file", &error),
         }
     });
 }
@@ -101,7 +101,7 @@ pub(crate) fn file_close(core: &Rc<Core>, file: FileId, signature: u64, table: V
     core.operate("closing of a chunk file", async move {
         match own.chunks.close_file(file, signature, &table).await {
             Ok(()) => own.inputs.push(Input::FileClosed { file }),
-            Err(error) => fatal(&own, "close a chunk file", &error),
+            Err(error) => fatal_in(&own, file, "close a chunk file", &error),
         }
     });
 }
@@ -110,7 +110,7 @@ pub(crate) fn file_close(core: &Rc<Core>, file: FileId, signature: u64, table: V
 pub(crate) fn log_flush(core: &Rc<Core>, ticket: Ticket, drop_from: Option<SegmentId>, writes: Vec<LogWrite>) {
     let own = core.clone();
     core.operate("log flush", async move {
-        let _write = own.writes.begin();
+        let _write = own.writes.begin(DriveId(0));
         let log = &group(&own).log;
         if let Some(first) = drop_from
             && let Err(error) = log.drop_from(first).await
@@ -158,7 +158,7 @@ pub(crate) fn log_read(core: &Rc<Core>, ticket: Ticket, segment: SegmentId, offs
 pub(crate) async fn write_small_files(core: Rc<Core>, files: SmallFiles) {
     loop {
         let write = group(&core).small_writes.next().await;
-        let _write = core.writes.begin();
+        let _write = core.writes.begin(DriveId(0));
         let (written, done) = match write {
             SmallWrite::Vote(ticket, sector) => (files.write_vote(sector).await, Input::VoteWritten { ticket }),
             SmallWrite::Identity(ticket, bytes) => match files.write_identity(bytes.clone()).await {
@@ -194,22 +194,31 @@ pub(crate) async fn watch_space(core: Rc<Core>) {
     loop {
         let due_us = core.clock.now().mono_us + SPACE_INTERVAL_US;
         core.ticked.until(|| (core.clock.now().mono_us >= due_us).then_some(())).await;
-        match core.chunks.room().await {
-            Ok(room) => {
-                let has_none = room.files == 0;
-                if has_none && !lacks_descriptors {
-                    tracing::warn!(
-                        core = core.me.core.0,
-                        "no more chunk files can be opened, and images are refused once the existing files are full: raise the \
-                         limit of open files with `ulimit -n` or `LimitNOFILE=`"
-                    );
+        for (drive, room) in core.chunks.rooms().await {
+            match room {
+                Ok(room) => {
+                    let has_none = room.files == 0;
+                    if has_none && !lacks_descriptors {
+                        tracing::warn!(
+                            core = core.me.core.0,
+                            "no more chunk files can be opened, and images are refused once the existing files are full: raise \
+                             the limit of open files with `ulimit -n` or `LimitNOFILE=`"
+                        );
+                    }
+                    lacks_descriptors = has_none;
+                    core.inputs.push(Input::Space { drive, room });
                 }
-                lacks_descriptors = has_none;
-                core.inputs.push(Input::Space { drive: DriveId(0), room });
+                Err(error) => {
+                    tracing::error!(core = core.me.core.0, drive = drive.0, %error, "free space cannot be read")
+                }
             }
-            Err(error) => tracing::error!(core = core.me.core.0, %error, "free space cannot be read"),
         }
     }
+}
+
+/// Ends the node, and names the file, so that the operator knows which drive has failed.
+fn fatal_in(core: &Core, file: FileId, what: &str, error: &io::Error) {
+    fatal(core, what, &io::Error::other(format!("{}: {error}", core.chunks.path(file).display())));
 }
 
 pub(crate) fn group(core: &Core) -> &GroupFiles {

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod drives;
 mod files;
 mod nodes;
 #[allow(dead_code)] // The other process tests use the rest.
@@ -21,7 +22,8 @@ const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
 /// A name, the bytes of the filesystem, and what runs on it.
 type Test = (&'static str, u64, fn(&Path));
 
-const TESTS: [Test; 2] = [
+const TESTS: [Test; 3] = [
+    ("full_drive_does_not_stop_the_others", drives::FILESYSTEM_BYTES, drives::run),
     ("full_filesystem_leaves_no_partial_files_and_existing_ones_still_work", files::FILESYSTEM_BYTES, files::run),
     ("full_disk_is_reported_and_accepted_images_survive_it", nodes::FILESYSTEM_BYTES, nodes::run),
 ];

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::thread::available_parallelism;
 
 use clap::Args;
+use disk::drives::{self, Wanted};
 use disk::machine::{self, Finding, Severity};
 use disk::{DataDir, DataDirView, DirError, descriptors};
 use node::NodeConfig;
@@ -29,7 +30,7 @@ Examples:
   helio doctor --data /var/lib/heliograph/node
   helio doctor --config /etc/heliograph/node.toml")]
 pub struct DoctorArguments {
-    /// The node's configuration file: its data directory, key file, addresses and cores are checked [default:
+    /// The node's configuration file: its directories, key file, addresses and cores are checked [default:
     /// /etc/heliograph/node.toml, if it exists and --data is not given]
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -62,7 +63,9 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
     if file.is_some() || arguments.data.is_some() {
         findings.extend(check_directory(data));
     }
-    if file.is_some() {
+    if file.is_none() {
+        findings.extend(check_drives(&config));
+    } else {
         findings.extend(node::obstacles(&config));
         let keys = [&config.key, &config.https_cert, &config.https_key];
         findings.extend(keys.into_iter().filter_map(|path| check_key_reader(&config, path)));
@@ -132,6 +135,9 @@ fn configuration(
     }
     let mut config = file.as_deref().map_or(Ok(NodeConfig::new(1, ".")), NodeConfig::load).map_err(usage)?;
     config.data = arguments.data.clone().unwrap_or(config.data);
+    if file.is_none() {
+        config.drives = DataDirView::open(&config.data).map(|view| view.drive_paths()).unwrap_or_default();
+    }
     config.cores = arguments.cores.unwrap_or(config.cores);
     config.check().map_err(usage)?;
     config.data = std::path::absolute(&config.data).unwrap_or(config.data);
@@ -168,6 +174,14 @@ fn check_key_reader(config: &NodeConfig, path: &Path) -> Option<Finding> {
             format!("{path}: user {uid}, who owns the data directory, may not read it: run `chown {uid} {path}`");
         Finding { severity: Severity::Warning, text }
     })
+}
+
+/// Checks that the drives that a data directory lists are there.
+fn check_drives(config: &NodeConfig) -> Option<Finding> {
+    let node = DataDirView::open(&config.data).ok()?.node();
+    let error =
+        drives::check(&config.data, node, Wanted { paths: &config.drives, forget: &[], rejoins: false }).err()?;
+    Some(Finding { severity: Severity::Refusal, text: error.to_string() })
 }
 
 fn check_http(config: &NodeConfig) -> Option<Finding> {

@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use disk::chunk_files::FoundChunkFile;
+use disk::drives::{self, Wanted};
 use disk::{ChunkFiles, DataDirView, DirError, LogFiles, Repair, SnapshotMaps};
 
 use logic::group::consensus::Outlook;
@@ -67,6 +68,8 @@ impl Forecast {
         self.unusable_snapshots = unusable_snapshots;
         self.repairs = found.repairs().to_vec();
         (self.log, self.snapshots) = (Some(found.log), Some(found.snapshots));
+        let wanted = Wanted { paths: &dir.drive_paths(), forget: &[], rejoins: false };
+        drives::check(dir.path(), dir.node(), wanted).map_err(NodeError::of_drive)?;
         for ChunkFileLook { path, repairs, damaged_slots } in chunk_files?.into_iter().flatten() {
             self.repairs.extend(repairs);
             self.damaged_slots.extend((damaged_slots > 0).then_some((path, damaged_slots)));
@@ -85,7 +88,7 @@ struct ChunkFileLook {
 fn inspect_chunk_files(dir: &DataDirView, core: CoreId) -> Result<Vec<ChunkFileLook>, NodeError> {
     let refuses = |error: disk::chunk_files::ChunkOpenError| NodeError::Data { text: error.to_string() };
     let mut looks = Vec::new();
-    for file in ChunkFiles::inspect(dir, core).map_err(refuses)? {
+    for file in ChunkFiles::inspect(dir, core) {
         let FoundChunkFile { start, repairs, damaged_slots, .. } = file.map_err(refuses)?;
         looks.push(ChunkFileLook { path: dir.chunk_path(core, start.file), repairs, damaged_slots });
     }

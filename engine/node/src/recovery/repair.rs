@@ -2,8 +2,9 @@
 //! order. Data that must come from other nodes is left to the next start.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use disk::drives::{self, Wanted};
 use disk::log_device::FlushMethod;
 use disk::{ChunkFiles, DataDir, DataDirView, LogDevice, SmallFiles};
 use logic::group::mending::Mending;
@@ -22,11 +23,17 @@ pub fn plan(path: &Path) -> Result<Vec<String>, NodeError> {
         return Err(NodeError::of_dir(error));
     }
     let view = DataDirView::open(path).and_then(|dir| dir.check_parts().map(|()| dir)).map_err(NodeError::of_dir)?;
+    let paths = view.drive_paths();
+    drives::check(path, view.node(), listed(&paths)).map_err(NodeError::of_drive)?;
+    // A copy of a data directory lists the drives of the original.
+    if let Some(error) = paths.iter().find_map(|drive| DataDir::in_use(drive)) {
+        return Err(NodeError::of_dir(error));
+    }
     let unfinished = view.unfinished().map_err(|error| failed(path, "list its files", &error))?;
     let mut steps: Vec<String> =
         unfinished.iter().map(|path| format!("removes {}, which was never finished", path.display())).collect();
     for core in cores(&view) {
-        for file in ChunkFiles::inspect(&view, core).map_err(unusable)? {
+        for file in ChunkFiles::inspect(&view, core) {
             steps.extend(file.map_err(unusable)?.repairs.iter().map(|repair| format!("repairs {repair}")));
         }
     }
@@ -51,7 +58,8 @@ pub fn repair(path: &Path) -> Result<Vec<String>, NodeError> {
         return Ok(steps);
     }
     let view = DataDirView::open(path).map_err(NodeError::of_dir)?;
-    let dir = DataDir::open(path, view.node(), view.cores(), false).map_err(NodeError::of_dir)?;
+    let mut dir = DataDir::open(path, view.node(), view.cores(), false).map_err(NodeError::of_dir)?;
+    dir.attach(listed(&view.drive_paths())).map_err(NodeError::of_drive)?;
     executor::run("repair", carry_out(&dir)).map_err(|error| NodeError::Machine { text: error.to_string() })??;
     Ok(steps)
 }
@@ -91,6 +99,10 @@ async fn write(device: &LogDevice, small: &SmallFiles, change: Effect) -> io::Re
         }
         other => unreachable!("no change of the files: {other:?}"),
     }
+}
+
+fn listed(paths: &[PathBuf]) -> Wanted<'_> {
+    Wanted { paths, forget: &[], rejoins: false }
 }
 
 fn cores(dir: &DataDirView) -> impl Iterator<Item = CoreId> {

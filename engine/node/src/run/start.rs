@@ -19,7 +19,7 @@ use link::{Bound, Keys, Listener, MeshSeat, PeerEvent, PeerIdentity, Peers, Task
 use logic::group::consensus::Outlook;
 use logic::group::forecast::Forecast;
 use logic::group::snapshot::Preloaded;
-use logic::seam::io::{DriveId, Effect, Input, Now, Room};
+use logic::seam::io::{Effect, Input, Now};
 use logic::seam::start::{Beginning, ChunkFileStart, DriveStart, ShardConfig};
 use logic::shard::{RecoveredGroup, RecoveredStore, Shard};
 use proto::error::Refusal;
@@ -286,9 +286,7 @@ impl StoreFound {
             }
         });
         let count = dir.view().chunk_files(core).map_or(0, |files| files.len() as u64);
-        let path = dir.view().path().display().to_string();
-        let drive = DriveStart { drive: DriveId(0), path, room: room(dir.view(), count)? };
-        let store = RecoveredStore::new(config, files, vec![drive], now);
+        let store = RecoveredStore::new(config, files, drives(dir.view(), count)?, now);
         match bad {
             Some(error) => Err(refuses(error)),
             None => Ok(StoreFound { store, repairs, open }),
@@ -324,10 +322,13 @@ fn tell_outlook(Forecast { outlook, unusable_snapshots }: &Forecast) {
     }
 }
 
-fn room(dir: &DataDirView, files: u64) -> Result<Room, NodeError> {
-    disk::chunk_files::room(dir, files).map_err(|error| NodeError::Data {
-        text: format!("{}: free space cannot be read: {error}", dir.path().display()),
-    })
+/// The drives of a core that has so many chunk files.
+fn drives(dir: &DataDirView, files: u64) -> Result<Vec<DriveStart>, NodeError> {
+    let starts = dir.drives().map(|(drive, path)| match disk::chunk_files::room(dir, path, files) {
+        Ok(room) => Ok(DriveStart { drive, path: path.display().to_string(), room }),
+        Err(error) => Err(NodeError::Data { text: format!("{}: free space cannot be read: {error}", path.display()) }),
+    });
+    starts.collect()
 }
 
 /// Reports unreachable nodes to logic, and warns the operator once of each node that refuses our connections.

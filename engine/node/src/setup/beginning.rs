@@ -35,10 +35,7 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), NodeError> {
         return Err(ConfigError::MembersMissing { node: config.node }.into());
     }
     if !config.new {
-        // Neither file need exist, as in a container.
-        let [table, mounts] =
-            ["/etc/fstab", "/proc/self/mountinfo"].map(|file| fs::read_to_string(file).unwrap_or_default());
-        if let Some(volume) = unmounted(&config.data, &table, &mounts) {
+        if let Some(volume) = unmounted_volume(&config.data) {
             let text =
                 format!("{volume}: is in /etc/fstab but not mounted: mount it; for a new node without it, add --new");
             return Err(NodeError::Data { text });
@@ -72,6 +69,14 @@ pub(crate) fn tell_owner(data: &Path) {
             "{data} now belongs to root. Before a service with another user starts, run `chown -R {user} {data}`"
         );
     }
+}
+
+/// The volume that should be mounted above a directory, and is not.
+pub(crate) fn unmounted_volume(path: &Path) -> Option<String> {
+    // Neither file need exist, as in a container.
+    let [table, mounts] =
+        ["/etc/fstab", "/proc/self/mountinfo"].map(|file| fs::read_to_string(file).unwrap_or_default());
+    unmounted(path, &table, &mounts).map(str::to_owned)
 }
 
 /// A mount point above the directory that is in `table` (fstab) but not in `mounts`.

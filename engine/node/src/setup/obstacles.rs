@@ -1,7 +1,10 @@
 //! What a start with a configuration would stumble over, apart from the log: for `helio doctor`.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
 use disk::machine::{self, Finding, Severity};
-use disk::{DataDir, DataDirView, DirError};
+use disk::{DataDir, DataDirView, DirError, drives};
 use link::{Bound, ListenError};
 
 use crate::config::{NodeConfig, resolve};
@@ -10,10 +13,11 @@ use crate::error::NodeError;
 use crate::keys::KeyFile;
 use crate::setup::{beginning, join};
 
-/// Checks whose the data directory is, the key file and the addresses. Changes nothing, and asks no other node. Blocking.
+/// Checks whose the data directory and the drives are, the key file and the addresses. Changes nothing, and asks no other node. Blocking.
 pub fn obstacles(config: &NodeConfig) -> Vec<Finding> {
     let mut findings = Vec::new();
     findings.extend(of_directory(config));
+    findings.extend(drives::check(&config.data, config.node_id(), config.wanted_drives()).err().map(refusal));
     findings.extend(of_key(config));
     findings.extend(of_addresses(config));
     findings.extend(config.address_warnings().into_iter().map(warning));
@@ -29,7 +33,31 @@ pub fn of_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<Finding> {
         }
         named => cpus::check(named, config.poll),
     };
-    of_cpus.into_iter().chain(machine::check(&config.data, cores, bytes, config.connections_max)).collect()
+    let of_data = machine::check(&config.data, cores, bytes, config.connections_max);
+    of_cpus.into_iter().chain(of_data).chain(of_drives(config)).collect()
+}
+
+/// Checks the filesystems of the further drives.
+fn of_drives(config: &NodeConfig) -> Vec<Finding> {
+    let device = |path: &Path| path.ancestors().find_map(|above| above.metadata().ok()).map(|found| found.dev());
+    let (mut findings, mut seen) = (Vec::new(), vec![config.data.clone()]);
+    for path in config.drives.iter().filter_map(|path| std::path::absolute(path).ok()) {
+        let is_made = drives::is_drive(&path);
+        if let Some(volume) = beginning::unmounted_volume(&path).filter(|_| !is_made) {
+            findings
+                .push(refusal(format!("{volume}: is in /etc/fstab but not mounted: mount it, or correct `drives`")));
+            continue;
+        }
+        findings.extend(machine::check_filesystem(&path, 0, is_made));
+        if let Some(other) = seen.iter().find(|other| device(other) == device(&path)) {
+            let (path, other) = (path.display(), other.display());
+            findings.push(warning(format!(
+                "{path}: is on the same filesystem as {other}, so their room is counted twice: check that its volume is mounted"
+            )));
+        }
+        seen.push(path);
+    }
+    findings
 }
 
 fn of_directory(config: &NodeConfig) -> Option<Finding> {

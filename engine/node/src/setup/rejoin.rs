@@ -18,12 +18,16 @@ pub(crate) fn open(config: &NodeConfig, cores: u16) -> Result<DataDir, NodeError
                     file). If this node is the only voter, restore its data directory from a backup instead";
         return Err(NodeError::Data { text: text.to_owned() });
     }
-    let (dir, missing) = DataDir::open_incomplete(&config.data, config.node_id(), cores).map_err(NodeError::of_dir)?;
+    let (mut dir, missing) =
+        DataDir::open_incomplete(&config.data, config.node_id(), cores).map_err(NodeError::of_dir)?;
     let judged = match missing {
         Some(missing) => Rejoin::SetsAside(missing.to_string()),
         None => judge(&dir)?,
     };
     let data = config.data.display();
+    if !matches!(judged, Rejoin::Refuses(_)) {
+        dir.attach(config.wanted_drives()).map_err(NodeError::of_drive)?;
+    }
     match judged {
         // There may be chunk files, and nothing else.
         Rejoin::Asks if !dir.view().identity_path().exists() => set_aside(&dir, "the identity file is missing")?,

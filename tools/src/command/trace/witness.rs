@@ -205,12 +205,8 @@ impl Witness {
     }
 
     fn read_chunks(&mut self, view: &DataDirView, core: CoreId, image: ImageId) {
-        let files = match ChunkFiles::inspect(view, core) {
-            Ok(files) => files,
-            Err(error) => return self.fault(error.to_string()),
-        };
         let mut found = CoreChunks { core, chunks: Vec::new() };
-        for file in files {
+        for file in ChunkFiles::inspect(view, core) {
             let start = match file {
                 Ok(found) => found.start,
                 Err(error) => {

@@ -1,0 +1,306 @@
+//! Further directories for the chunk files of a node, usually one on each disk.
+//!
+//! ```text
+//! LOCK                      as in the data directory
+//! HELIOGRAPH-DRIVE          marker: format, node, id (text, see `Marker`)
+//! core-<n>/<16 digits>.chk  chunk files of core n
+//! before-rejoin-<n>/        old chunk files (`set_aside`); never read
+//! ```
+//! Invariants:
+//! - The marker of the data directory lists the drives by their random ids. So a drive may move to another path, and nothing else is
+//!   taken for it.
+//! - A drive is listed only when it is complete, and gets chunk files only when it is listed.
+//! - A node starts only with every listed drive. Only the operator takes one off the list.
+
+use std::fs;
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use logic::seam::io::DriveId;
+use proto::ids::{CoreId, NodeId};
+
+use crate::dir::{self, DataDir, DataDirView, DirError, Drive, system};
+use crate::{reading, set_aside};
+
+const MARKER: &str = "HELIOGRAPH-DRIVE";
+const MARKER_NEW: &str = "HELIOGRAPH-DRIVE.new";
+/// A marker is smaller than this.
+const MARKER_BYTES_MAX: u64 = 4096;
+/// What forgetting a drive means, for messages.
+const FORGETTING: &str = "its images are then fetched from other nodes, and those that only it had are lost";
+
+/// The drives that a start asks for.
+#[derive(Clone, Copy, Debug)]
+pub struct Wanted<'a> {
+    /// The directories beside the data directory, in any order.
+    pub paths: &'a [PathBuf],
+    /// The ids of drives that are given up.
+    pub forget: &'a [String],
+    /// The node rejoins its cluster: chunk files of its former data directory are set aside.
+    pub rejoins: bool,
+}
+
+/// Why a node cannot start with these drives. The text names the remedy.
+#[derive(Debug, thiserror::Error)]
+pub enum DriveError {
+    /// The settings name the place of a listed drive, but it is not there.
+    #[error(
+        "{path}: this node's drive is not there: mount it, or name its new place in `drives`. If it is lost for good, start the node once \
+         with --forget-drive {id}: {FORGETTING}"
+    )]
+    Missing {
+        /// Where it was.
+        path: PathBuf,
+        /// Its id.
+        id: String,
+    },
+    /// The settings do not name a listed drive.
+    #[error(
+        "{path}: may hold images of this node, but is not in `drives`: put it back. To give it up, start the node once with \
+         --forget-drive {id}: {FORGETTING}"
+    )]
+    NotNamed {
+        /// Where it was.
+        path: PathBuf,
+        /// Its id.
+        id: String,
+    },
+    /// A drive that is to be forgotten is there and named.
+    #[error("{path}: is the drive that --forget-drive names: take it out of `drives` first, or leave the flag out")]
+    StillThere {
+        /// The drive.
+        path: PathBuf,
+    },
+    /// Two paths lead to one directory, to a directory and its copy, or one into the other.
+    #[error(
+        "{path}: is the same as {other}, a copy of it, or nested with it: name each drive once, apart from the others and from `data`"
+    )]
+    Twice {
+        /// The later one.
+        path: PathBuf,
+        /// The earlier one.
+        other: PathBuf,
+    },
+    /// It belongs to another node.
+    #[error("{path}: is a drive of node {found}, this is node {node}: correct the path, or mount the right volume")]
+    OtherNode {
+        /// The drive.
+        path: PathBuf,
+        /// The node it belongs to.
+        found: u64,
+        /// This node.
+        node: u64,
+    },
+    /// It has chunk files, and the data directory does not list it.
+    #[error(
+        "{path}: has images of node {node}, but the data directory does not know this drive: check that `data` is right and mounted. If \
+         that directory is lost, start the node with --rejoin. If this drive was given up, empty it"
+    )]
+    NotListed {
+        /// The drive.
+        path: PathBuf,
+        /// This node.
+        node: u64,
+    },
+    /// It holds something else.
+    #[error(
+        "{path}: is no drive of this node, and not empty (it contains {found:?}): name an empty or a new directory in `drives`"
+    )]
+    Foreign {
+        /// The directory.
+        path: PathBuf,
+        /// A file in it.
+        found: PathBuf,
+    },
+    /// A part of a listed drive is gone.
+    #[error(
+        "{part}: is missing from its drive: restore it. If you cannot, create it empty: its images are then fetched from other nodes"
+    )]
+    PartMissing {
+        /// The missing part.
+        part: PathBuf,
+    },
+    /// What can be wrong with any directory.
+    #[error(transparent)]
+    Dir(#[from] DirError),
+}
+
+/// Checks the drives as a start does. The data directory need not exist yet. Changes nothing. Blocking.
+pub fn check(data: &Path, node: NodeId, wanted: Wanted<'_>) -> Result<(), DriveError> {
+    match DataDirView::open(data) {
+        Ok(view) if view.node() == node => judge(data, node, Some(&view), wanted).map(drop),
+        Err(DirError::Missing { .. }) => judge(data, node, None, wanted).map(drop),
+        // Opening the data directory reports the real mistake.
+        _ => Ok(()),
+    }
+}
+
+/// Whether a directory is a drive of any node.
+#[must_use]
+pub fn is_drive(path: &Path) -> bool {
+    path.join(MARKER).exists()
+}
+
+impl DataDir {
+    /// Locks the drives, makes the new ones, and lists exactly these in the marker, durably. Blocking; call it before any file is open.
+    pub fn attach(&mut self, wanted: Wanted<'_>) -> Result<(), DriveError> {
+        let view = self.view().clone();
+        let Judged { mut kept, new } = judge(view.path(), view.node(), Some(&view), wanted)?;
+        new.iter().try_for_each(|path| dir::make_directory(path))?;
+        let paths = kept.iter().map(|drive| &drive.path).chain(&new);
+        let locks = paths.map(|path| dir::take_lock(path)).collect::<Result<_, _>>()?;
+        // Check again under the locks: another node may have taken an empty directory meanwhile.
+        judge(view.path(), view.node(), Some(&view), wanted)?;
+        kept.iter().try_for_each(|drive| make_parts(&drive.path, view.cores()))?;
+        for path in new {
+            if let Some(folder) = set_aside::chunk_files(&path)? {
+                tracing::warn!(folder = %folder.display(), "set aside the images of the former data directory");
+            }
+            make_parts(&path, view.cores())?;
+            let marker = Marker { node: view.node().0, id: format!("{:016x}", RandomState::new().hash_one(&path)) };
+            let target = path.join(MARKER);
+            dir::replace_file(&target, &path.join(MARKER_NEW), marker.encode().as_bytes())
+                .map_err(system(&target, "write it"))?;
+            let is_free = |number: &DriveId| kept.iter().all(|drive| drive.number != *number);
+            let number = (1..).map(DriveId).find(is_free).expect("there are few drives");
+            tracing::info!(drive = %path.display(), "added a drive");
+            kept.push(Drive { number, id: marker.id, path });
+        }
+        kept.sort_by_key(|drive| drive.number);
+        self.set_drives(kept, locks)?;
+        for id in wanted.forget {
+            match view.listed().iter().find(|drive| drive.id == *id) {
+                Some(drive) => {
+                    tracing::warn!(drive = %drive.path.display(), "gave up a drive: fetching its images from other nodes")
+                }
+                None => tracing::warn!("--forget-drive {id} has no effect, this node has no such drive: leave it out"),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The wanted drives, sorted out.
+struct Judged {
+    kept: Vec<Drive>, // with their paths of today
+    new: Vec<PathBuf>,
+}
+
+fn judge(data: &Path, node: NodeId, view: Option<&DataDirView>, wanted: Wanted<'_>) -> Result<Judged, DriveError> {
+    let listed = view.map_or(&[][..], DataDirView::listed);
+    let (mut kept, mut new) = (Vec::<Drive>::new(), Vec::new());
+    let mut seen = vec![data.to_owned()];
+    for path in wanted.paths {
+        let path = std::path::absolute(path).map_err(system(path, "resolve it"))?;
+        let marker = Marker::read(&path)?;
+        let id = marker.as_ref().map(|marker| &marker.id);
+        let original = kept.iter().find(|drive| Some(&drive.id) == id).map(|drive| &drive.path);
+        if let Some(other) = seen.iter().find(|other| overlap(&path, other)).or(original) {
+            return Err(DriveError::Twice { path, other: other.clone() });
+        }
+        seen.push(path.clone());
+        if let Some(marker) = marker.as_ref().filter(|marker| marker.node != node.0) {
+            return Err(DriveError::OtherNode { path, found: marker.node, node: node.0 });
+        }
+        match listed.iter().find(|drive| Some(&drive.id) == id) {
+            Some(drive) if wanted.forget.contains(&drive.id) => return Err(DriveError::StillThere { path }),
+            Some(drive) => kept.push(Drive { path, ..drive.clone() }),
+            None => new.push((path, marker.is_some())),
+        }
+    }
+    let is_absent =
+        |drive: &&Drive| kept.iter().all(|other| other.id != drive.id) && !wanted.forget.contains(&drive.id);
+    if let Some(Drive { id, path, .. }) = listed.iter().find(is_absent).cloned() {
+        return Err(if seen.contains(&path) {
+            DriveError::Missing { path, id }
+        } else {
+            DriveError::NotNamed { path, id }
+        });
+    }
+    let cores = 0..view.map_or(0, DataDirView::cores);
+    let mut parts = cores.flat_map(|core| kept.iter().map(move |drive| dir::core_dir_in(&drive.path, CoreId(core))));
+    if let Some(part) = parts.find(|part| !part.is_dir() && !wanted.rejoins) {
+        return Err(DriveError::PartMissing { part });
+    }
+    for (path, is_marked) in &new {
+        match (first_content(path)?, is_marked) {
+            (None, _) => {}
+            (Some(_), true) if wanted.rejoins => {}
+            (Some(_), true) => return Err(DriveError::NotListed { path: path.clone(), node: node.0 }),
+            (Some(found), false) => return Err(DriveError::Foreign { path: path.clone(), found }),
+        }
+    }
+    Ok(Judged { kept, new: new.into_iter().map(|(path, _)| path).collect() })
+}
+
+/// Whether two paths lead to one directory, or one into the other. They need not exist yet.
+fn overlap(one: &Path, other: &Path) -> bool {
+    let real = |path: &Path| {
+        let from = |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));
+        path.ancestors().find_map(from).unwrap_or_else(|| path.to_owned())
+    };
+    // A bind mount has another real path.
+    let inode = |path: &Path| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+    let (one, other) = (real(one), real(other));
+    one.starts_with(&other) || other.starts_with(&one) || inode(&one).is_some_and(|found| inode(&other) == Some(found))
+}
+
+/// Something in the directory that an interrupted `attach` would not leave. The directory need not exist, but its parent must.
+fn first_content(path: &Path) -> Result<Option<PathBuf>, DirError> {
+    let entries = match (fs::read_dir(path), path.parent()) {
+        (Err(error), Some(parent)) if error.kind() == io::ErrorKind::NotFound => {
+            return if parent.is_dir() { Ok(None) } else { Err(DirError::ParentMissing { parent: parent.to_owned() }) };
+        }
+        (entries, _) => entries.map_err(system(path, "list it"))?,
+    };
+    for entry in entries {
+        let entry = entry.map_err(system(path, "list it"))?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let is_nothing = [dir::LOCK, MARKER, MARKER_NEW, dir::LOST_AND_FOUND].contains(&name.as_str())
+            || name.starts_with(dir::SET_ASIDE)
+            || name.starts_with(dir::CORE) && !set_aside::holds(&entry.path())?;
+        if !is_nothing {
+            return Ok(Some(name.into()));
+        }
+    }
+    Ok(None)
+}
+
+fn make_parts(path: &Path, cores: u16) -> Result<(), DirError> {
+    (0..cores).try_for_each(|core| dir::make_part(&dir::core_dir_in(path, CoreId(core))))?;
+    dir::sync_dir(path).map_err(system(path, "sync it"))
+}
+
+/// The marker file of a drive: one `key value` a line.
+struct Marker {
+    node: u64,
+    id: String,
+}
+
+impl Marker {
+    fn encode(&self) -> String {
+        format!("heliograph drive\nformat 1\nnode {}\nid {}\n", self.node, self.id)
+    }
+
+    /// `None` if there is none, or a damaged one: then the directory is taken for no drive.
+    fn read(drive: &Path) -> Result<Option<Marker>, DirError> {
+        let path = drive.join(MARKER);
+        let mut bytes = Vec::new();
+        match reading::open(&path).and_then(|file| file.take(MARKER_BYTES_MAX).read_to_end(&mut bytes)) {
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
+            Err(error) => Err(system(&path, "read it")(error)),
+            Ok(_) => Ok(Marker::decode(&String::from_utf8_lossy(&bytes))),
+        }
+    }
+
+    fn decode(text: &str) -> Option<Marker> {
+        let (node, id) = text.strip_prefix("heliograph drive\nformat 1\nnode ")?.trim_end().split_once("\nid ")?;
+        Some(Marker { node: node.parse().ok()?, id: id.to_owned() })
+    }
+}
+
+#[cfg(test)]
+#[path = "drives_test.rs"]
+mod tests;

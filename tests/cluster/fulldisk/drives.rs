@@ -1,0 +1,31 @@
+//! One full drive does not stop the others.
+
+use std::path::Path;
+
+use client::{Routing, Sender};
+use cluster::{Cluster, Ledger, Setup};
+
+use crate::setup::{HELIO, PATIENCE, receive_and_check, register, send};
+
+/// Room for one chunk file beside the reserve.
+pub const FILESYSTEM_BYTES: u64 = 150 << 20;
+const IMAGE_BYTES: usize = 8 << 20;
+/// Half of them are more than a chunk file holds.
+const IMAGES: usize = 20;
+
+pub fn run(folder: &Path) {
+    let mut setup = Setup::new(HELIO);
+    setup.nodes = 1;
+    setup.settings.push(format!("drives = [{folder:?}]"));
+    let cluster = Cluster::start(setup).unwrap();
+    register(&cluster, &["gallery"]);
+    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let mut ledger = Ledger::new();
+    for image in 0..IMAGES {
+        send(&sender, &mut ledger, &format!("image-{image}"), &["gallery"], IMAGE_BYTES);
+    }
+    let drives = cluster.status(1).unwrap().drives;
+    assert_eq!(drives[0].image_bytes + drives[1].image_bytes, (IMAGES * IMAGE_BYTES) as u64);
+    assert!(drives[1].image_bytes == 63 << 20 && drives[1].room_bytes < 1 << 20, "{drives:?}");
+    receive_and_check(&cluster, &ledger, "gallery");
+}
