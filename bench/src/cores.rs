@@ -34,6 +34,9 @@ pub struct CoresArguments {
     /// How long to measure commits, and then images, in each turn.
     #[arg(long, default_value_t = 1.0, value_name = "SECONDS", value_parser = units::seconds)]
     seconds: f64,
+    /// The node's CPU. The one that takes the disk's interrupts is best [default: the last]
+    #[arg(long, value_name = "N")]
+    cpu: Option<usize>,
     /// Turns of each setting.
     #[arg(long, default_value_t = 3, value_name = "N")]
     turns: usize,
@@ -57,7 +60,8 @@ struct Series {
 /// Measures and prints.
 pub fn run(arguments: &CoresArguments) -> Result<(), String> {
     let allowed = cpus::allowed().map_err(failed("the CPUs of this process"))?;
-    let [load_cpu, .., node_cpu] = allowed[..] else {
+    let node_cpu = arguments.cpu.unwrap_or(allowed[allowed.len() - 1]);
+    let Some(&load_cpu) = allowed.iter().rfind(|cpu| **cpu != node_cpu) else {
         return Err("this needs two CPUs, one for the node and one for the load".to_owned());
     };
     let pinned = format!("cpus = \"{node_cpu}\"");

@@ -102,7 +102,7 @@ const ENOSYS: i32 = 38;
 pub struct OwnCpu {
     /// Its number.
     pub cpu: usize,
-    /// The executor polls for work instead of sleeping.
+    /// The executor polls for work instead of sleeping. One of its tasks must then yield the thread often, for the kernel's workers.
     pub polls: bool,
 }
 

@@ -7,6 +7,7 @@ use std::io;
 use std::thread;
 
 use disk::machine::{Finding, Severity};
+use link::breathe;
 use rustix::io::Errno;
 use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
 
@@ -59,6 +60,15 @@ pub(crate) fn vacate(loops: &[usize]) -> io::Result<Vec<usize>> {
     Ok(others)
 }
 
+/// Offers the CPU of a polling loop to other threads, again and again. The kernel finishes a durable write in a worker on the CPU that
+/// began it, and that worker would otherwise wait for the scheduler's next tick: 4 ms for each write.
+pub(crate) async fn give_way() {
+    loop {
+        breathe().await;
+        thread::yield_now();
+    }
+}
+
 /// Checks that event loops can run on these CPUs. It tries them, since isolated CPUs are usable although a process does not start on them.
 pub(crate) fn check(loops: &[usize], polls: bool) -> Option<Finding> {
     let finding = |severity, text| Some(Finding { severity, text });
@@ -80,7 +90,7 @@ pub(crate) fn check(loops: &[usize], polls: bool) -> Option<Finding> {
         return finding(Severity::Warning, text);
     }
     if polls && others(loops).ok()?.is_empty() {
-        let text = "event loops poll on every CPU of this process, so HTTP and the creation of files wait for their turn: leave one CPU \
+        let text = "event loops poll on every CPU of this process, so HTTP and the creation of files take their time: leave one CPU \
                     out of `cpus`";
         return finding(Severity::Warning, text.to_owned());
     }

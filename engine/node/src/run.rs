@@ -217,7 +217,7 @@ fn start_cores(
         let (go_sender, go) = mpsc::channel();
         let own_cpu = own_cpus.get(usize::from(core)).map(|&cpu| OwnCpu { cpu, polls: config.poll });
         let core_start = CoreStart {
-            cpus: own_cpu.map(|own| own.cpu).zip(other_cpus.clone()),
+            cpus: own_cpu.zip(other_cpus.clone()),
             config: shard_config(config, core, cores)?,
             cluster: config.cluster,
             dir: dir.clone(),

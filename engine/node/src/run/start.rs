@@ -13,6 +13,7 @@ use disk::chunk_files::{ChunkOpenError, FoundChunkFile};
 use disk::log_device::FlushMethod;
 use disk::snapshot_files::newest_in_parts;
 use disk::{ChunkFiles, DataDir, DataDirView, LogDevice, Repair, SmallFiles, SnapshotFiles};
+use executor::OwnCpu;
 use glommio::timer::sleep;
 use link::{Bound, Keys, Listener, MeshSeat, PeerEvent, PeerIdentity, Peers, Tasks, breathe, within};
 
@@ -55,7 +56,7 @@ use crate::storage::{self, snapshots};
 pub(crate) struct CoreStart {
     pub(crate) config: ShardConfig,
     /// If it is pinned: its CPU, and those for other threads.
-    pub(crate) cpus: Option<(usize, Vec<usize>)>,
+    pub(crate) cpus: Option<(OwnCpu, Vec<usize>)>,
     /// The cluster that this node is to join, if it is known.
     pub(crate) cluster: ClusterId,
     pub(crate) dir: Arc<DataDir>,
@@ -117,7 +118,7 @@ pub(crate) async fn run_core(start: CoreStart) {
     let me = config.address;
     let mut effects = Vec::new();
     let pools = Pools::new();
-    let recovered = unpinned(cpus, recover(&config, &dir, flush, clock, &pools, &mut effects)).await;
+    let recovered = unpinned(cpus.as_ref(), recover(&config, &dir, flush, clock, &pools, &mut effects)).await;
     let (mut shard, files) = match recovered {
         Ok(recovered) => recovered,
         Err(error) => return drop(ready.send(Err(error))),
@@ -172,6 +173,9 @@ pub(crate) async fn run_core(start: CoreStart) {
     }
     core.set_own_address(&own_peer_address);
     attend(&core, files.small);
+    if cpus.is_some_and(|(own, _)| own.polls) {
+        core.attend("giving way", cpus::give_way());
+    }
     if me.core == CoreId(0) {
         core.attend(
             "missing",
@@ -195,13 +199,13 @@ pub(crate) async fn run_core(start: CoreStart) {
 
 /// Runs `work` on the CPUs for other threads, because the threads that it starts inherit them.
 async fn unpinned<T>(
-    cpus: Option<(usize, Vec<usize>)>,
+    cpus: Option<&(OwnCpu, Vec<usize>)>,
     work: impl Future<Output = Result<T, NodeError>>,
 ) -> Result<T, NodeError> {
     let Some((own, others)) = cpus else { return work.await };
-    cpus::confine(&others).map_err(NodeError::of_cpus)?;
+    cpus::confine(others).map_err(NodeError::of_cpus)?;
     let done = work.await?;
-    cpus::confine(&[own]).map_err(NodeError::of_cpus)?;
+    cpus::confine(&[own.cpu]).map_err(NodeError::of_cpus)?;
     Ok(done)
 }
 
