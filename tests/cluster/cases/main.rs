@@ -30,6 +30,7 @@ mod repeats;
 mod retries;
 mod seals;
 mod sending;
+mod servers;
 mod setup;
 mod slow;
 mod snapshots;

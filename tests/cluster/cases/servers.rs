@@ -1,0 +1,130 @@
+//! What a node does with a real server: CPUs of its own, and several drives.
+
+use std::fs;
+use std::path::PathBuf;
+
+use client::{Routing, Sender};
+use cluster::{Cluster, Ledger, Problem, Setup};
+
+use crate::setup::{HELIO, PATIENCE, helio, receive_and_check, register, run, send};
+
+const IMAGE_BYTES: usize = 100_000;
+
+fn prepare(nodes: u64, settings: &[&str]) -> Cluster {
+    let mut setup = Setup::new(HELIO);
+    setup.nodes = nodes;
+    setup.settings.extend(settings.iter().map(|line| (*line).to_owned()));
+    Cluster::prepare(setup).unwrap()
+}
+
+fn drive(cluster: &Cluster, name: &str) -> PathBuf {
+    cluster.folder().join(name)
+}
+
+/// The flags for these drives, and further ones.
+fn flags(cluster: &Cluster, drives: &[&str], further: &[&str]) -> Vec<String> {
+    let drives = drives.iter().map(|name| format!("--drive={}", drive(cluster, name).display()));
+    drives.chain(further.iter().map(|flag| (*flag).to_owned())).collect()
+}
+
+fn start(cluster: &mut Cluster, number: u64, drives: &[&str], further: &[&str]) {
+    let flags = flags(cluster, drives, further);
+    cluster.start_node_with(number, &flags.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
+}
+
+/// Checks that node 1 refuses to start with these drives. Returns its message.
+fn refused(cluster: &Cluster, drives: &[&str], expected: &str) -> String {
+    let mut command = cluster::command(HELIO);
+    command.args(["node", "--config"]).arg(cluster.config_path(1)).args(flags(cluster, drives, &[]));
+    run(command).fails(5, expected).stderr
+}
+
+/// Waits until the numbers of images on the drives of node 1 are as wanted.
+fn wait_stored(cluster: &mut Cluster, is_right: impl Fn(&[u64]) -> bool) {
+    let look = |cluster: &mut Cluster| {
+        let drives = cluster.status(1)?.drives;
+        let images: Vec<u64> = drives.iter().map(|drive| drive.image_bytes / IMAGE_BYTES as u64).collect();
+        let has_room = drives.iter().all(|drive| drive.room_bytes > 0);
+        if is_right(&images) && has_room { Ok(()) } else { Err(Problem(format!("{drives:?}"))) }
+    };
+    cluster.wait_for("the drives hold the images", PATIENCE, look).unwrap();
+}
+
+#[test]
+fn images_are_spread_over_added_drives_and_a_lost_drive_is_filled_from_other_nodes() {
+    let mut cluster = prepare(3, &["copies = 3"]);
+    cluster.start_all().unwrap();
+    cluster.wait_ready(PATIENCE).unwrap();
+    register(&cluster, &["gallery"]);
+    let mut ledger = Ledger::new();
+    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    send(&sender, &mut ledger, "before", &["gallery"], IMAGE_BYTES);
+    cluster.stop(1).unwrap();
+    start(&mut cluster, 1, &["b", "c"], &[]);
+    cluster.wait_ready(PATIENCE).unwrap();
+    let has_files = |cluster: &mut Cluster| match cluster.status(1)?.cores[0].chunk_files {
+        3.. => Ok(()),
+        few => Err(Problem(format!("{few} chunk files"))),
+    };
+    cluster.wait_for("each drive has a file", PATIENCE, has_files).unwrap();
+    let mut send_one = |image| send(&sender, &mut ledger, &format!("image-{image}"), &["gallery"], IMAGE_BYTES);
+    let receipts: Vec<_> = (0..12).map(&mut send_one).collect();
+    wait_stored(&mut cluster, |images| images == [5, 4, 4]);
+    assert_eq!(cluster.status(1).unwrap().drives[2].path, drive(&cluster, "c").to_str().unwrap());
+    cluster.kill(1).unwrap();
+
+    // The offline tools find the drives.
+    let data = cluster.data_path(1).display().to_string();
+    let traces = receipts[..3]
+        .iter()
+        .map(|receipt| helio("", &["trace", &receipt.image.to_string(), "--data", &data, "--json"]));
+    let traces: String = traces.map(|ran| ran.ok().stdout).collect();
+    assert!(["/b/core-0/0001", "/c/core-0/0002"].iter().all(|file| traces.contains(file)), "{traces}");
+    refused(&cluster, &["c"], "is not in `drives`");
+    refused(&cluster, &["b", "c", "b"], "name each drive once");
+    fs::remove_dir_all(drive(&cluster, "b")).unwrap();
+    fs::create_dir(drive(&cluster, "b")).unwrap();
+    helio("", &["log", "verify", &data]).fails(14, "mount it");
+    assert!(helio("", &["doctor", "--data", &data]).fails(7, "cannot run").stdout.contains("drive is not there"));
+
+    let said = refused(&cluster, &["b", "c"], "mount it");
+    let id = &said.split_once("--forget-drive ").unwrap().1[..16];
+    fs::rename(drive(&cluster, "c"), drive(&cluster, "moved")).unwrap();
+    start(&mut cluster, 1, &["b", "moved"], &["--forget-drive", id]);
+    cluster.wait_ready(PATIENCE).unwrap();
+    wait_stored(&mut cluster, |images| images.iter().sum::<u64>() == 13 && images[2] >= 4);
+    receive_and_check(&cluster, &ledger, "gallery");
+    wait_stored(&mut cluster, |images| images == [0, 0, 0]);
+}
+
+/// The name of each thread of a process, and the CPUs that it may use.
+fn threads(process: u32) -> Vec<(String, String)> {
+    let read = |entry: std::io::Result<fs::DirEntry>| {
+        let status = fs::read_to_string(entry.ok()?.path().join("status")).ok()?;
+        let value = |key: &str| status.lines().find_map(|line| Some(line.strip_prefix(key)?.trim().to_owned()));
+        value("Name:").zip(value("Cpus_allowed_list:"))
+    };
+    fs::read_dir(format!("/proc/{process}/task")).unwrap().filter_map(read).collect()
+}
+
+#[test]
+fn polling_node_has_its_cpu_for_the_event_loop_alone_and_works() {
+    let allowed = node::cpus::allowed().unwrap();
+    let cpu = allowed[allowed.len() - 1].to_string();
+    let mut cluster = prepare(1, &["flush = \"mmap\""]);
+    let config = cluster.config_path(1).display().to_string();
+    helio("", &["node", "--config", &config, "--cpus", "1023"]).fails(7, "cannot run on CPU 1023");
+    start(&mut cluster, 1, &[], &["--cpus", &cpu, "--poll"]);
+    cluster.wait_ready(PATIENCE).unwrap();
+    register(&cluster, &["gallery"]);
+    let mut ledger = Ledger::new();
+    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    send(&sender, &mut ledger, "image", &["gallery"], 3 << 20);
+    receive_and_check(&cluster, &ledger, "gallery");
+    let mut threads = threads(cluster.process(1).id());
+    threads.retain(|(name, _)| !name.starts_with("iou-")); // The kernel places its workers.
+    let pinned = threads.iter().filter(|(_, cpus)| *cpus == cpu).count();
+    assert!(threads.iter().any(|(name, _)| name == "log-segments"), "{threads:?}");
+    assert_eq!(pinned, if allowed.len() > 1 { 1 } else { threads.len() }, "{threads:?}");
+    assert!(cluster.stop(1).unwrap().success());
+}
