@@ -83,6 +83,16 @@ fn idempotency_keys_stay_apart() {
 }
 
 #[test]
+fn overlapping_requests_with_one_idempotency_key_all_get_the_receipt() {
+    let gallery = Gallery::new();
+    let send =
+        || gallery.ask("POST /v1/images?from=camera&to=gallery&name=a", &[("Idempotency-Key", "a")], b"a").json();
+    let receipts = std::thread::scope(|scope| [(); 8].map(|()| scope.spawn(send)).map(|thread| thread.join().unwrap()));
+    assert!(receipts.iter().all(|receipt| receipt["image"] == receipts[0]["image"]), "{receipts:?}");
+    gallery.has(&[("a", b"a")]);
+}
+
+#[test]
 fn places_of_a_former_inbox_do_not_touch_the_new_one() {
     let cluster = cluster();
     let door = gateway(&cluster, 1);

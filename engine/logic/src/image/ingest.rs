@@ -25,7 +25,9 @@ use crate::image::shares::{Payer, Shares};
 use crate::image::store::layout::chunk_length;
 use crate::seam::context::Context;
 use crate::seam::io::{Body, ConnId, Effect, Now};
-use crate::seam::limits::{CROWDED_IDLE_US, INGEST_UPLOADS_MAX, RESEND_US, RIVAL_FACTOR, STALL_US, UPLOADS_A_CLIENT};
+use crate::seam::limits::{
+    CROWDED_IDLE_US, DISPLACED_MAX, INGEST_UPLOADS_MAX, RESEND_US, RIVAL_FACTOR, STALL_US, UPLOADS_A_CLIENT,
+};
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
 
@@ -43,6 +45,7 @@ pub(crate) struct Ingest {
 struct Passing {
     payer: Payer,
     conn: ConnId,
+    displaced: Vec<ConnId>, // they announced the same image before; the newest ones hear its outcome, too
     begin: Begin,
     request: RequestId, // to the leader
     targets: Vec<Target>,
@@ -108,6 +111,11 @@ impl Ingest {
                 let text = format!("image {image} is being sent with other bytes or receivers; use a new image id");
                 return cx.reply(conn, ClientReply::Refused { image, refusal, text });
             }
+            known.displaced.retain(|other| *other != conn && known.begin.key == begin.key);
+            if known.conn != conn && known.begin.key == begin.key {
+                known.displaced.insert(0, known.conn);
+                known.displaced.truncate(DISPLACED_MAX);
+            }
             (known.conn, known.payer, known.begin, known.turn_us) = (conn, payer, begin, cx.now.mono_us);
             if known.is_withdrawn {
                 return; // The answer will come.
@@ -133,6 +141,7 @@ impl Ingest {
         let (request, resumes) = (ask_leader(cx, &begin), begin.resumes);
         let mut passing = Passing {
             conn,
+            displaced: Vec::new(),
             payer,
             begin,
             request,
@@ -260,7 +269,7 @@ impl Ingest {
                 passing.note_time(cx, &mut self.rivals);
                 shares.on_good(passing.payer);
                 shares.on_accepted(passing.payer, passing.begin.fingerprint.length);
-                cx.reply(passing.conn, ClientReply::Accepted { image, records: vec![index], holders, full });
+                passing.finish(cx, ClientReply::Accepted { image, records: vec![index], holders, full });
             }
             Answer::Other(LeaderAnswer::Refused { refusal, text }) => {
                 let payer = self.uploads[&image].payer;
@@ -291,6 +300,7 @@ impl Ingest {
     pub fn on_client_closed(&mut self, cx: &mut Context<'_>, conn: ConnId, shares: &mut Shares) {
         self.pulses_us.remove(&conn);
         self.uploads.retain(|_, passing| {
+            passing.displaced.retain(|other| *other != conn);
             if passing.conn == conn {
                 shares.on_abandoned(passing.payer, passing.received_end);
                 cx.requests.forget(passing.request);
@@ -347,11 +357,17 @@ impl Ingest {
     fn end(&mut self, cx: &mut Context<'_>, image: ImageId, refusal: Refusal, text: String) {
         let passing = self.uploads.remove(&image).expect("the caller found it");
         cx.requests.forget(passing.request);
-        cx.reply(passing.conn, ClientReply::Refused { image, refusal, text });
+        passing.finish(cx, ClientReply::Refused { image, refusal, text });
     }
 }
 
 impl Passing {
+    /// Tells the outcome. Otherwise a displaced connection would wait for seconds before it asks again.
+    fn finish(self, cx: &mut Context<'_>, outcome: ClientReply) {
+        self.displaced.into_iter().for_each(|conn| cx.reply(conn, outcome.clone()));
+        cx.reply(self.conn, outcome);
+    }
+
     /// Takes further holders until there are as many as make the image accepted: the homes of the receivers first, then
     /// the next nodes on the ring after the first home. They are in different zones if possible.
     fn recruit(&mut self, cx: &mut Context<'_>, rivals: &Rivals) {

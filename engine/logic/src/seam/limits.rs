@@ -111,6 +111,8 @@ pub const FULL_THERE_MAX: usize = 65_536;
 pub const FULL_THERE_US: u64 = 5_000_000;
 /// Different images under one id that are asked for at the same time.
 pub const INTENTS_AN_IMAGE: usize = 4;
+/// Earlier connections that hear the outcome of an image which another one continues.
+pub const DISPLACED_MAX: usize = 16;
 /// The leader forgets an ingest's wish for an image after this long without a repetition.
 pub const INTENT_GONE_US: u64 = 5 * REQUEST_RETRY_US;
 /// An image that nobody asks for is refused after this long if later images of its session wait for it.
