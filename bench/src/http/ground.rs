@@ -18,6 +18,7 @@ use proto::ids::NodeId;
 use proto::members::ClusterChange;
 use proto::tunnel::{ADMINISTRATOR, ANY_NODE, name_of_node};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256};
+use rustix::thread::disable_transparent_huge_pages;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -54,7 +55,10 @@ impl Ground {
         let mut setup = node::setup(dir, 1)?;
         let keys = has_keys.then(|| make_keys(setup.nodes)).transpose()?;
         setup.keys = keys.as_ref().map(|keys| keys.path().to_owned());
+        // The nodes inherit huge pages. The gateway runs without them, as `helio gateway` does.
+        disable_transparent_huge_pages(false).map_err(failed("huge pages"))?;
         let cluster = Cluster::start(setup).map_err(|problem| problem.to_string())?;
+        disable_transparent_huge_pages(true).map_err(failed("huge pages"))?;
         let options = cluster.options(Routing::Home, PATIENCE);
         Client::new(options.clone()).and_then(|mut client| client.register(RECEIVER)).map_err(failed("register"))?;
         let listener = TcpListener::bind("127.0.0.1:0").map_err(failed("listen"))?;
