@@ -94,7 +94,7 @@ impl Holder {
         let Some(repair) = self.repairs.busy.get_mut(&object).filter(|repair| repair.holders.is_none()) else { return };
         let others = holders.iter().map(|holder| holder.address).filter(|address| *address != cx.me);
         let mut others: Vec<Address> = others.collect();
-        others.sort_by_key(|other| cx.view.ring.member(other.node).is_none_or(|member| !member.up));
+        others.sort_by_key(|other| cx.view.ring.member(other.node).map_or((true, true), |it| (!it.up, it.slow)));
         repair.holders = Some(others);
         self.fetch_next(cx, object);
     }
