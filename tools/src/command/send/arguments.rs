@@ -64,7 +64,7 @@ pub struct SendArguments {
     #[arg(long, default_value_t = 32, value_name = "N")]
     pub in_flight: usize,
     /// Makes it safe to repeat this command, for days and with any node: an image that was accepted under this key is not sent
-    /// again. The images are then sent one after the other. Use a new key for other images.
+    /// again. Use a new key for other images.
     #[arg(long, value_name = "KEY")]
     pub idempotency_key: Option<String>,
     /// Send only to receivers with this public key (age1...), and remember it. Otherwise the first key of a receiver that this machine
