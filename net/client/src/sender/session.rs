@@ -48,7 +48,6 @@ pub struct SenderSession {
     key: u128,
     is_repeated: bool,          // the key may have been used before
     repeated: Option<Sequence>, // the image that was decided then
-    only_recalls: bool,         // that image gets no new attempt
     deadline_us: Option<u64>,
     phase: Phase,
     openings: Openings,
@@ -115,7 +114,6 @@ impl SenderSession {
             key: options.session_key,
             is_repeated: options.is_repeated,
             repeated: None,
-            only_recalls: false,
             deadline_us: options.deadline_us,
             phase: Phase::Idle,
             openings: Openings::default(),
@@ -200,16 +198,6 @@ impl SenderSession {
     /// The cluster has enabled at least this version.
     pub fn enabled(&self) -> Version {
         self.enabled
-    }
-
-    /// Whether an image was decided under this session's key before it was opened here.
-    pub(crate) fn was_key_used(&self) -> bool {
-        self.repeated.is_some()
-    }
-
-    /// From now on, an image whose earlier attempt was refused gets that answer again.
-    pub(crate) fn only_recall(&mut self) {
-        self.only_recalls = true;
     }
 
     /// When bytes last moved on a slow line; 0 if the line was never slow.
@@ -436,7 +424,7 @@ impl SenderSession {
         }
         if !refusal.is_transient() {
             let Flight { job, description, keyed, is_decided, .. } = self.abandon(now_us, turn);
-            if is_decided && keyed.is_none() && refusal != Refusal::DifferentBytes && !self.only_recalls {
+            if is_decided && keyed.is_none() && refusal != Refusal::DifferentBytes {
                 // An earlier attempt was refused. This one gets an answer of its own.
                 self.keys.insert(job.key, None);
                 self.waiting.push_front(Waiting { job, description, keyed, since: now_us, is_worth_moving: false });

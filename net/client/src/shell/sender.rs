@@ -55,7 +55,7 @@ pub struct Receipt {
     pub elapsed: Duration,
 }
 
-/// What an idempotency key stands for: see `Sender::recall`.
+/// What an idempotency key stands for: see `Sender::recall_under`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Recalled {
     /// This very image was accepted under it.
@@ -283,26 +283,6 @@ impl Sender {
         Ok(self.has_enabled(Version::DETAILS)? || !self.sealing().seals_of(receivers)?.is_empty())
     }
 
-    /// Whether an image was accepted or refused under `Options::idempotency_key` before this sender connected.
-    pub fn was_key_used(&self) -> bool {
-        self.shared.lock().was_key_used
-    }
-
-    /// Asks whether this image was accepted under `Options::idempotency_key`, and never sends it. For a sender that has not sent
-    /// anything.
-    pub fn recall(
-        self,
-        source: Arc<dyn ImageSource>,
-        description: &Description,
-        receivers: &[String],
-    ) -> Result<Recalled, SendError> {
-        if !self.was_key_used() || self.key_last.load(Ordering::Relaxed) > 0 {
-            return Ok(Recalled::Nothing);
-        }
-        self.commander.send(Command::OnlyRecall);
-        recalled(&self, self.submit_described(source, description, receivers)?)
-    }
-
     fn submit_as(
         &self,
         source: Arc<dyn ImageSource>,
@@ -423,7 +403,6 @@ enum Command {
     Submit(ImageJob, Image),
     OpenKey(Key, u128, KeyWaiter),
     Enabled(Version),
-    OnlyRecall,
     Stop,
 }
 
@@ -526,7 +505,6 @@ struct SharedState {
     troubles: Troubles,
     image_bytes_max: u64, // since it was opened
     enabled: Version,
-    was_key_used: bool,
     failure: Option<SessionFailure>,
     ended: bool,
     was_wrong_seal: bool, // an image was refused for that
@@ -653,7 +631,6 @@ impl Driver {
                 self.step(SenderInput::OpenKey { key, secret });
             }
             Told::Command(Command::Enabled(version)) => self.step(SenderInput::Enabled(version)),
-            Told::Command(Command::OnlyRecall) => self.session.only_recall(),
             Told::Command(Command::Stop) => {
                 if let Some((link, request)) = self.session.end() {
                     self.wire.send(link, &request, &[]);
@@ -727,7 +704,6 @@ impl Driver {
             }
             SenderEvent::SessionOpened { session } => {
                 tracing::debug!(%session, "session opened");
-                self.shared.lock().was_key_used = self.session.was_key_used();
                 let told = (Some(session), self.session.image_bytes_max(), self.session.enabled());
                 self.shared.change(|state| (state.opened, state.image_bytes_max, state.enabled) = told);
             }
