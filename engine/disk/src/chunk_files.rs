@@ -1,7 +1,7 @@
 //! The chunk files of one core. Extents are read and written whole, with O_DIRECT and without copies.
 //!
-//! Cost of a chunk of 1 MiB: one write from the buffer that received it. Small ones that are written together are copied into
-//! one buffer.
+//! Cost of a chunk of 1 MiB: one write from the buffer that received it. Small ones that are written or read together are
+//! copied into or out of one buffer.
 //!
 //! Invariants:
 //! - A completed write is durable.
@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use glommio::allocate_dma_buffer_global;
-use glommio::io::{DmaBuffer, DmaFile};
+use glommio::io::{DmaBuffer, DmaFile, ReadResult};
 use logic::image::store::layout::{
     DATA_OFFSET, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES, TABLE_OFFSET, drive_of,
 };
@@ -221,17 +221,36 @@ impl ChunkFiles {
     ///
     /// Does not check the bytes.
     pub async fn read(&self, extent: Extent) -> Result<ChunkBuffer, DiskError> {
-        let offset = offset_of(extent);
-        let bytes = extent.blocks as usize * BLOCK_BYTES;
-        let _unit = self.inner.turn(extent.file).await;
-        let read = async { direct_io::read(&*self.inner.file(extent.file)?, offset, bytes).await };
-        match read.await {
+        match self.inner.read(extent).await {
             Ok(result) => Ok(self.inner.pool.adopt_read(DmaBuffer::from(result))),
             Err(error) => {
                 tracing::error!(core = self.inner.core.0, ?extent, %error, "cannot read a chunk");
                 Err(reading::failure(&error))
             }
         }
+    }
+
+    /// Reads extents that follow each other in a file, with one request. Each gets a buffer of its own, so that none keeps the
+    /// memory of the others, and a result of its own, so that a bad sector costs only its chunk.
+    pub async fn read_run(&self, extents: &[Extent]) -> Vec<Result<ChunkBuffer, DiskError>> {
+        assert!(extents.is_sorted_by(Extent::is_followed_by), "{extents:?} are no run");
+        let blocks = extents.iter().map(|extent| extent.blocks).sum();
+        if let [first, _, ..] = extents
+            && let Ok(joined) = self.inner.read(Extent { blocks, ..*first }).await
+        {
+            let part = |extent: &Extent| {
+                let mut buffer = allocate_dma_buffer_global(extent.blocks as usize * BLOCK_BYTES);
+                let bytes = &joined[(extent.block - first.block) as usize * BLOCK_BYTES..][..buffer.len()];
+                buffer.as_bytes_mut().copy_from_slice(bytes);
+                Ok(self.inner.pool.adopt_read(buffer))
+            };
+            return extents.iter().map(part).collect();
+        }
+        let mut results = Vec::new();
+        for &extent in extents {
+            results.push(self.read(extent).await);
+        }
+        results
     }
 
     /// Closes every file. Without it, descriptors stay open when the executor ends before the process does.
@@ -270,6 +289,11 @@ impl Inner {
     /// Waits until the file's drive takes another read or write.
     fn turn(&self, file: FileId) -> Acquire {
         self.io[&drive_of(file)].acquire(1)
+    }
+
+    async fn read(&self, extent: Extent) -> io::Result<ReadResult> {
+        let _unit = self.turn(extent.file).await;
+        direct_io::read(&*self.file(extent.file)?, offset_of(extent), extent.blocks as usize * BLOCK_BYTES).await
     }
 
     fn header(&self, file: FileId, signature: u64, is_open: bool) -> Box<[u8; SECTOR_BYTES]> {

@@ -39,6 +39,35 @@ fn slot(block: u32, payload: usize, birth: u64) -> Slot {
 }
 
 #[test]
+fn run_is_read_like_its_chunks_and_a_bad_place_costs_only_its_own() {
+    let temp = test_dir();
+    let dir = open(temp.path());
+    executor::run("chunks", async {
+        let (files, pool) = start(&dir).await;
+        files.create(FILE, SIGNATURE).await.unwrap().unwrap();
+        let (mut extents, mut expected, mut block) = (Vec::new(), Vec::new(), 5);
+        for payload in [1, 65_536, 5000] {
+            let (mut buffer, slot) = (pool.take(payload).await, slot(block, payload, 1));
+            pattern(&mut buffer.bytes_mut()[CHUNK_HEADER_BYTES..][..payload], payload);
+            files.write(slot.extent, vec![(Rc::new(buffer), slot.encode(SIGNATURE))]).await.unwrap();
+            expected.push(Ok(files.read(slot.extent).await.unwrap().bytes().to_vec()));
+            extents.push(slot.extent);
+            block += slot.extent.blocks;
+        }
+        let read = async || -> Vec<Result<Vec<u8>, DiskError>> {
+            files.read_run(&extents).await.into_iter().map(|read| Ok(read?.bytes().to_vec())).collect()
+        };
+        assert!(read().await == expected);
+        File::options().write(true).open(files.path(FILE)).unwrap().set_len(offset_of(extents[2])).unwrap();
+        expected[2] = Err(DiskError::Unreadable);
+        assert!(read().await == expected);
+        assert_eq!(pool.used_bytes(), 0);
+        files.close().await.unwrap();
+    })
+    .unwrap();
+}
+
+#[test]
 fn chunks_of_every_size_come_back_as_they_were_written() {
     let temp = test_dir();
     let dir = open(temp.path());

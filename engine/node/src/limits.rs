@@ -18,6 +18,8 @@ pub const TURN_INPUTS_MAX: usize = 256;
 /// A turn of the shard ends after this long, so that sockets and disks are served. That costs about ten system calls. A single
 /// input may take longer.
 pub const TURN_US: u64 = 500;
+/// Inputs of a turn that share one reading of the clock.
+pub const CLOCK_INPUTS: usize = 8;
 /// Readers of connections wait while more inputs than this are queued. Completions of operations never wait: logic
 /// limits the operations that it requests.
 pub const QUEUED_INPUTS_MAX: usize = 2048;
@@ -91,6 +93,8 @@ pub const SEEK_PATIENCE: Duration = Duration::from_secs(5);
 pub const IDENTITY_RETRY: Duration = Duration::from_secs(5);
 /// Pieces in which checksums over a chunk are computed, so that no task computes for much longer than 100 us at a time.
 pub const SUM_PIECE_BYTES: usize = 256 << 10;
+/// Blocks of small chunks that are read with one request. They are copied and summed without a pause.
+pub const READ_RUN_BLOCKS: u32 = 128;
 const _: () = assert!(TURN_INPUTS_MAX <= QUEUED_INPUTS_MAX);
 const _: () = assert!(CLIENT_BUFFER_BYTES >= UPLOAD_CREDIT_BYTES + DMA_BUFFER_BYTES as u64);
 const _: () = assert!(LANE_BUFFER_BYTES > LANE_CREDIT_BYTES);

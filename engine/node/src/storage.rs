@@ -15,13 +15,14 @@ use link::breathe;
 
 use logic::image::store::layout::{SLOT_BYTES, drive_of};
 use logic::seam::io::{BufId, DriveId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};
+use logic::seam::limits::SMALL_CHUNK_BLOCKS;
 use proto::checksum::Sums;
 use proto::ids::ClusterId;
 use proto::limits::SECTOR_BYTES;
 
 use crate::core::buffers::{BufferUse, Filled, Use};
 use crate::core::{Core, GroupFiles, SmallWrite};
-use crate::limits::{IDENTITY_RETRY, SPACE_INTERVAL_US, SUM_PIECE_BYTES};
+use crate::limits::{IDENTITY_RETRY, READ_RUN_BLOCKS, SPACE_INTERVAL_US, SUM_PIECE_BYTES};
 
 type Sector = Box<[u8; SECTOR_BYTES]>;
 
@@ -42,19 +43,44 @@ pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunk
     });
 }
 
-/// `Effect::ChunkRead`.
-pub(crate) fn chunk_read(core: &Rc<Core>, ticket: Ticket, extent: Extent, length: u32) {
-    let own = core.clone();
-    core.operate("chunk read", async move {
-        let result = match own.chunks.read(extent).await {
-            Ok(chunk) => {
-                let (crc32, crc64) = sums(&chunk, length).await;
-                Ok(own.buffers.add(Filled { chunk, length, crc32, crc64 }, None))
+/// An `Effect::ChunkRead`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ChunkRead {
+    pub ticket: Ticket,
+    pub extent: Extent,
+    pub length: u32,
+}
+
+/// Reads chunks. Small ones that follow each other on disk share a request.
+pub(crate) fn chunk_reads(core: &Rc<Core>, reads: &[ChunkRead]) {
+    for run in runs(reads) {
+        let (own, run) = (core.clone(), run.to_vec());
+        core.operate("chunk read", async move {
+            let extents: Vec<Extent> = run.iter().map(|read| read.extent).collect();
+            for (ChunkRead { ticket, length, .. }, read) in run.into_iter().zip(own.chunks.read_run(&extents).await) {
+                let result = match read {
+                    Ok(chunk) => {
+                        let (crc32, crc64) = sums(&chunk, length).await;
+                        Ok(own.buffers.add(Filled { chunk, length, crc32, crc64 }, None))
+                    }
+                    Err(error) => Err(error),
+                };
+                own.inputs.push(Input::ChunkRead { ticket, result });
             }
-            Err(error) => Err(error),
-        };
-        own.inputs.push(Input::ChunkRead { ticket, result });
-    });
+        });
+    }
+}
+
+fn runs(reads: &[ChunkRead]) -> impl Iterator<Item = &[ChunkRead]> {
+    let mut blocks = 0; // of the run, before `one`
+    reads.chunk_by(move |one, next| {
+        blocks += one.extent.blocks;
+        let joins = one.extent.is_followed_by(&next.extent)
+            && one.extent.blocks.max(next.extent.blocks) <= SMALL_CHUNK_BLOCKS
+            && blocks + next.extent.blocks <= READ_RUN_BLOCKS;
+        blocks *= u32::from(joins);
+        joins
+    })
 }
 
 /// Computes both checksums of a payload in pieces, and lets other tasks run in between.
@@ -229,4 +255,28 @@ pub(crate) fn fatal(core: &Core, what: &str, error: &io::Error) {
     core.fail(format!(
         "cannot {what}: {error}; nothing after it was confirmed. Check the disk (`dmesg`), then start the node again"
     ));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each read is a file, a first block and a number of blocks. Checks the lengths of the runs.
+    fn check(reads: impl IntoIterator<Item = (u32, u32, u32)>, expected: &[usize]) {
+        let read = |(file, block, blocks): (u32, u32, u32)| ChunkRead {
+            ticket: Ticket(0),
+            extent: Extent { file: FileId(file.into()), block, blocks },
+            length: 1,
+        };
+        let reads: Vec<ChunkRead> = reads.into_iter().map(read).collect();
+        assert_eq!(runs(&reads).map(<[_]>::len).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn small_neighbours_share_a_read_of_bounded_size() {
+        check([(1, 0, 2), (1, 2, 17), (1, 19, 1)], &[3]);
+        check([(1, 0, 2), (1, 3, 2), (2, 5, 2), (2, 3, 2), (2, 3, 2)], &[1, 1, 1, 1, 1]);
+        check([(1, 0, 2), (1, 2, 18), (1, 20, 2), (1, 22, 2)], &[1, 1, 2]);
+        check((0..40).map(|number| (1, number * 8, 8)), &[16, 16, 8]);
+    }
 }

@@ -9,7 +9,7 @@
 //! A client that only looks at an image that waits (`Peek`) gets its chunks in the same way, and the next one is read ahead.
 //! A receiver without any credit only claims its inbox: it ends the one before it, and gets no images.
 //! Bounds: body bytes by the receiver's credit, images not yet acknowledged by `DELIVERY_WINDOW`, chunks read ahead by
-//! `READ_AHEAD_CHUNKS`. A chunk that is not what the log says is never sent: the next holder is asked.
+//! `READ_AHEAD_CHUNKS` and `READ_AHEAD_BYTES`. A chunk that is not what the log says is never sent: the next holder is asked.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -18,7 +18,7 @@ use proto::client::{ClientReply, ImageHead};
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Holder as Holds, ImageId, InboxId, InboxSeq, LogIndex, NodeId, ObjectId, RequestId};
 use proto::inboxes::PlacedImage;
-use proto::limits::{ACKS_MAX, CHUNK_BYTES_MAX};
+use proto::limits::{ACKS_MAX, BLOCK_BYTES, CHUNK_BYTES_MAX};
 use proto::links::is_outbox;
 use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 
@@ -29,8 +29,9 @@ use crate::image::store::layout::chunk_length;
 use crate::seam::context::Context;
 use crate::seam::io::{Body, ConnId, CoreNote, Effect, InboxEntry, Piece};
 use crate::seam::limits::{
-    ACK_PACE_US, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW, FETCH_AGAIN_US, FETCH_TIMEOUT_US,
-    FETCHES_MAX, NOTICE_RETRY_US, PEEKS_A_CLIENT, PEEKS_MAX, READ_AHEAD_CHUNKS, RELAY_WINDOW, SESSIONS_LOOKED_AT,
+    ACK_PACE_IMAGES, ACK_PACE_US, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW, FETCH_AGAIN_US,
+    FETCH_TIMEOUT_US, FETCHES_MAX, NOTICE_RETRY_US, PEEKS_A_CLIENT, PEEKS_MAX, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS,
+    RELAY_WINDOW, SESSIONS_LOOKED_AT,
 };
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
@@ -187,7 +188,7 @@ impl Delivery {
         // It may be ahead of what was sent here: an earlier connection delivered it. Applying clamps what is too much.
         if !is_outbox(&session.name) {
             // A fast receiver would run out of places in its record before the next commit is due.
-            if upto.0 / DELIVERY_WINDOW > session.acked.0 / DELIVERY_WINDOW {
+            if upto.0 / ACK_PACE_IMAGES > session.acked.0 / ACK_PACE_IMAGES {
                 self.ack_again_us = 0;
             }
             session.acked = session.acked.max(upto);
@@ -229,6 +230,7 @@ impl Delivery {
     /// A receiver wants to know how far its inbox goes.
     pub fn on_end_ask(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId) {
         if self.sessions.contains_key(&conn) {
+            self.ack_again_us = 0; // It is about to end, and waits for its acknowledgements.
             cx.tell(CoreId(0), CoreNote::InboxEndAsk { conn, request });
         } else {
             cx.dismiss(conn, Refusal::BadRequest, "asked how far an inbox goes that is not open on this connection");
@@ -449,8 +451,7 @@ impl Delivery {
             let Some(session) = self.sessions.get_mut(&conn) else { return };
             let Some(inbox) = session.inbox else { return };
             let Some(entry) = session.entries.front() else { return session.pull(cx, conn) };
-            let window = if is_outbox(&session.name) { RELAY_WINDOW } else { DELIVERY_WINDOW };
-            if session.pause_until_us != 0 || entry.seq.0.saturating_sub(session.acked.0) > window {
+            if session.pause_until_us != 0 || !session.is_in_window(entry) {
                 return;
             }
             if entry.seq <= session.acked && !session.head_sent {
@@ -514,6 +515,7 @@ impl Delivery {
         let Some(session) = self.sessions.get(&conn) else { return };
         let Some(entry) = session.entries.front() else { return };
         let object = object_of(entry);
+        let is_asked = self.wanted.chunks.contains_key(&(object, session.sent_end));
         for ahead in 0..READ_AHEAD_CHUNKS as u64 {
             let offset = session.sent_end + ahead * CHUNK_BYTES_MAX as u64;
             let part = chunk_length(object.fingerprint.length, offset);
@@ -526,6 +528,16 @@ impl Delivery {
             let conns = &mut self.wanted.want(cx, holder, entry, offset).conns;
             if !conns.contains(&conn) {
                 conns.push(conn);
+            }
+        }
+        if !is_asked && session.sent_end == 0 {
+            // They wait in the cache, which must keep those of all receivers until they are sent.
+            let room = READ_AHEAD_BYTES.min(holder.chunks.cache_bytes_max() / (2 * self.sessions.len() as u64));
+            for entry in session.following(room, session.permitted(share)) {
+                let object = object_of(entry);
+                if holder.slot(object, 0).is_some() && holder.chunks.cached(object, 0).is_none() {
+                    self.wanted.want(cx, holder, entry, 0);
+                }
             }
         }
         self.give_up_hopeless(cx);
@@ -685,6 +697,22 @@ impl Session {
     /// Body bytes that it may get in all: as it permitted, and at most a share of what this core sends.
     fn permitted(&self, share: u64) -> u64 {
         self.credit.min((self.credit - self.first_credit).saturating_add(share))
+    }
+
+    fn is_in_window(&self, entry: &InboxEntry) -> bool {
+        let window = if is_outbox(&self.name) { RELAY_WINDOW } else { DELIVERY_WINDOW };
+        entry.seq.0.saturating_sub(self.acked.0) <= window
+    }
+
+    /// The images after the first one that may be sent at once, as long as they fit into `room` bytes of memory together with it.
+    fn following(&self, room: u64, permitted: u64) -> impl Iterator<Item = &InboxEntry> {
+        let (mut bytes, mut memory) = (self.sent_bytes, 0);
+        let fits = move |entry: &&InboxEntry| {
+            let length = entry.fingerprint.length;
+            (bytes, memory) = (bytes + length, memory + length + BLOCK_BYTES as u64);
+            bytes <= permitted && memory <= room && self.is_in_window(entry)
+        };
+        self.entries.iter().take_while(fits).skip(1)
     }
 
     /// Whether it receives by other means, such as HTTP. Acknowledgements there must not end its session: opening the inbox again

@@ -16,9 +16,12 @@ use proto::ring::{Member, Ring, core_of};
 use proto::peer::{LeaderRequest, PeerMessage};
 
 use crate::group::forecast::config;
+use crate::image::store::layout::{SLOT_BYTES, TABLE_BYTES};
+use crate::image::store::slot::Slot;
 use crate::seam::io::{Body, BufId, Caller, ConnId, CoreNote, Effect, InboxEntry, Input, Now, Piece, Room, View};
+use crate::seam::io::{Claim, Extent, FileId};
 use crate::seam::limits::{PEEKS_A_CLIENT, QUESTIONS_PER_SECOND, SESSIONS_LOOKED_AT};
-use crate::seam::start::{ShardConfig, ShardStart};
+use crate::seam::start::{ChunkFileStart, ShardConfig, ShardStart};
 use crate::shard::Shard;
 
 const CONN: ConnId = ConnId(1);
@@ -110,8 +113,13 @@ fn hello() -> ClientRequest {
 
 /// With a connection that has said hello.
 fn greeted() -> Home {
-    let config = ShardConfig { address: Address { node: NodeId(1), core: CoreId(1) }, ..config(NodeId(1), 2) };
-    let start = ShardStart { files: Vec::new(), room: Room { free_bytes: 0, files: u64::MAX }, group: None };
+    greeted_with(Vec::new(), 64 << 20)
+}
+
+fn greeted_with(files: Vec<ChunkFileStart>, cache_bytes: u64) -> Home {
+    let address = Address { node: NodeId(1), core: CoreId(1) };
+    let config = ShardConfig { address, cache_bytes, ..config(NodeId(1), 2) };
+    let start = ShardStart { files, room: Room { free_bytes: 0, files: u64::MAX }, group: None };
     let shard = Shard::new(config, start, NOW, &mut Vec::new()).unwrap();
     let mut home = Home { shard, name: names().next().unwrap(), effects: Vec::new() };
     home.note(view(vec![Member { cores: 2, ..Member::new(NodeId(1)) }]));
@@ -126,6 +134,35 @@ fn home() -> Home {
     home.subscribed();
     assert!(home.asks_core_0(|note| matches!(note, CoreNote::InboxPull { .. })));
     home
+}
+
+/// A receiver gets 20 images of ten bytes, of which the third is stored elsewhere. Checks the blocks that are read at once.
+fn check_read_ahead(cache_bytes: u64, credit: u64, expected: &[u32]) {
+    let (entries, mut table, mut claims) = ((1..=20).map(entry).collect::<Vec<_>>(), vec![0; TABLE_BYTES], Vec::new());
+    for &InboxEntry { seq, image, fingerprint, index, .. } in entries.iter().filter(|entry| entry.seq.0 != 3) {
+        let extent = Extent { file: FileId(1), block: seq.0 as u32, blocks: 1 };
+        let object = proto::ids::ObjectId { image, fingerprint };
+        let slot = Slot { object, chunk: 0, length: 10, crc32: 0, crc64: 1, extent, birth: seq.0 };
+        table[seq.0 as usize * SLOT_BYTES..][..SLOT_BYTES].copy_from_slice(&slot.encode(7));
+        claims.push(Claim { image, fingerprint, index, is_coming: false });
+    }
+    let mut home = greeted_with(vec![ChunkFileStart { file: FileId(1), signature: 7, table }], cache_bytes);
+    home.note(CoreNote::Claims(claims));
+    let name = home.name.clone();
+    home.client(ClientRequest::OpenInbox { name, credit, resume_seq: InboxSeq(0), resume_from: 0 });
+    home.subscribed();
+    home.note(CoreNote::InboxEntries { conn: CONN, entries });
+    let block = |effect: &Effect| if let Effect::ChunkRead { extent, .. } = effect { Some(extent.block) } else { None };
+    assert_eq!(home.effects.iter().filter_map(block).collect::<Vec<_>>(), expected);
+    assert_eq!(home.fetches(), []);
+}
+
+#[test]
+fn small_images_are_read_together_as_far_as_cache_and_credit_go() {
+    check_read_ahead(1 << 20, 1 << 20, &(1..=20).filter(|seq| *seq != 3).collect::<Vec<_>>());
+    check_read_ahead(1 << 20, 55, &[1, 2, 4, 5]);
+    check_read_ahead(9 * 4096, 1 << 20, &[1, 2, 4]);
+    check_read_ahead(0, 1 << 20, &[1]);
 }
 
 #[test]

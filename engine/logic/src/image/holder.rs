@@ -160,6 +160,7 @@ impl Holder {
 
     /// Asks for what the inputs so far made due.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
+        self.repair_after_rest(cx);
         self.chunks.turn(cx);
         self.scrub.turn(cx, &self.objects, &mut self.chunks);
         if Mutant::ConfirmBeforeSync.is_planted() {

@@ -34,7 +34,7 @@ use crate::seam::requests::{Answer, Purpose};
 /// The images that pass through this core.
 #[derive(Debug, Default)]
 pub(crate) struct Ingest {
-    uploads: BTreeMap<ImageId, Passing>,
+    uploads: BTreeMap<ImageId, Box<Passing>>,
     pulses_us: BTreeMap<ConnId, u64>, // when bytes of a slow client last arrived
     contact_us: u64,                  // when a leader was last heard
     rivals: Rivals,
@@ -164,7 +164,7 @@ impl Ingest {
                 passing.resume(cx);
             }
         }
-        self.uploads.insert(image, passing);
+        self.uploads.insert(image, Box::new(passing));
     }
 
     /// Bytes of an image. Those out of order are dropped: the client was or will be told where to continue.
@@ -351,7 +351,10 @@ impl Ingest {
 
     /// The object on its way: other bytes under the same id are not meant.
     fn passing(&mut self, object: ObjectId) -> Option<&mut Passing> {
-        self.uploads.get_mut(&object.image).filter(|passing| passing.begin.fingerprint == object.fingerprint)
+        self.uploads
+            .get_mut(&object.image)
+            .map(Box::as_mut)
+            .filter(|passing| passing.begin.fingerprint == object.fingerprint)
     }
 
     fn end(&mut self, cx: &mut Context<'_>, image: ImageId, refusal: Refusal, text: String) {

@@ -96,6 +96,13 @@ pub struct Extent {
     pub blocks: u32,
 }
 
+impl Extent {
+    /// Whether `next` begins where this one ends.
+    pub fn is_followed_by(&self, next: &Extent) -> bool {
+        (self.file, self.block + self.blocks) == (next.file, next.block)
+    }
+}
+
 /// How a disk operation failed. A failed write or sync is never reported here: it ends the process (promise P6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskError {

@@ -57,8 +57,9 @@ pub const COPY_AVOID_US: u64 = 30_000_000;
 pub const COPY_BYTES_PER_SECOND: u64 = 32 << 20;
 /// Inbox entries handed to a delivering core at once.
 pub const INBOX_PULL_ENTRIES: usize = 64;
-/// Images sent to a receiver and not yet acknowledged. Bounds the queue for a receiver that does not read.
-pub const DELIVERY_WINDOW: u64 = 256;
+/// Images sent to a receiver and not yet acknowledged. Bounds the queue for a receiver that does not read. One that syncs
+/// files together keeps one batch, writes the next, and needs a third one on its way.
+pub const DELIVERY_WINDOW: u64 = 384;
 /// Images sent to a relay whose acknowledgement is not committed. One less than the window of its session.
 pub const RELAY_WINDOW: u64 = SESSION_WINDOW - 1;
 /// How long a node sends an outbox whose home cannot reach the other cluster, unless it is asked again.
@@ -67,6 +68,8 @@ pub const RELAY_HELP_US: u64 = 30_000_000;
 pub const RELAY_HELPERS: usize = 2;
 /// Chunks of one receiver being read ahead of sending.
 pub const READ_AHEAD_CHUNKS: usize = 4;
+/// Bytes of small images that are read at once for one receiver.
+pub const READ_AHEAD_BYTES: u64 = 2 << 20;
 /// A chunk stays in the cache for this long at most.
 pub const CACHED_US: u64 = 30_000_000;
 /// Requests to the leader that one core has open; more are answered "busy".
@@ -265,6 +268,8 @@ pub const CLAIMS_MAX: usize = 1024;
 pub const UNCLAIMED_MAX: usize = 4096;
 /// Least time between two requests of a core to commit acknowledgements: each costs as much as an image.
 pub const ACK_PACE_US: u64 = 100_000;
+/// But it asks at once after so many images of one receiver.
+pub const ACK_PACE_IMAGES: u64 = 128;
 /// Largest chunk that may be written together with others: 64 KiB and its header.
 pub const SMALL_CHUNK_BLOCKS: u32 = 17;
 /// Most blocks in one write of small chunks.

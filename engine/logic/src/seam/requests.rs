@@ -76,7 +76,7 @@ struct Open {
 /// The open requests of one core.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
-    open: BTreeMap<RequestId, Open>,
+    open: BTreeMap<RequestId, Box<Open>>, // boxed, since each removal moves its neighbours
     last: u64,
 }
 
@@ -113,7 +113,7 @@ impl Requests {
     ) -> RequestId {
         let request = self.number();
         out.push(send(me, request, body.clone()));
-        self.open.insert(request, Open { purpose, body, asked_us: now.mono_us, sent_us: now.mono_us });
+        self.open.insert(request, Box::new(Open { purpose, body, asked_us: now.mono_us, sent_us: now.mono_us }));
         request
     }
 

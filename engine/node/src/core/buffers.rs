@@ -11,6 +11,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, Hasher};
 use std::rc::Rc;
 
 use disk::{ChunkBuffer, Permit};
@@ -26,8 +27,26 @@ pub(crate) struct Buffers {
 
 #[derive(Default)]
 struct Table {
-    entries: RefCell<HashMap<BufId, Entry>>,
+    entries: RefCell<HashMap<BufId, Entry, BuildHasherDefault<Spread>>>,
     next: Cell<u64>,
+}
+
+/// Hashes the number of a buffer. Nobody outside chooses those, so one multiplication is enough.
+#[derive(Default)]
+struct Spread(u64);
+
+impl Hasher for Spread {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|&byte| self.write_u64(byte.into()));
+    }
+
+    fn write_u64(&mut self, number: u64) {
+        self.0 = (self.0 ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
 }
 
 struct Entry {

@@ -48,7 +48,11 @@ impl Inputs {
         {
             let mut queue = self.queue.borrow_mut();
             let count = max.min(queue.len());
-            taken.extend(queue.drain(..count));
+            if count == queue.len() && taken.is_empty() {
+                std::mem::swap(&mut *queue, taken); // An input has hundreds of bytes.
+            } else {
+                taken.extend(queue.drain(..count));
+            }
         }
         if self.len() < QUEUED_INPUTS_MAX {
             self.room.notify();

@@ -11,7 +11,7 @@ use crate::core::relays::Relays;
 use crate::core::{Core, MeshItem, SmallWrite, SnapshotChange};
 use crate::peers::route;
 use crate::relaying;
-use crate::storage::{self, group, snapshots};
+use crate::storage::{self, ChunkRead, group, snapshots};
 
 /// Carries out and removes all of `effects`. If one of them is fatal, none is carried out: the others could confirm
 /// something that depends on what failed.
@@ -27,12 +27,15 @@ pub(crate) fn carry_out(core: &Rc<Core>, effects: &mut Vec<Effect>) {
         effects.clear();
         return;
     }
+    let mut reads = Vec::new();
     for effect in effects.drain(..) {
-        carry_out_one(core, effect);
+        carry_out_one(core, effect, &mut reads);
     }
+    storage::chunk_reads(core, &reads);
 }
 
-fn carry_out_one(core: &Rc<Core>, effect: Effect) {
+/// Reads of chunks are only gathered, since neighbours share a request.
+fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
     match effect {
         Effect::ClientSend { conn, message, body } => {
             let body = body.map(|body| route::out_body(core, body, Use::Serve));
@@ -55,7 +58,7 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect) {
             core.peers.hang_up(node);
         }
         Effect::ChunkWrite { ticket, extent, chunks } => storage::chunk_write(core, ticket, extent, chunks),
-        Effect::ChunkRead { ticket, extent, length } => storage::chunk_read(core, ticket, extent, length),
+        Effect::ChunkRead { ticket, extent, length } => reads.push(ChunkRead { ticket, extent, length }),
         Effect::FileCreate { file } => storage::file_create(core, file),
         Effect::FileOpen { file, signature } => storage::file_open(core, file, signature),
         Effect::FileClose { file, signature, table } => storage::file_close(core, file, signature, table),

@@ -21,7 +21,7 @@ use proto::ids::CoreId;
 
 use crate::core::Core;
 use crate::core::clock::Ticks;
-use crate::limits::{HANG_LOOK, TURN_INPUTS_MAX, TURN_US};
+use crate::limits::{CLOCK_INPUTS, HANG_LOOK, TURN_INPUTS_MAX, TURN_US};
 use crate::run::effects::carry_out;
 
 /// Runs the shard until the node ends.
@@ -53,12 +53,15 @@ pub(crate) async fn run(core: &Rc<Core>, shard: &mut Shard) {
 /// Passes the waiting inputs to logic, and those that they cause at once, until `end_us`. Then lets logic send what it
 /// gathered.
 fn turn(core: &Rc<Core>, shard: &mut Shard, taken: &mut VecDeque<Input>, effects: &mut Vec<Effect>, end_us: u64) {
-    loop {
+    let mut now = core.clock.now();
+    for count in 1.. {
         if taken.is_empty() {
             core.inputs.take(TURN_INPUTS_MAX, taken);
         }
         let Some(input) = taken.pop_front() else { break };
-        let now = core.clock.now();
+        if count % CLOCK_INPUTS == 0 {
+            now = core.clock.now();
+        }
         shard.step(now, input, effects);
         // Effects are carried out after the whole batch, so that one flush covers all its inputs; but never later than
         // `end_us`.

@@ -66,6 +66,13 @@ impl Holder {
         self.tell_copied(cx);
     }
 
+    /// Goes on as soon as a rest is over.
+    pub(super) fn repair_after_rest(&mut self, cx: &mut Context<'_>) {
+        if self.repairs.throttle.take_rested(cx.now.mono_us) && cx.view.contact {
+            self.begin_due(cx);
+        }
+    }
+
     fn begin_due(&mut self, cx: &mut Context<'_>) {
         if self.repairs.is_told {
             return; // What the leader is told to be lost must not come back meanwhile.
@@ -163,6 +170,9 @@ impl Holder {
 
     /// A chunk of a claimed object became durable.
     pub(super) fn on_repaired(&mut self, cx: &mut Context<'_>, object: ObjectId) {
+        if self.objects[&object].is_coming {
+            self.chunks.uncache(cx, object); // Old images must not take the place of those that receivers are about to get.
+        }
         if let Some(sum) = self.objects[&object].sum() {
             if sum == object.fingerprint {
                 self.repairs.finish(object, cx.now.mono_us);

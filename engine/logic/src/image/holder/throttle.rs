@@ -9,8 +9,8 @@ use proto::limits::{CHUNK_BYTES_MAX, LANE_CREDIT_BYTES};
 use crate::seam::io::Pace;
 use crate::seam::limits::{COPY_BYTES_PER_SECOND, TICK_US};
 
-/// Weight under way in an idle cluster.
-const IDLE_WEIGHT: u64 = LANE_CREDIT_BYTES;
+/// Weight under way in an idle cluster: one half is read while the other is sent and written.
+const IDLE_WEIGHT: u64 = 2 * LANE_CREDIT_BYTES;
 /// Weight under way beside senders.
 const LOADED_WEIGHT: u64 = CHUNK_BYTES_MAX as u64;
 /// A chunk weighs its bytes, and at least this much.
@@ -27,6 +27,7 @@ pub(super) struct Throttle {
     bytes_per_second: u64, // the operator's cap for the node; 0 if there is none
     capped_us: u64,        // the cap allows the next chunk from then on
     rested_us: u64,        // the rest ends then
+    is_resting: bool,
 }
 
 impl Throttle {
@@ -59,6 +60,15 @@ impl Throttle {
         let cost_us = (TIME_PARTS * took_us * weight / LOADED_WEIGHT).min(weight * 1_000_000 / COPY_BYTES_PER_SECOND);
         let cores = self.cores();
         pay(&mut self.rested_us, now_us.saturating_sub(took_us), cost_us * cores);
+        self.is_resting = true;
+    }
+
+    /// Whether a rest has ended since the last call. If only ticks ended them, chunks would come in bursts, and an image would meet
+    /// several.
+    pub fn take_rested(&mut self, now_us: u64) -> bool {
+        let has_rested = self.is_resting && now_us >= self.rested_us;
+        self.is_resting &= !has_rested;
+        has_rested
     }
 
     fn cores(&self) -> u64 {
@@ -66,7 +76,7 @@ impl Throttle {
     }
 }
 
-/// Only a tick ends a wait, so the time of one tick can be saved up.
+/// On a quiet core only a tick ends a wait, so the time of one tick can be saved up.
 fn pay(until_us: &mut u64, now_us: u64, cost_us: u64) {
     *until_us = (*until_us).max(now_us.saturating_sub(TICK_US)) + cost_us;
 }
@@ -98,7 +108,7 @@ mod tests {
 
     #[test]
     fn idle_cluster_copies_as_fast_as_the_disk_unless_there_is_a_cap() {
-        check((true, 1), 0, (MIB, 10_000), (1600, 16));
+        check((true, 1), 0, (MIB, 10_000), (3200, 32));
         check((true, 1), 20 * MIB, (MIB, 10_000), (20, 2));
         check((true, 4), 20 * MIB, (MIB, 10_000), (5, 1));
     }
@@ -109,6 +119,13 @@ mod tests {
         check((false, 5), 0, (MIB, 2_000), (25, 1));
         check((false, 1), 0, (MIB / 16, 1_000), (125, 8));
         check((false, 1), 10 * MIB, (MIB, 2_000), (10, 1));
+    }
+
+    #[test]
+    fn end_of_a_rest_is_noticed_once() {
+        let mut throttle = Throttle { rested_us: 1_000_000, ..Throttle::default() };
+        throttle.on_done(1_002_000, MIB, 2_000);
+        assert_eq!([1_007_999, 1_008_000, 1_008_001].map(|now_us| throttle.take_rested(now_us)), [false, true, false]);
     }
 
     #[test]

@@ -60,6 +60,11 @@ impl Cache {
         self.bytes
     }
 
+    /// Their bound.
+    pub fn bytes_max(&self) -> u64 {
+        self.bytes_max
+    }
+
     /// Forgets all chunks of an image.
     pub fn remove(&mut self, object: ObjectId, released: &mut Vec<BufId>) {
         let offsets: Vec<u64> =

@@ -115,6 +115,13 @@ impl Chunks {
             }
             id.object != object
         });
+        release(cx, &released);
+        self.uncache(cx, object);
+    }
+
+    /// Frees the memory of an image's chunks that are on disk, or being written.
+    pub fn uncache(&mut self, cx: &mut Context<'_>, object: ObjectId) {
+        let mut released = Vec::new();
         self.cache.remove(object, &mut released);
         release(cx, &released);
     }
@@ -210,6 +217,11 @@ impl Chunks {
     /// Bytes of buffers in the cache.
     pub fn cache_bytes(&self) -> u64 {
         self.cache.bytes()
+    }
+
+    /// What the cache may keep.
+    pub fn cache_bytes_max(&self) -> u64 {
+        self.cache.bytes_max()
     }
 
     /// Chunks that wait for a file with room.

@@ -19,6 +19,8 @@ use crate::seam::start::ChunkFileStart;
 
 /// With fewer free blocks in the open files the next one is made ready.
 const SPARE_BLOCKS: u32 = FILE_BLOCKS / 4;
+/// The same once chunks had to wait for a new file, until an old one is opened again. Making a file takes many steps on a busy disk.
+const SPARE_BLOCKS_GROWING: u32 = FILE_BLOCKS / 8 * 7;
 /// A closed file with fewer free blocks is opened again only if there is no other room.
 const WORTH_OPENING_BLOCKS: u32 = FILE_BLOCKS / 8;
 /// Files that take new chunks. A start reads them completely.
@@ -62,6 +64,7 @@ pub struct Space {
     files: BTreeMap<FileId, File>,
     active: Vec<FileId>,        // neither closed nor closing
     is_preparing: bool,         // a file is being made or opened
+    spare_blocks: u32,          // `SPARE_BLOCKS` or `SPARE_BLOCKS_GROWING`
     lacking: u32,               // blocks in a row that no open file has, the fewest asked for; 0 if nothing waits
     is_stuck: bool,             // for what is lacking there is no other file to open, and none can be made
     refused: Option<DiskError>, // why the last creation failed; cleared when it may do better
@@ -86,6 +89,7 @@ impl Space {
             files: BTreeMap::new(),
             active: Vec::new(),
             is_preparing: false,
+            spare_blocks: SPARE_BLOCKS,
             lacking: 0,
             is_stuck: false,
             refused: None,
@@ -214,7 +218,7 @@ impl Space {
             return Some(FileStep::Close(id, file.table()));
         }
         let open = self.active.iter().map(|id| &self.files[id]).filter(|file| file.stage == Stage::Open);
-        let has_spare = open.map(|file| file.free_blocks).sum::<u32>() >= SPARE_BLOCKS;
+        let has_spare = open.map(|file| file.free_blocks).sum::<u32>() >= self.spare_blocks;
         if self.is_preparing || self.is_stuck || (has_spare && self.lacking == 0) {
             return None;
         }
@@ -238,6 +242,9 @@ impl Space {
         self.refused = result.err();
         self.is_preparing = false;
         if let Ok(signature) = result {
+            if self.lacking > 0 && !self.files.is_empty() {
+                self.spare_blocks = SPARE_BLOCKS_GROWING;
+            }
             self.room.files = self.room.files.saturating_sub(1);
             self.add_file(file, signature, Stage::Opening);
             self.on_open(file);
@@ -247,7 +254,7 @@ impl Space {
     /// The file takes new chunks.
     pub fn on_file_opened(&mut self, file: FileId) {
         assert!(self.is_preparing, "a file that nobody asked for");
-        self.is_preparing = false;
+        (self.is_preparing, self.spare_blocks) = (false, SPARE_BLOCKS);
         self.on_open(file);
     }
 
@@ -487,6 +494,18 @@ mod tests {
         space.on_file_created(FileId(2), Ok(SIGNATURE));
         assert_eq!(space.allocate(65, false), Some(Extent { file: FileId(2), block: 0, blocks: 65 }));
         assert_eq!(space.take_step(), None);
+    }
+
+    #[test]
+    fn next_file_is_made_earlier_once_chunks_had_to_wait_for_one() {
+        let mut space = one_file(9 * FILE_BYTES);
+        assert!(space.allocate(FILE_BLOCKS / 2, false).is_some() && space.take_step().is_none());
+        assert!(space.allocate(FILE_BLOCKS / 2, false).is_some() && space.allocate(1, true).is_none());
+        assert_eq!(space.take_step(), Some(FileStep::Create(FileId(2))));
+        space.on_file_created(FileId(2), Ok(SIGNATURE));
+        assert!(space.allocate(FILE_BLOCKS / 8, false).is_some() && space.take_step().is_none());
+        assert!(space.allocate(1, true).is_some());
+        assert_eq!(space.take_step(), Some(FileStep::Create(FileId(3))));
     }
 
     #[test]
