@@ -15,7 +15,7 @@ pub const INBOX_UNSTORED_MAX: usize = 256;
 pub const INBOX_RECORD_PLACES: u64 = 1024;
 /// Names that are tried for the file of one image while other files have them.
 pub const FILE_NAMES_TRIED_MAX: u32 = 100;
-/// Images whose files are synced together. Each is an open file until then. A node delivers twice as many ahead.
+/// Images whose files are synced together. Each is an open file until then. A node delivers three times as many ahead.
 pub(crate) const BATCH_IMAGES_MAX: usize = 128;
 /// No further image joins them once they have this many bytes.
 pub(crate) const BATCH_BYTES_MAX: u64 = 32 << 20;

@@ -79,8 +79,8 @@ impl DirectoryInbox {
         if self.inbox.unconfirmed() >= INBOX_RECORD_PLACES && !self.flush(timeout)? {
             return Ok(Vec::new());
         }
-        let mut left = count.min(INBOX_RECORD_PLACES - self.inbox.unconfirmed());
-        let mut outcome = self.take(&mut left, timeout);
+        let mut left = count;
+        let mut outcome = self.take(&mut left, 0, timeout);
         let (mut stored, until) = (Vec::new(), Instant::now() + BATCHES_TIME_MAX);
         loop {
             // Nothing can be acknowledged any more, so the next receiver gets these images.
@@ -92,7 +92,9 @@ impl DirectoryInbox {
                 break;
             }
             let kept = if outcome.is_ok() && !self.store.has_room() && Instant::now() < until {
-                self.keep_beside(&mut stored, |inbox| outcome = inbox.take(&mut left, BATCH_PATIENCE))
+                self.keep_beside(&mut stored, |inbox| {
+                    outcome = inbox.take(&mut left, places.len() as u64, BATCH_PATIENCE)
+                })
             } else {
                 self.store.keep(&mut stored)
             };
@@ -101,7 +103,8 @@ impl DirectoryInbox {
                 self.store.discard();
             }
             let (durable, lost) = places.split_at(stored.len() - before);
-            let told = durable.iter().try_for_each(|&seq| self.inbox.acknowledge(seq));
+            // The first one last, so that one message acknowledges all. A second one would have to wait its turn.
+            let told = durable.iter().rev().try_for_each(|&seq| self.inbox.acknowledge(seq));
             let told = told.and_then(|()| lost.iter().try_for_each(|&seq| self.inbox.lose(seq)));
             outcome = told.and(kept).and(outcome);
         }
@@ -126,11 +129,16 @@ impl DirectoryInbox {
         kept.unwrap_or_else(|| batch.keep(stored))
     }
 
-    /// Writes images until a batch is full or none are `left`, without syncing them.
-    fn take(&mut self, left: &mut u64, timeout: Duration) -> Result<(), ClientError> {
+    /// Writes images until a batch or the record is full, or none are `left`, without syncing them. `taken` earlier ones are not
+    /// acknowledged yet.
+    fn take(&mut self, left: &mut u64, mut taken: u64, timeout: Duration) -> Result<(), ClientError> {
         let mut patience = timeout;
-        while *left > 0 && self.store.has_room() && self.inbox.take_into(&mut self.store, patience)?.is_some() {
-            (*left, patience) = (*left - 1, BATCH_PATIENCE);
+        while *left > 0
+            && self.inbox.unconfirmed() + taken < INBOX_RECORD_PLACES
+            && self.store.has_room()
+            && self.inbox.take_into(&mut self.store, patience)?.is_some()
+        {
+            (*left, taken, patience) = (*left - 1, taken + 1, BATCH_PATIENCE);
         }
         Ok(())
     }

@@ -13,9 +13,8 @@
 //! A line is overwritten in place, so the record never grows beyond 2.6 MB and lines that were never used take no room
 //! on the disk. A line torn by a power cut has a wrong checksum and counts as absent.
 
-use std::fmt::Write as _;
 use std::fs::File;
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::FileExt;
 
 use proto::checksum::crc32;
@@ -134,11 +133,11 @@ fn long_line_offset(seq: InboxSeq) -> u64 {
 }
 
 fn line(text: &str, bytes: usize) -> Vec<u8> {
-    let mut line = format!("{:08x} {text}", crc32(text.as_bytes()));
-    assert!(line.len() < bytes, "{line:?}");
-    write!(line, "{:1$}", "", bytes - 1 - line.len()).expect("writing to a string never fails");
-    line.push('\n');
-    line.into_bytes()
+    let mut line = format!("{:08x} {text}", crc32(text.as_bytes())).into_bytes();
+    assert!(line.len() < bytes, "{text:?}");
+    line.resize(bytes, b' ');
+    line[bytes - 1] = b'\n';
+    line
 }
 
 /// The text of a line, if it is whole.
@@ -148,8 +147,9 @@ fn read_line<const BYTES: usize>(file: &File, offset: u64) -> io::Result<Option<
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
         read => read?,
     }
-    let parse = |bytes| {
-        let (checksum, text) = std::str::from_utf8(bytes).ok()?.trim_end_matches(PADDING).split_once(' ')?;
+    let parse = |bytes: &[u8]| {
+        let end = bytes.iter().rposition(|&byte| !PADDING.contains(&byte.into()))?;
+        let (checksum, text) = std::str::from_utf8(&bytes[..=end]).ok()?.split_once(' ')?;
         (u32::from_str_radix(checksum, 16).ok()? == crc32(text.as_bytes())).then(|| text.to_owned())
     };
     Ok(parse(&bytes[..]))
