@@ -241,11 +241,13 @@ impl Caller {
     pub async fn image_bytes_max(self: &Arc<Caller>) -> Result<u64, Problem> {
         let silent = |_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the cluster does not answer; try again");
         let _asking = timeout(PATIENCE, self.admission.lock()).await.map_err(silent)?;
-        let (admitted_at, limit) = (*lock(&self.admitted_at), *lock(&self.common.limit));
-        if let (Some(admitted_at), Some((told_at, bytes_max))) = (admitted_at, limit)
-            && admitted_at.min(told_at).elapsed() < LIMIT_KEPT
-        {
-            return Ok(bytes_max);
+        let is_admitted = lock(&self.admitted_at).is_some_and(|at| at.elapsed() < LIMIT_KEPT);
+        if let Some((told_at, bytes_max)) = lock(&self.common.limit).as_mut().filter(|_| is_admitted) {
+            if told_at.elapsed() < LIMIT_KEPT {
+                return Ok(*bytes_max);
+            }
+            // This key asks for all that are admitted.
+            *told_at = Instant::now();
         }
         let (caller, is_connected) = (self.clone(), lock(&self.clients).has(|_| true));
         let settings = self.connected(is_connected, blocking(move || caller.ask(Client::status))).await??.settings;

@@ -81,10 +81,10 @@ pub const CONNECT_TURN: Duration = Duration::from_secs(2);
 pub const CONNECT_PATIENCE: Duration = Duration::from_secs(15);
 /// Bytes of small images that have their turn at the same time. The others stay in their sockets, which costs less than a file.
 pub const TURNS_BYTES: usize = 16 << 20;
-/// One whose body takes longer to arrive lets the next one begin.
-pub const TURN_OF_BODY: Duration = Duration::from_millis(20);
-/// After so long, an image begins without a turn.
-pub const TURN_PATIENCE: Duration = Duration::from_secs(1);
+/// One whose body takes longer to arrive lets the next one begin. On a busy machine, all that have a turn must fit into this.
+pub const TURN_OF_BODY: Duration = Duration::from_millis(100);
+/// After so long, an image begins without a turn. It then tends to wait in a file, which slows a crowd further.
+pub const TURN_PATIENCE: Duration = Duration::from_secs(5);
 /// How long a request waits for the cluster.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 /// How long the cluster's limit for images is remembered, and that it admits a key.

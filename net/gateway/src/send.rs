@@ -41,7 +41,7 @@ use crate::door::{Door, Shared};
 use crate::guard;
 use crate::limits::{MEMORY_BYTES_MAX, TURN, TURN_OF_BODY, TURN_PATIENCE, TURNS_BYTES};
 use crate::openapi::{Binary, Describing, FormOfFiles, IdempotencyKey, Name, Receivers};
-use crate::problem::{Notes, Problem, Query, quoted};
+use crate::problem::{Notes, Path, Problem, Query, quoted};
 use crate::spool::{self, Spool, Spooled};
 use crate::turn::Turn;
 
@@ -55,7 +55,7 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
             Some("The same as POST /v1/images, but a gateway that would drop a path or labels answers 404".to_owned());
     }
     paths.paths.insert("/v1/images/described".to_owned(), same);
-    OpenApiRouter::new().routes((schemas, paths, handler))
+    OpenApiRouter::new().routes((schemas, paths, handler)).routes(routes!(send_after))
 }
 
 impl Address {
@@ -173,6 +173,44 @@ async fn send(
     Ok((StatusCode::CREATED, Json(receipt)))
 }
 
+/// Send a further image under an idempotency key
+///
+/// This is faster than a new key, and the cluster remembers only the newest image of a key. Repeat the request until it is answered
+/// with 201 or 4xx. After 409 the image has not arrived, and never will: send it under a new key.
+#[utoipa::path(
+    post, path = "/v1/images/after/{image}", tag = "images",
+    params(
+        ("image" = String, Path, pattern = "^s?[0-9]+\\.[0-9]+$", description = "The last image that was accepted under the key."),
+        ("from" = Name, Query, description = "Who sent that one."),
+        ("to" = Receivers, Query, description = "Who receives."),
+        ("name" = Option<String>, Query, nullable = false, description = "A file name for the receiver."),
+        Describing,
+        ("Idempotency-Key" = IdempotencyKey, Header, description = "The key of that image."),
+    ),
+    request_body(description = "The picture, as for POST /v1/images. No form.", content((Binary = "application/octet-stream"))),
+    responses((status = 201, description = "Accepted: it arrives exactly once.", body = Receipt)),
+)]
+async fn send_after(
+    door: Shared,
+    Path(image): Path<String>,
+    Query(address): Query<Address>,
+    uri: Uri,
+    notes: Notes,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<(StatusCode, Json<Receipt>), Problem> {
+    let no_id =
+        |_| Problem::bad(format!("{} is not the id of an image: give `image` of the last receipt", quoted(&image)));
+    let after = Some(image.parse().map_err(no_id)?);
+    if key_of(&headers)?.is_none() {
+        return Err(Problem::bad("an image follows another under the same Idempotency-Key: send that header"));
+    }
+    if Parameters::of(&headers, "content-type")?.kind == "multipart/form-data" {
+        return Err(Problem::bad("a form cannot follow an image: send it to /v1/images"));
+    }
+    send(door, Query(Address { after, ..address }), uri, notes, headers, body).await
+}
+
 fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let key = head::single(headers, "idempotency-key")?;
     key.as_deref().map(|key| way::check_key(if key.is_ascii() { key } else { "" })).transpose()?;
@@ -256,7 +294,7 @@ async fn send_all(
     for (index, (described, image)) in files.iter().enumerate() {
         let mut way = Way::open(caller.clone(), address.sending(described.clone())?, key.clone()).await?;
         way.hide_details(image, notes).await?;
-        ways.push(way.of_file(index));
+        ways.push(way.of_file(index).after(address.after));
     }
     let mut stored = Vec::new();
     for (way, (described, image)) in ways.into_iter().zip(files) {

@@ -25,7 +25,7 @@ from ._download import download
 from ._errors import ForeignError, HeliographError, SupersededError
 from ._names import safe_name, safe_path
 from ._source import MEMORY_BYTES_MAX, PIECE_BYTES, opened
-from ._upload import upload
+from ._upload import Uploader
 
 __all__ = ["Heliograph", "HeliographError", "Image", "Receipt", "SupersededError"]
 
@@ -168,6 +168,7 @@ class Heliograph:
         if not addresses:
             raise ValueError("name at least one address, such as http://127.0.0.1:7480")
         self._door = Door(addresses, token, key_file, patience)
+        self._uploader = Uploader(self._door)
 
     def register(self, name: str) -> None:
         """Gives the name an inbox, unless it has one."""
@@ -201,7 +202,7 @@ class Heliograph:
             modified_ns = picture.modified_ns if modified is None else ns_of(modified)
             details = Details(path, modified_ns, content_type or type_of(own_name), labels)
             query = {"from": sender, "to": receivers, "name": text_of(name)}
-            answer = upload(self._door, picture, query, details, key or str(uuid.uuid4()))
+            answer = self._uploader.send(picture, query, details, key)
         return Receipt(answer["image"], answer["record"], answer["bytes"], answer["checksum"], tuple(answer.get("notes", ())))
 
     def waiting(self, name: str, after: Optional[Image] = None, *, labels: Optional[Mapping[str, str]] = None) -> list[Image]:

@@ -48,7 +48,8 @@ def text_of(name: str) -> str:
 
 def type_of(name: str) -> str | None:
     """The content type that a file's extension stands for."""
-    kind, compression = mimetypes.guess_type(f"image{os.path.splitext(name)[1]}")
+    extension = os.path.splitext(name)[1]
+    kind, compression = mimetypes.guess_type(f"image{extension}") if extension else (None, None)
     return None if compression or kind == "application/octet-stream" else kind
 
 

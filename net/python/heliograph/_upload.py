@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import os
+import re
+import uuid
 from base64 import b64encode
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any
 from urllib.parse import urlencode
@@ -20,27 +23,91 @@ _PIECE_BYTES = 512 << 10
 _OUT_OF_STEP = (404, 409, 410, 423)
 #: After so many of them without getting further, the refusal is the answer.
 _OUT_OF_STEP_MAX = 6
+#: Senders whose keys are remembered.
+_SENDERS_MAX = 1024
+_IMAGE_ID = re.compile(r"s[0-9]+\.[0-9]+")
 _TUS = {"Tus-Resumable": "1.0.0"}
 #: How a gateway of the first release answers a route that it does not have.
 _NO_ROUTE = "there is nothing here"
 _NOT_KEPT = "the image is sent without its time and content type: the gateway is too old to keep them"
 
 
-def upload(door: Door, picture: Picture, query: Mapping[str, str], details: Details, key: str) -> dict[str, Any]:
-    """The receipt, once it is known to be for exactly these bytes."""
-    checksum = f"{picture.checksum:016x}"
-    headers = {
-        "Content-Type": "application/octet-stream",
-        "Idempotency-Key": key,
-        "x-amz-checksum-crc64nvme": b64encode(picture.checksum.to_bytes(8, "big")).decode(),
-    }
+class Uploader:
+    """Sends pictures. Threads share it: `append` and `pop` of a list are atomic.
+
+    The cluster opens a session for each idempotency key, and remembers it for days. So a picture without a key of the user's
+    follows an earlier one under that one's key.
+    """
+
+    def __init__(self, door: Door) -> None:
+        self._door = door
+        #: For each process and sender: keys that no thread uses now, each with the last image that was accepted under it.
+        self._idle: dict[tuple[int, str], list[tuple[str, str]]] = {}
+
+    def send(self, picture: Picture, query: Mapping[str, str], details: Details, key: str | None) -> dict[str, Any]:
+        """The receipt, once it is known to be for exactly these bytes."""
+        if key:
+            return _checked(picture, _send_first(self._door, picture, query, details, key))
+        if len(self._idle) > _SENDERS_MAX:
+            self._idle = {}
+        idle, receipt = self._idle.setdefault((os.getpid(), query["from"]), []), None
+        try:
+            key, previous = idle.pop()
+        except IndexError:
+            pass
+        else:
+            receipt = _send_after(self._door, picture, f"{previous}?{_query(query, details)}", key)
+        if receipt is None or key is None:
+            key = str(uuid.uuid4())
+            receipt = _send_first(self._door, picture, query, details, key)
+        _checked(picture, receipt)
+        # Only receipts of the first release have no name.
+        if "name" in receipt and _IMAGE_ID.fullmatch(str(receipt.get("image"))):
+            idle.append((key, receipt["image"]))
+        return receipt
+
+
+def _query(query: Mapping[str, str], details: Details) -> str:
+    return f"{urlencode(query)}&{details.query}".rstrip("&")
+
+
+def _headers(picture: Picture, key: str) -> dict[str, str]:
+    checksum = b64encode(picture.checksum.to_bytes(8, "big")).decode()
+    return {"Content-Type": "application/octet-stream", "Idempotency-Key": key, "x-amz-checksum-crc64nvme": checksum}
+
+
+def _send_after(door: Door, picture: Picture, address: str, key: str) -> dict[str, Any] | None:
+    """None if the picture has certainly not arrived, and needs a new key."""
+    retries, attempts = Retries(door), 0
+
+    def pieces() -> Iterator[bytes]:
+        nonlocal attempts
+        attempts += 1
+        return picture.pieces(0, picture.length)
+
+    while True:
+        try:
+            path, body = f"/v1/images/after/{address}", (picture.length, pieces)
+            with door.once("POST", path, headers=_headers(picture, key), body=body) as answer:
+                return answer.document()
+        except HeliographError as failure:
+            is_refused = failure.status == 409 and not isinstance(failure, ForeignError)
+            if is_refused or (attempts == 1 and failure.status > 0 and is_final(failure)):
+                return None
+            if failure.status in (404, 413):
+                # An earlier attempt may have been accepted. Only a gateway that takes this request can tell.
+                door.leave()
+                failure = HeliographError(0, f"no gateway can tell whether the picture has arrived: {failure}")
+            retries.after(failure)
+
+
+def _send_first(door: Door, picture: Picture, query: Mapping[str, str], details: Details, key: str) -> dict[str, Any]:
     body = (picture.length, partial(picture.pieces, 0, picture.length))
     route = "/v1/images/described" if details.is_demanded else "/v1/images"
-    path = f"{route}?{urlencode(query)}&{details.query}".rstrip("&")
 
     def post() -> dict[str, Any] | None:
         try:
-            receipt = door.json("POST", path, headers=headers, body=body)
+            receipt = door.json("POST", f"{route}?{_query(query, details)}", headers=_headers(picture, key), body=body)
         except HeliographError as failure:
             if details.is_demanded and failure.status == 404 and str(failure).startswith(_NO_ROUTE):
                 return None
@@ -49,12 +116,17 @@ def upload(door: Door, picture: Picture, query: Mapping[str, str], details: Deta
         return {**receipt, "notes": [_NOT_KEPT]} if details.query and "name" not in receipt else receipt
 
     try:
-        receipt = door.json_of_newer(post, "keep a path or labels, so it did not take the picture")
+        return door.json_of_newer(post, "keep a path or labels, so it did not take the picture")
     except ForeignError as refusal:
         if refusal.status != 413 or picture.length <= _PIECE_BYTES:
             raise
+        checksum = f"{picture.checksum:016x}"
         facts = {"from": query["from"], "to": query["to"], "filename": query["name"], "key": key, "checksum": checksum}
-        receipt = _Resumable(door, picture, facts, details, refusal).send()
+        return _Resumable(door, picture, facts, details, refusal).send()
+
+
+def _checked(picture: Picture, receipt: dict[str, Any]) -> dict[str, Any]:
+    checksum = f"{picture.checksum:016x}"
     found = (receipt.get("bytes"), receipt.get("checksum"))
     if found != (picture.length, checksum):
         raise HeliographError(

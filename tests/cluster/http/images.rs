@@ -159,3 +159,28 @@ fn new_images_are_told_to_whoever_watches() {
     wait_for("new.png");
     assert!(heard.contains("id: 2") && heard.matches("event: image").count() == 2, "{heard}");
 }
+
+#[test]
+fn images_follow_each_other_under_one_key() {
+    let gallery = Gallery::new();
+    let post = |after: &Value, key: &str, (name, to): (&str, &str)| {
+        let route = after.as_str().map_or(String::new(), |image| format!("/after/{image}"));
+        let line = format!("POST /v1/images{route}?from=camera&to={to}&name={name}");
+        gallery.ask(&line, &[("Idempotency-Key", key)], name.as_bytes())
+    };
+    let first = post(&Value::Null, "key", ("a", "gallery")).json()["image"].clone();
+    let second = post(&first, "key", ("b", "gallery")).json();
+    assert_eq!(second["image"], first.as_str().unwrap().replace(".1", ".2"));
+    assert_eq!(post(&first, "key", ("b", "gallery")).json(), second, "a repetition");
+    post(&first, "key", ("x", "gallery")).fails(409, "new key");
+    post(&second["image"], "another key", ("x", "gallery")).fails(409, "new key");
+    post(&json!("s999999.1"), "key", ("x", "gallery")).fails(409, "new key");
+    let third = post(&second["image"], "key", ("c", "gallery")).json()["image"].clone();
+    post(&first, "key", ("b", "gallery")).fails(422, "a later image");
+    post(&third, "key", ("x", "nobody")).fails(409, "nobody");
+    post(&third, "key", ("x", "gallery")).fails(409, "new key");
+    post(&json!("cat"), "key", ("x", "gallery")).fails(400, "last receipt");
+    post(&json!(format!("s1.{}", u64::MAX)), "key", ("x", "gallery")).fails(400, "no image follows");
+    gallery.ask("POST /v1/images/after/s1.1?from=camera&to=gallery", &[], b"x").fails(400, "Idempotency-Key");
+    gallery.has(&[("a", b"a"), ("b", b"b"), ("c", b"c")]);
+}

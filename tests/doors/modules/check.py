@@ -23,7 +23,7 @@ import traceback
 import uuid
 from pathlib import Path
 
-from heliograph import Heliograph
+from heliograph import Heliograph, HeliographError
 from proxy import Proxy
 
 PATIENCE = 60
@@ -335,6 +335,31 @@ def test_proxy_is_a_gateway_that_knows_no_labels(ground):
     assert "too old" in str(User(ground, "send", proxy, path=path).result()["notes"])
     User(ground, "send", path=path, details=DETAILS, addresses=[proxy.address, *arguments.addresses]).result()
     assert helio.waiting(ground.name)[1].labels == DETAILS["labels"]
+
+
+def test_proxy_fails_a_picture_that_follows_another(ground):
+    def lost(exchange):
+        exchange.fetch()
+        exchange.answer(502, {}, b"")
+
+    def older(exchange):
+        exchange.read()
+        exchange.answer(404, {}, b'{"detail": "there is nothing here; see docs/http.md"}')
+
+    lies = []
+    proxy = ground.proxy(lambda exchange: "/after/" in exchange.route and lies and lies.pop(0)(exchange))
+    own = Heliograph(proxy.address, key_file=arguments.key_file, patience=2)
+
+    def send(data, *told, to=ground.name):
+        lies[:] = told
+        try:
+            return own.send(data, sender="camera", to=to).image.split(".")[1]
+        except HeliographError as failure:
+            return failure.status
+
+    assert [send(b"a"), send(b"b"), send(b"c", lost), send(b"d", lost, older), send(b"e", older)] == list("12341")
+    assert [send(b"x", to="nobody"), send(b"f"), send(b"g", lost, *[older] * 99), send(b"h")] == [404, "1", 0, "1"]
+    assert b"".join(image.read() for image in helio.waiting(ground.name)) == b"abcdefgh"
 
 
 def test_proxy_knows_no_claims_or_holds_them_back(ground):

@@ -1,6 +1,7 @@
 //! What the parts of a form (RFC 7578) mean: each file is an image, and fields may stand in for the query.
 
 use axum::http::{HeaderMap, StatusCode};
+use proto::ids::ImageId;
 use proto::limits::IMAGE_BYTES_MAX;
 use serde::Deserialize;
 
@@ -42,6 +43,9 @@ pub struct Address {
     pub from: Option<String>,
     pub to: Option<String>,
     pub name: Option<String>,
+    /// The image that this one follows under its idempotency key. It is in the path.
+    #[serde(skip)]
+    pub after: Option<ImageId>,
 }
 
 /// A form that is being read.

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use client::{Receipt, SendError, Sender};
+use proto::error::Refusal;
+use proto::ids::ImageId;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_name, check_receiver};
 use tokio::sync::Semaphore;
@@ -46,6 +48,7 @@ pub struct Way {
     receivers: Vec<String>,
     described: Described,
     key: Option<String>,
+    after: Option<ImageId>, // the last image under that key
     bytes_max: u64,
 }
 
@@ -58,7 +61,7 @@ impl Way {
         let receivers = receivers_of(&to)?;
         let name = described.description.name();
         check_file_name(name).map_err(|error| Problem::bad(format!("file name {}: {error}", quoted(name))))?;
-        Ok(Way { bytes_max: caller.image_bytes_max().await?, caller, from, receivers, described, key })
+        Ok(Way { bytes_max: caller.image_bytes_max().await?, caller, from, receivers, described, key, after: None })
     }
 
     /// The way of the file with that index in a form. Each file has a key of its own; the first one has that of the request.
@@ -66,6 +69,11 @@ impl Way {
         // No header can have a line break, so this is no other request's key.
         self.key = self.key.map(|key| if index == 0 { key } else { format!("{key}\n{index}") });
         self
+    }
+
+    /// The way of an image that follows another one under its key.
+    pub(super) fn after(self, after: Option<ImageId>) -> Way {
+        Way { after, ..self }
     }
 
     /// Whether the caller's key may send under this name. It takes a session to find out.
@@ -144,7 +152,7 @@ impl Way {
     }
 
     async fn hand_over(mut self, image: Spooled, notes: Notes) -> Result<Receipt, Problem> {
-        let caller = self.caller.clone();
+        let (caller, follows) = (self.caller.clone(), self.after.is_some());
         let (outcome, ended) = match self.key.take() {
             Some(key) => caller.connected(caller.can_lend(&self.from), self.hand_over_once(key, image, notes)).await?,
             None => caller.connected(caller.has_sender(&self.from), self.hand_over_in_order(image, notes)).await?,
@@ -156,7 +164,7 @@ impl Way {
         if let Some(sender) = ended.and_then(Arc::into_inner) {
             drop(tokio::task::spawn_blocking(move || drop(sender)));
         }
-        Ok(outcome?)
+        outcome.map_err(if follows { problem_of_follower } else { Problem::from })
     }
 
     /// In the session that all requests of this sender share.
@@ -191,8 +199,12 @@ impl Way {
             let known = self.caller.lend(&self.from)?;
             let sender = &known.sender;
             let pending = self.fit_details(sender, &notes).and_then(|()| {
-                let (key, description) = (sender.open_key(&key)?.wait()?, &self.described.description);
-                sender.submit_known_under(key, image.source, image.fingerprint, description, &self.receivers)
+                let (Spooled { source, fingerprint }, description) = (image, &self.described.description);
+                if let Some(after) = self.after {
+                    return sender.submit_known_after((&key, after), source, fingerprint, description, &self.receivers);
+                }
+                let key = sender.open_key(&key)?.wait()?;
+                sender.submit_known_under(key, source, fingerprint, description, &self.receivers)
             });
             Ok::<_, Problem>((known, pending))
         };
@@ -209,6 +221,25 @@ impl Way {
             self.described.strip(NOT_UPGRADED, notes);
         }
         Ok(())
+    }
+}
+
+/// An image that follows another has one id, and the cluster refuses an id for good. So only a new key can help then.
+fn problem_of_follower(error: SendError) -> Problem {
+    match error {
+        SendError::Refused { refusal: Refusal::AlreadyFinished, .. } => Problem::new(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "a later image was sent under this key, so the outcome of this one is forgotten: wait for each receipt",
+        ),
+        // These do not come from a record, so an earlier attempt may have been accepted.
+        SendError::Refused {
+            refusal: Refusal::ImageTooLarge | Refusal::VersionUnsupported | Refusal::BadRequest,
+            ..
+        } => error.into(),
+        SendError::Refused { refusal, .. } if !refusal.is_transient() => {
+            Problem::new(StatusCode::CONFLICT, error).within("the image has not arrived; send it under a new key")
+        }
+        _ => error.into(),
     }
 }
 

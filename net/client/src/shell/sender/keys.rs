@@ -7,6 +7,7 @@ use proto::checksum::session_key;
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, ImageId, Sequence};
+use proto::limits::SEQUENCE_MAX;
 
 use super::{Command, PendingImage, Recalled, Sender, recalled};
 use crate::error::{ClientError, SendError};
@@ -82,6 +83,32 @@ impl Sender {
             let image = Outgoing { source, fingerprint, chunks: None, description, seals, repeat: None };
             self.hand_over(image, receivers, Some(keyed))
         })
+    }
+
+    /// Sends a further image under an idempotency key. `previous` is the last one that was accepted under it. The cluster is asked
+    /// nothing first, and remembers only the newest image of the key, so a stream of images costs it no more than one.
+    ///
+    /// It may be repeated, also by another sender of this name, until the next one is sent. An image that was refused stays so:
+    /// send it under a new key.
+    pub fn submit_known_after(
+        &self,
+        (idempotency_key, previous): (&str, ImageId),
+        source: Arc<dyn ImageSource>,
+        fingerprint: Fingerprint,
+        description: &Description,
+        receivers: &[String],
+    ) -> Result<PendingImage, SendError> {
+        let image = ImageId { sequence: Sequence(previous.sequence.0.saturating_add(1)), ..previous };
+        if image.session.0 == 0 || image.sequence.0 > SEQUENCE_MAX {
+            return Err(SendError::Refused {
+                refusal: Refusal::BadRequest,
+                text: format!("no image follows {previous}"),
+            });
+        }
+        let keyed = Keyed { image, secret: session_key(&self.name, idempotency_key), is_recall: false };
+        let (description, seals) = (description.clone(), self.sealing().number_for(&*source, receivers)?);
+        let image = Outgoing { source, fingerprint, chunks: None, description, seals, repeat: None };
+        self.hand_over(image, receivers, Some(keyed))
     }
 
     /// Asks whether this image was accepted under the key, and never sends it.
