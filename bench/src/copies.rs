@@ -1,8 +1,11 @@
 //! `bench copies`: how fast the images of a lost node get new copies, and what that does to senders.
 //!
 //! ```text
-//! fill -> kill a holder -> senders alone -> the node is gone: senders beside the copying -> the copying alone -> receive and audit
+//! the disk alone
+//! fill -> kill a holder -> the node is gone: the copying alone -> receive and audit
+//! fill -> kill a holder -> senders alone -> the node is gone: senders beside the copying -> receive and audit
 //! ```
+//! The turns are short and alternate, since many disks become much slower after some gigabytes.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -14,15 +17,15 @@ use ::disk::baseline::durable_bandwidths;
 use ::node::units;
 use clap::Args;
 use client::{Client, Inbox, MemorySource, Routing, Sender};
+use cluster::Cluster;
 use cluster::ledger::bytes_of;
-use cluster::{Cluster, Problem};
 use proto::ids::NodeId;
 use proto::members::ClusterChange;
 use serde_json::json;
 
 use crate::failure::failed;
 use crate::images;
-use crate::numbers::{at_us, round, table};
+use crate::numbers::{at_us, median, round, table};
 use crate::stream::{self, Audit, Plan};
 
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -30,6 +33,8 @@ const PATIENCE: Duration = Duration::from_secs(600);
 const ABSENT: &str = "absent";
 /// Longer than nodes wait until they take the cluster for idle.
 const QUIET: Duration = Duration::from_millis(3100);
+/// Between two looks at what is copied.
+const LOOK: Duration = Duration::from_millis(25);
 /// Bar: without load, copying reaches this part of the disk's limit.
 const BAR_SHARE: f64 = 0.6;
 /// Bar: the senders' p99 grows by at most this factor.
@@ -39,7 +44,7 @@ const BAR_FACTOR: f64 = 2.0;
 #[derive(Args, Debug)]
 pub struct CopiesArguments {
     /// Bytes of the images that wait. The disk needs room for three times as much.
-    #[arg(long, default_value = "4G", value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value = "768M", value_name = "SIZE", value_parser = units::size::<usize>)]
     stored: usize,
     /// Size of each of them.
     #[arg(long, default_value = "1M", value_name = "SIZE", value_parser = units::size::<usize>)]
@@ -51,8 +56,11 @@ pub struct CopiesArguments {
     #[arg(long, value_delimiter = ',', default_value = "1,16", value_name = "N,...")]
     in_flight: Vec<usize>,
     /// How long to measure each number, alone and beside the copying.
-    #[arg(long, default_value_t = 3.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = units::seconds)]
     seconds: f64,
+    /// Turns of each.
+    #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100))]
+    rounds: u64,
     /// Directory for the nodes' data, and for measuring the speed of the disk.
     #[arg(long, default_value = ".", value_name = "DIR")]
     dir: PathBuf,
@@ -75,47 +83,103 @@ struct Report {
     steps: Vec<(usize, Sending, Sending)>, // in flight, alone, beside the copying
 }
 
+/// A cluster that has just lost a node with images.
+struct Loss {
+    cluster: Cluster,
+    client: Client,
+    lost: NodeId,
+    target: u64, // the node that will get the copies
+}
+
 /// Measures and prints.
 pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
-    let text = |problem: Problem| problem.to_string();
-    let mut cluster = images::start(&arguments.dir, 1)?;
-    let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(failed("client"))?;
-    for name in [ABSENT, "bench-0"] {
-        client.register(name).map_err(failed(name))?;
-    }
-    let holders = fill(arguments, &cluster)?;
-    let (lost, target) = (holders[0], cluster.numbers().into_iter().find(|number| !holders.contains(number)));
-    let target = target.ok_or("every node has the images already")?;
-    cluster.kill(lost).map_err(text)?;
-    cluster.wait_ready(PATIENCE).map_err(text)?;
-    let each = |cluster: &Cluster| -> Result<Vec<Sending>, String> {
-        arguments.in_flight.iter().map(|&in_flight| send(arguments, cluster, target, in_flight)).collect()
-    };
-    each(&cluster)?; // Files, connections and caches are ready after this.
-    let alone = each(&cluster)?;
-    client.change_cluster(ClusterChange::Gone(NodeId(lost))).map_err(failed("giving the node up"))?;
-    let beside = each(&cluster)?;
+    let (mut rates, mut audit) = ([(); 3].map(|()| Vec::new()), Audit::default());
+    let mut turns: Vec<[Vec<Sending>; 2]> = arguments.in_flight.iter().map(|_| Default::default()).collect();
+    for _ in 0..arguments.rounds {
+        let (write, copy) =
+            durable_bandwidths(&arguments.dir, arguments.stored as u64, 16).map_err(failed("disk baseline"))?;
+        let mut loss = Loss::new(arguments)?;
+        thread::sleep(QUIET);
+        loss.give_up()?;
+        let found = [write, copy, loss.copy(arguments)?];
+        rates.iter_mut().zip(found).for_each(|(rates, rate)| rates.push(rate));
+        receive(arguments, &loss.cluster)?;
+        drop(loss);
 
-    thread::sleep(QUIET);
-    let (before, begin) = (stored(&cluster, target)?, Instant::now());
-    if before > arguments.stored as f64 * 0.75 {
-        return Err("too little was left to copy without load: raise --stored".to_owned());
+        let mut loss = Loss::new(arguments)?;
+        send(arguments, &loss, 16)?; // Files, connections and caches are ready after this.
+        for side in 0..2 {
+            for (turns, &in_flight) in turns.iter_mut().zip(&arguments.in_flight) {
+                let sending = send(arguments, &loss, in_flight)?;
+                audit.add(sending.audit);
+                turns[side].push(sending);
+            }
+            if side == 0 {
+                loss.give_up()?;
+            }
+        }
+        if loss.stored()? >= arguments.stored as f64 {
+            return Err("the copying ended before the sender: raise --stored".to_owned());
+        }
+        receive(arguments, &loss.cluster)?;
     }
-    let is_copied = |cluster: &mut Cluster| match cluster.status(target)?.few_copies {
-        0 => Ok(()),
-        few => Err(Problem(format!("{few} images lack a copy"))),
-    };
-    cluster.wait_for("the copying", PATIENCE, is_copied).map_err(text)?;
-    let idle_bytes = (stored(&cluster, target)? - before) / begin.elapsed().as_secs_f64();
-
-    let disk = durable_bandwidths(&arguments.dir, 1 << 30, 16).map_err(failed("disk baseline"))?;
-    receive(arguments, &cluster)?;
-    let mut audit = Audit::default();
-    alone.iter().chain(&beside).for_each(|sending| audit.add(sending.audit));
+    let [write, copy, idle_bytes] = rates.map(|mut rates| median(&mut rates));
     let steps =
-        arguments.in_flight.iter().zip(alone).zip(beside).map(|((&count, alone), beside)| (count, alone, beside));
-    Report { disk, idle_bytes, steps: steps.collect() }.print(arguments, audit);
+        arguments.in_flight.iter().zip(turns).map(|(&count, [alone, beside])| (count, middle(alone), middle(beside)));
+    Report { disk: (write, copy), idle_bytes, steps: steps.collect() }.print(arguments, audit);
     if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
+}
+
+/// The turn with the median p99.
+fn middle(mut turns: Vec<Sending>) -> Sending {
+    turns.sort_by(|one, other| one.p99_us.total_cmp(&other.p99_us));
+    turns.swap_remove(turns.len() / 2)
+}
+
+impl Loss {
+    fn new(arguments: &CopiesArguments) -> Result<Loss, String> {
+        let mut cluster = images::start(&arguments.dir, 1)?;
+        let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(failed("client"))?;
+        for name in [ABSENT, "bench-0"] {
+            client.register(name).map_err(failed(name))?;
+        }
+        let holders = fill(arguments, &cluster)?;
+        let target = cluster.numbers().into_iter().find(|number| !holders.contains(number));
+        let target = target.ok_or("every node has the images already")?;
+        cluster.kill(holders[0]).and_then(|()| cluster.wait_ready(PATIENCE)).map_err(failed("losing a node"))?;
+        Ok(Loss { cluster, client, lost: NodeId(holders[0]), target })
+    }
+
+    /// Lets the copying begin, and waits until it has.
+    fn give_up(&mut self) -> Result<(), String> {
+        let before = self.stored()?;
+        self.client.change_cluster(ClusterChange::Gone(self.lost)).map_err(failed("giving the node up"))?;
+        self.wait_for_more_than(before)
+    }
+
+    /// Bytes a second until all is copied.
+    fn copy(&self, arguments: &CopiesArguments) -> Result<f64, String> {
+        let (before, begin) = (self.stored()?, Instant::now());
+        self.wait_for_more_than(arguments.stored as f64 - 1.0)?;
+        Ok((self.stored()? - before) / begin.elapsed().as_secs_f64())
+    }
+
+    fn wait_for_more_than(&self, bytes: f64) -> Result<(), String> {
+        let until = Instant::now() + PATIENCE;
+        while self.stored()? <= bytes {
+            if Instant::now() >= until {
+                return Err("the copying does not get on".to_owned());
+            }
+            thread::sleep(LOOK);
+        }
+        Ok(())
+    }
+
+    /// Image bytes on the disk of the target.
+    fn stored(&self) -> Result<f64, String> {
+        let status = self.cluster.status(self.target).map_err(failed("status"))?;
+        Ok(status.drives.iter().map(|drive| drive.image_bytes as f64).sum())
+    }
 }
 
 /// The contents of the images that wait, in turn, and how many images there are. Each is named by its number.
@@ -155,8 +219,8 @@ fn receive(arguments: &CopiesArguments, cluster: &Cluster) -> Result<(), String>
     Ok(())
 }
 
-/// Sends images that are received at once, so they add next to nothing to what `target` stores.
-fn send(arguments: &CopiesArguments, cluster: &Cluster, target: u64, in_flight: usize) -> Result<Sending, String> {
+/// Sends images that are received at once, so they add next to nothing to what the target stores.
+fn send(arguments: &CopiesArguments, loss: &Loss, in_flight: usize) -> Result<Sending, String> {
     let plan = Plan {
         contents: Arc::new((0..16).map(|seed| bytes_of(seed, arguments.size.max(1))).collect()),
         senders: 1,
@@ -167,20 +231,14 @@ fn send(arguments: &CopiesArguments, cluster: &Cluster, target: u64, in_flight: 
         keys: None,
         there: None,
     };
-    let (before, begin) = (stored(cluster, target)?, Instant::now());
-    let outcome = stream::run(&cluster.options(Routing::Home, PATIENCE), &plan)?;
+    let (before, begin) = (loss.stored()?, Instant::now());
+    let outcome = stream::run(&loss.cluster.options(Routing::Home, PATIENCE), &plan)?;
     Ok(Sending {
         images: outcome.times.len() as f64 / plan.duration.as_secs_f64(),
         p99_us: at_us(&outcome.accepted, 99.0),
-        copied_bytes: (stored(cluster, target)? - before) / begin.elapsed().as_secs_f64(),
+        copied_bytes: (loss.stored()? - before) / begin.elapsed().as_secs_f64(),
         audit: outcome.audit,
     })
-}
-
-/// Image bytes on the disk of a node.
-fn stored(cluster: &Cluster, number: u64) -> Result<f64, String> {
-    let status = cluster.status(number).map_err(|problem| problem.to_string())?;
-    Ok(status.drives.iter().map(|drive| drive.image_bytes as f64).sum())
 }
 
 impl Report {

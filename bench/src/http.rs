@@ -131,12 +131,12 @@ fn measure(arguments: &HttpArguments, route: Route) -> Result<Row, String> {
         route == Route::Cameras,
         (arguments.size, arguments.in_flight, arguments.seconds),
     )?;
-    let compare = |what: String, bar, (yardstick, beside): (_, &dyn Fn() -> _), found: &dyn Fn() -> _| {
+    // `turns` gives that of the yardstick first.
+    let compare = |what: String, bar, yardstick, turns: &dyn Fn() -> Result<[Turn; 2], String>| {
         let (mut figures, mut audit) = ([Vec::new(), Vec::new()], Audit::default());
         for round in 0..=arguments.rounds.max(1) {
-            for (figures, turn) in figures.iter_mut().zip([beside, found]) {
-                let turn: Result<Turn, String> = turn();
-                let (figure, faults) = turn.map_err(|why| format!("{what}: {why}"))?;
+            for (figures, (figure, faults)) in figures.iter_mut().zip(turns().map_err(|why| format!("{what}: {why}"))?)
+            {
                 figures.extend((round > 0).then_some(figure));
                 audit.add(faults);
             }
@@ -144,26 +144,26 @@ fn measure(arguments: &HttpArguments, route: Route) -> Result<Row, String> {
         let [beside, found] = figures.map(|mut figures| median(&mut figures));
         Ok(Row { route, what, found, yardstick, beside, bar, audit })
     };
-    let images: (_, &dyn Fn() -> _) = ("bench images", &|| ground.stream_rate());
+    let beside_images = |what, share, turn: &dyn Fn() -> _| {
+        compare(what, Bar::Share(share), "bench images", &|| Ok([ground.stream_rate()?, turn()?]))
+    };
     match route {
         Route::Send => {
-            let own = || sending::by_client(&ground);
-            compare("sending".into(), Bar::Share(BAR), ("our client", &own), &|| sending::by_http(&ground))
+            let turns = || Ok([sending::by_client(&ground)?, sending::by_http(&ground)?]);
+            compare("sending".into(), Bar::Share(BAR), "our client", &turns)
         }
-        Route::Receive => compare("receiving".into(), Bar::Share(0.6), images, &|| receiving::backlog(&ground)),
+        Route::Receive => beside_images("receiving".into(), 0.6, &|| receiving::backlog(&ground)),
         Route::Events => {
-            let own = || receiving::delivery_ms(&ground);
-            compare("events, p99".into(), Bar::Within(10.0), ("delivery", &own), &|| receiving::event_ms(&ground))
+            compare("events, p99".into(), Bar::Within(10.0), "delivery", &|| receiving::delivery_and_event_ms(&ground))
         }
         Route::Python => {
             let what = format!("Python, {} threads", sending::PYTHON_THREADS);
-            compare(what, Bar::Share(0.6), images, &|| sending::by_python(&ground, &arguments.python))
+            beside_images(what, 0.6, &|| sending::by_python(&ground, &arguments.python))
         }
         Route::Cameras => {
             let usual = arguments.in_flight.saturating_mul(CAMERAS.0).clamp(1, CAMERAS.1);
             let tokens = ground.grant_cameras(arguments.cameras.map_or(usual, usize::from))?;
-            let what = format!("{} cameras with keys", tokens.len());
-            compare(what, Bar::Share(0.7), images, &|| sending::by_cameras(&ground, &tokens))
+            beside_images(format!("{} cameras with keys", tokens.len()), 0.7, &|| sending::by_cameras(&ground, &tokens))
         }
     }
 }

@@ -75,24 +75,19 @@ impl Ground {
         })
     }
 
-    /// A turn of `bench images`.
-    pub fn stream(&self, rate: Option<f64>) -> Result<Outcome, String> {
+    /// The images a second in a turn of `bench images`.
+    pub fn stream_rate(&self) -> Result<Turn, String> {
         let plan = Plan {
             contents: Arc::new(vec![self.image.clone()]),
             senders: 1,
             receivers: vec![RECEIVER.to_owned()],
             in_flight: self.in_flight,
-            rate,
+            rate: None,
             duration: self.duration,
             keys: None,
             there: None,
         };
-        stream::run(&self.options, &plan)
-    }
-
-    /// Its images a second.
-    pub fn stream_rate(&self) -> Result<Turn, String> {
-        let Outcome { times, audit, .. } = self.stream(None)?;
+        let Outcome { times, audit, .. } = stream::run(&self.options, &plan)?;
         Ok((times.len() as f64 / times.last().unwrap_or(&self.duration).as_secs_f64(), audit))
     }
 

@@ -1,11 +1,14 @@
 //! Turns in which a receiver uses HTTP.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{MemorySource, Sender};
+use client::{ClientError, Inbox, MemorySource, Sender};
+use hdrhistogram::Histogram;
 use proto::checksum::crc64;
+use proto::ids::InboxSeq;
 use serde_json::Value;
 
 use super::ground::{Ground, PATIENCE, RECEIVER, Turn};
@@ -37,14 +40,11 @@ pub fn backlog(ground: &Ground) -> Result<Turn, String> {
     }
 }
 
-/// The 99th percentile of the time from when an image is due until our own client has received it.
-pub fn delivery_ms(ground: &Ground) -> Result<Turn, String> {
-    ground.stream(Some(RATE)).map(|outcome| (at_us(&outcome.delivered, 99.0) / 1e3, outcome.audit))
-}
-
-/// The same, until its event has arrived.
-pub fn event_ms(ground: &Ground) -> Result<Turn, String> {
+/// The 99th percentile of the time from when an image is due until our own client has received it, and until its event has arrived.
+/// Both get the same images, so a pause of the disk or the machine counts for both.
+pub fn delivery_and_event_ms(ground: &Ground) -> Result<[Turn; 2], String> {
     let events = Line::open(ground, None)?.listen(&format!("GET /v1/inboxes/{RECEIVER}/events"))?;
+    let inbox = Inbox::open(ground.options.clone(), RECEIVER).map_err(failed("open the inbox"))?;
     let sender = Sender::connect(ground.options.clone(), "bench").map_err(failed("connect"))?;
     let (count, start) = ((ground.duration.as_secs_f64() * RATE) as u64, Instant::now());
     let due = |number: u64| start + Duration::from_secs_f64(number as f64 / RATE);
@@ -54,20 +54,69 @@ pub fn event_ms(ground: &Ground) -> Result<Turn, String> {
     };
     let send = || (0..count).map(submit).collect::<Vec<_>>().into_iter().try_for_each(|sent| sent?.wait().map(drop));
     let checksum = format!("{:016x}", crc64(&ground.image));
-    let (mut tally, mut latencies) = (Tally::default(), histogram());
     thread::scope(|scope| {
-        let sending = scope.spawn(send);
+        let (tell, told) = mpsc::channel();
+        let (sending, receiving) = (scope.spawn(send), scope.spawn(move || receive(ground, inbox, count, due, told)));
+        let mut times = Times::new(due);
         // A quiet stream has comments, so this ends even if events are missing.
         let events = events.take_while(|_| Instant::now() < due(count) + PATIENCE);
         let images = events.filter_map(|line| serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok());
         for image in images.take(count as usize) {
-            let number = tally.note(text(&image["name"]), image["checksum"] == checksum);
-            number.into_iter().for_each(|number| record(&mut latencies, due(number).elapsed()));
+            times.note(text(&image["name"]), image["checksum"] == checksum);
+            // Fails only if the receiver has, which says why.
+            let _ = tell.send(InboxSeq(image["place"].as_u64().unwrap_or(0)));
         }
-        sending.join().map_err(|_| "the sender panicked".to_owned())?.map_err(failed("send"))
-    })?;
-    acknowledge(&mut Line::open(ground, None)?, &u64::MAX.into())?;
-    Ok((at_us(&latencies, 99.0) / 1e3, tally.judge(&[count])))
+        drop(tell);
+        sending.join().map_err(|_| "the sender panicked".to_owned())?.map_err(failed("send"))?;
+        let delivery = receiving.join().map_err(|_| "the receiver panicked".to_owned())?.map_err(failed("receive"))?;
+        Ok([delivery, times.turn(count)])
+    })
+}
+
+/// Acknowledges an image only after its event, since one that is gone has none.
+fn receive(
+    ground: &Ground,
+    mut inbox: Inbox,
+    count: u64,
+    due: impl Fn(u64) -> Instant,
+    told: mpsc::Receiver<InboxSeq>,
+) -> Result<Turn, ClientError> {
+    let (mut times, mut received, mut told_upto) = (Times::new(due), VecDeque::new(), InboxSeq(0));
+    for _ in 0..count {
+        let Some(delivery) = inbox.receive(PATIENCE)? else { break };
+        times.note(&delivery.head.name, delivery.bytes == *ground.image);
+        received.push_back(delivery.head.seq);
+        told_upto = told.try_iter().last().unwrap_or(told_upto);
+        while let Some(seq) = received.pop_front_if(|seq| *seq <= told_upto) {
+            inbox.acknowledge(seq)?;
+        }
+    }
+    told.into_iter().for_each(drop);
+    received.into_iter().try_for_each(|seq| inbox.acknowledge(seq))?;
+    inbox.flush(PATIENCE).map(|_| times.turn(count))
+}
+
+/// How long after they were due the images arrived.
+struct Times<Due> {
+    due: Due,
+    tally: Tally,
+    latencies: Histogram<u64>,
+}
+
+impl<Due: Fn(u64) -> Instant> Times<Due> {
+    fn new(due: Due) -> Times<Due> {
+        Times { due, tally: Tally::default(), latencies: histogram() }
+    }
+
+    fn note(&mut self, name: &str, is_right: bool) {
+        if let Some(number) = self.tally.note(name, is_right) {
+            record(&mut self.latencies, (self.due)(number).elapsed());
+        }
+    }
+
+    fn turn(&self, count: u64) -> Turn {
+        (at_us(&self.latencies, 99.0) / 1e3, self.tally.judge(&[count]))
+    }
 }
 
 fn acknowledge(line: &mut Line, upto: &Value) -> Result<(), String> {
