@@ -72,6 +72,7 @@ pub fn run(arguments: &StateArguments) -> Result<(), String> {
             holders: holders(number),
             origin: None,
             after: None,
+            input: None,
         };
         let outcome = growing.apply(RecordBody::Ready(ready));
         if !matches!(&outcome, Outcome::Ready(_)) {

@@ -6,6 +6,7 @@
 
 mod client;
 mod peer;
+mod pools;
 mod record;
 mod snapshot;
 

@@ -26,6 +26,8 @@ pub enum RequestKind {
     Query(Freshness),
     /// The leader. It may cost a record in every node's log, perhaps for ever.
     Leader,
+    /// The leader, for a worker. It costs a record only if that changes a lease or an image.
+    Work,
 }
 
 /// How new the state must be that answers a query.
@@ -50,6 +52,8 @@ pub enum Right<'a> {
     SendAs(&'a str),
     /// To send to all of these.
     SendTo(&'a [String]),
+    /// To send to all of these, and to receive for that pool.
+    SendResult(&'a [String], &'a str),
     /// To send to each of these, or to receive for it.
     SendToOrReceive(&'a [String]),
     /// To receive for this name.
@@ -64,13 +68,16 @@ impl ClientRequest {
     /// Classifies this request.
     pub fn class(&self) -> Class<'_> {
         use Freshness::{Applied, Committed, CommittedIfAbsent, CommittedIfLed};
-        use RequestKind::{Leader, Query, Question, Transfer};
+        use RequestKind::{Leader, Query, Question, Transfer, Work};
         let query = |is_fresh, otherwise| Query(if is_fresh { Committed } else { otherwise });
         let (request, kind, right) = match self {
             Self::Hello { .. } | Self::Ping => (None, Transfer, Right::Any),
             // These belong to what was opened before: a session with its key, or an inbox.
             Self::EndSession { .. } | Self::Chunk(_) | Self::InboxCredit { .. } | Self::Ack { .. } => {
                 (None, Transfer, Right::Any)
+            }
+            Self::Begin(Begin { receivers, input: Some(input), .. }) => {
+                (None, Transfer, Right::SendResult(receivers, &input.name))
             }
             Self::Begin(Begin { receivers, .. }) => (None, Transfer, Right::SendTo(receivers)),
             Self::OpenInbox { name, .. } => (None, Transfer, Right::Receive(name)),
@@ -90,6 +97,9 @@ impl ClientRequest {
             Self::Grants { request, after: None } => (Some(request), Query(CommittedIfLed), Right::Administer),
             Self::Grants { request, .. } => (Some(request), Query(Applied), Right::Administer),
             Self::Register { request, name, .. } => (Some(request), Leader, Right::Receive(name)),
+            Self::ChangeInbox { request, change } => {
+                (Some(request), if change.body.is_work() { Work } else { Leader }, Right::Receive(&change.name))
+            }
             Self::OpenSession { request, sender, .. } => (Some(request), Leader, Right::SendAs(sender)),
             Self::Drop { request, drop } => match drop.into() {
                 InboxRequest::LookUp(name) => (Some(request), Leader, Right::LookUp(name)),

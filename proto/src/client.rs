@@ -30,6 +30,7 @@ use crate::ids::{
 use crate::inboxes::{InboxDrop, InboxDropped, InboxPage, PlacedImage, WaitingPage};
 use crate::links::{Link, LinkChange};
 use crate::members::{ClusterChange, Settings};
+use crate::pools::{InboxChange, InboxChanged, PoolPlace};
 use crate::ring::Ring;
 use crate::versions::Version;
 
@@ -255,6 +256,14 @@ pub enum ClientRequest {
         /// The name.
         name: String,
     },
+    /// Changes the rules of an inbox, or works on a pool. Needs `Version::POOLS`. Answered by `InboxChanged`.
+    #[wire(kind = 0x0119)]
+    ChangeInbox {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// What.
+        change: InboxChange,
+    },
 }
 
 /// See `ClientRequest::Begin`.
@@ -289,6 +298,9 @@ pub struct Begin {
     /// An image of another session that must be accepted first. If that one fails, this one waits until it is announced
     /// again without it.
     pub after: Option<ImageId>,
+    /// The image of a pool whose result this is. One record accepts the result and removes that image; if it is gone, the result
+    /// is refused with `NotWaiting`. Needs `Version::POOLS`.
+    pub input: Option<Box<PoolPlace>>,
 }
 
 /// What accompanies a chunk's bytes.
@@ -480,6 +492,8 @@ pub enum ClientReply {
         /// Receivers that have not acknowledged the image. Those whose copy was dropped, or who are unregistered, do
         /// not count.
         missing: u32,
+        /// For how many it was deleted instead, as far as the node remembers.
+        deleted: u32,
     },
     /// Answers `Links`.
     #[wire(kind = 0x0216)]
@@ -539,6 +553,14 @@ pub enum ClientReply {
         #[wire(with = text)]
         text: String,
     },
+    /// Answers `ChangeInbox`.
+    #[wire(kind = 0x021b)]
+    InboxChanged {
+        /// From the request.
+        request: RequestId,
+        /// What it did.
+        changed: InboxChanged,
+    },
 }
 
 impl ClientReply {
@@ -569,6 +591,7 @@ impl ClientReply {
             | ClientReply::ProbeDone { .. }
             | ClientReply::Inboxes { .. }
             | ClientReply::Dropped { .. }
+            | ClientReply::InboxChanged { .. }
             | ClientReply::Received { .. }
             | ClientReply::Links { .. }
             | ClientReply::Grants { .. }

@@ -257,6 +257,7 @@ fn broken_rules_of_other_peer_messages_are_named() {
             origin: None,
             seals: 0,
             after: None,
+            input: None,
         }))
     };
     refuse(intent(0, &["a"]), "fingerprint.length is 0, expected 1 to 1073741824");

@@ -425,6 +425,7 @@ fn list_that_refers_to_one_long_string_many_times_is_refused_before_it_takes_mem
     let name = Some(builder.create_string("name"));
     let args = request::BeginArgs {
         after: None,
+        input: None,
         key: Some(&ids::U128::new(0, 1)),
         cluster: Some(&ids::U128::new(1, 2)),
         image: Some(&ids::ImageId::new(1, 1)),

@@ -4,6 +4,8 @@ use wire_derive::Wire;
 
 use crate::description::Details;
 use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex};
+use crate::rules::Rules;
+use crate::stages::{PoolStatus, Work};
 
 /// An inbox and what waits in it.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Wire)]
@@ -13,7 +15,7 @@ pub struct InboxStatus {
     pub name: String,
     /// Its id. A name that is unregistered and registered again gets a new one.
     pub inbox: InboxId,
-    /// Everything up to this place was received or dropped.
+    /// Everything up to this place was received or dropped. A pool loses its images in any order: so many are gone.
     pub acked: InboxSeq,
     /// Images that wait: those at the places after `acked`.
     pub images: u64,
@@ -24,6 +26,17 @@ pub struct InboxStatus {
     /// The public key for which images must be sealed; empty if they need not be.
     #[wire(with = sparse)]
     pub seal: String,
+    /// Its own limits, and how it leases.
+    #[wire(with = sparse)]
+    pub rules: Box<Rules>,
+    /// Images that were deleted for their age.
+    pub expired: u64,
+    /// Images that were deleted because it was full, or from a pool by a client.
+    pub dropped: u64,
+    /// Receivers that are connected to the node which answers. Of a pool, the leader counts all workers, and others none.
+    pub receivers: u64,
+    /// If it is a pool.
+    pub pool: Option<PoolStatus>,
 }
 
 /// Asks that images be deleted from an inbox, the oldest first, at most `DROP_IMAGES_MAX` at a time.
@@ -92,7 +105,7 @@ pub struct InboxPage {
 
 /// An image that waits in an inbox.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
-#[wire(table = reply::WaitingImage)]
+#[wire(table = ids::WaitingImage)]
 pub struct WaitingImage {
     /// Its place in the inbox.
     pub seq: InboxSeq,
@@ -110,6 +123,8 @@ pub struct WaitingImage {
     pub accepted_ms: u64,
     /// No node has its bytes any more.
     pub is_damaged: bool,
+    /// In a pool, unless it is fresh.
+    pub work: Option<Work>,
 }
 
 /// An image, and the inbox in which it waits. Its place counts only there.

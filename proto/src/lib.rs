@@ -23,12 +23,15 @@ pub mod members;
 pub mod name;
 mod needs;
 pub mod peer;
+pub mod pools;
 pub mod record;
 pub mod ring;
+pub mod rules;
 #[cfg(any(test, feature = "samples"))]
 pub mod samples;
 pub mod seals;
 pub mod snapshot;
+mod stages;
 pub mod tunnel;
 pub mod versions;
 mod wire;

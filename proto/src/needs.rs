@@ -16,6 +16,8 @@ impl RecordBody {
     pub fn needs(&self) -> Version {
         match self {
             RecordBody::Enable { version } => *version,
+            RecordBody::ChangeInbox(_) => Version::POOLS,
+            RecordBody::Ready(ready) if ready.input.is_some() => Version::POOLS,
             RecordBody::Ready(ready) => ready.description.details().needs().max(needs_of_order(ready.after)),
             RecordBody::Refused { refusal, .. } => refusal.needs(),
             RecordBody::Slow { .. } => Version::SLOW,
@@ -50,6 +52,8 @@ impl LeaderRequest {
     pub fn needs(&self) -> Version {
         match self {
             LeaderRequest::ChangeCluster(change) => change.needs(),
+            LeaderRequest::ChangeInbox(_) => Version::POOLS,
+            LeaderRequest::Intent(intent) if intent.input.is_some() => Version::POOLS,
             LeaderRequest::Intent(intent) => intent.description.details().needs().max(needs_of_order(intent.after)),
             LeaderRequest::Withdraw { refusal, .. } => refusal.needs(),
             LeaderRequest::Register { .. }

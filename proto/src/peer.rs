@@ -19,6 +19,7 @@ use crate::ids::{
 use crate::inboxes::{InboxDrop, InboxDropped};
 use crate::links::{LinkChange, Origin};
 use crate::members::ClusterChange;
+use crate::pools::{InboxChange, InboxChanged, PoolPlace};
 use crate::record::Copies;
 use crate::versions::{Span, Version};
 
@@ -319,6 +320,13 @@ pub enum PeerMessage {
         /// Why.
         refusal: Refusal,
     },
+    /// To the leader, once `Version::POOLS` is enabled: receivers of these inboxes are connected here, so their oldest images must
+    /// not be dropped.
+    #[wire(kind = 0x041b)]
+    Receiving {
+        /// At most `ACKS_MAX`.
+        inboxes: Vec<InboxId>,
+    },
 }
 
 /// Messages that form a cluster or readmit a member. A node with an empty data directory takes part in nothing else
@@ -479,6 +487,8 @@ pub enum LeaderRequest {
     Copied(#[wire(flat(holder, records))] Copies),
     /// Changes the cluster.
     ChangeCluster(#[wire(name = change)] ClusterChange),
+    /// Changes the rules of an inbox, or works on a pool.
+    ChangeInbox(#[wire(name = change)] InboxChange),
 }
 
 /// See `LeaderRequest::Intent`.
@@ -505,6 +515,8 @@ pub struct Intent {
     pub seals: u64,
     /// See `Begin::after`.
     pub after: Option<ImageId>,
+    /// See `Begin::input`.
+    pub input: Option<Box<PoolPlace>>,
 }
 
 /// An answer of the leader.
@@ -556,6 +568,8 @@ pub enum LeaderAnswer {
         #[wire(with = text)]
         text: String,
     },
+    /// To `ChangeInbox`.
+    InboxChanged(#[wire(name = changed)] InboxChanged),
 }
 
 /// A raft message, field by field (raft 0.7 `eraftpb::Message`), never protobuf.

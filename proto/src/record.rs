@@ -10,6 +10,7 @@ use crate::ids::{
 };
 use crate::links::{LinkChange, Origin};
 use crate::members::{Leaving, Seat, Settings};
+use crate::pools::InboxChange;
 use crate::ring::Member;
 use crate::versions::Version;
 
@@ -200,6 +201,8 @@ pub enum RecordBody {
         /// Whether it is avoided from now on.
         slow: bool,
     },
+    /// The rules of an inbox change, or images of a pool do.
+    ChangeInbox(#[wire(name = change)] InboxChange),
 }
 
 impl RecordBody {
@@ -241,4 +244,6 @@ pub struct Ready {
     pub origin: Option<Origin>,
     /// The record counts only if this image of another session was accepted before.
     pub after: Option<ImageId>,
+    /// The image of a pool whose result this is. It goes with this record; if it is gone already, the record refuses its result.
+    pub input: Option<(InboxId, InboxSeq)>,
 }

@@ -3,6 +3,8 @@
 //! Compiled for tests and with the feature `samples`. The values keep every rule of `check`, and differ in every field,
 //! so that a codec that mixes up two fields does not survive its round trip.
 
+mod pools;
+
 use crate::description::{Description, Details};
 use crate::grants::{Grant, GrantPage, KeyId};
 use std::sync::Arc;
@@ -26,6 +28,7 @@ use crate::peer::{
     Bootstrap, Intent, Lane, LeaderAnswer, LeaderRequest, LinkCredit, PeerHello, PeerMessage, PeerWelcome, RaftEntry,
     RaftMessage,
 };
+use crate::pools::PoolPlace;
 use crate::record::{Copies, Ready, Record, RecordBody};
 use crate::ring::{Member, Ring};
 use crate::snapshot::{Down, Head, ImageItem, InboxItem, Piece, Reported, SessionItem, UndeliveredItem};
@@ -83,7 +86,8 @@ impl Message {
         all.push(Message::Kept(Kept { length: 1000, crc32: 7, bytes: 600 }));
         all.extend(peer_messages().into_iter().map(Message::Peer));
         let detailed: Vec<Message> = all.iter().filter_map(Message::with_details).collect();
-        [all, detailed].concat()
+        let results: Vec<Message> = all.iter().filter_map(as_result).collect();
+        [all, detailed, results].concat()
     }
 
     /// The same with details, or with what it says about them.
@@ -93,7 +97,7 @@ impl Message {
             Message::Request(ClientRequest::Begin(begin)) => begin.description = described(path),
             Message::Reply(ClientReply::Welcome { enabled, .. }) => *enabled = Version(9),
             Message::Reply(ClientReply::Head(head)) => head.details = path.renamed(&head.name),
-            Message::Reply(ClientReply::Waiting { page, .. }) => page.images[0].details = path,
+            Message::Reply(ClientReply::Waiting { page, .. }) => page.images.first_mut()?.details = path,
             Message::Reply(ClientReply::Status { status, .. }) => {
                 (status.is_enabling, status.relays.first_mut()?.without_details) = (true, 3);
             }
@@ -250,6 +254,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
             origin: None,
             seals: 0xfeed,
             after: None,
+            input: None,
         }),
         ClientRequest::Begin(Begin {
             key: 5,
@@ -264,6 +269,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
             origin: Some(origin().image),
             seals: 0,
             after: None,
+            input: None,
         }),
         ClientRequest::Chunk(ChunkHead { image: IMAGE, offset: CHUNK_OFFSET, crc32: 0x89ab_cdef }),
         ClientRequest::OpenInbox {
@@ -309,6 +315,9 @@ pub fn client_requests() -> Vec<ClientRequest> {
         ClientRequest::Find { name: "gallery".to_owned() },
         ClientRequest::Received { request: REQUEST, records: vec![LogIndex(1234), LogIndex(1236)], wait_ms: 5000 },
     ]
+    .into_iter()
+    .chain(pools::changes(INBOX, SEAL).map(|change| ClientRequest::ChangeInbox { request: REQUEST, change }))
+    .collect()
 }
 
 /// Samples of every `ClientReply`.
@@ -383,7 +392,7 @@ pub fn client_replies() -> Vec<ClientReply> {
         },
         ClientReply::Inboxes { request: REQUEST, page: InboxPage { more: true, ..InboxPage::default() } },
         ClientReply::Dropped { request: REQUEST, dropped: inbox_dropped() },
-        ClientReply::Received { request: REQUEST, missing: 3 },
+        ClientReply::Received { request: REQUEST, missing: 3, deleted: 0 },
         ClientReply::Links { request: REQUEST, links: vec![link()] },
         ClientReply::Grants { request: REQUEST, page: GrantPage { grants: vec![grant()], more: true } },
         ClientReply::Waiting {
@@ -396,6 +405,12 @@ pub fn client_replies() -> Vec<ClientReply> {
             request: REQUEST,
             crc32: 0x1234_5678,
             placed: Some(Box::new(PlacedImage { inbox: InboxId(7), image: waiting_image() })),
+        },
+        ClientReply::InboxChanged { request: REQUEST, changed: pools::changed(INBOX, waiting_image()) },
+        ClientReply::Received { request: REQUEST, missing: 3, deleted: 2 },
+        ClientReply::Waiting {
+            request: REQUEST,
+            page: WaitingPage { inbox: pools::status(inbox_status("detect")), images: Vec::new() },
         },
     ]
 }
@@ -410,6 +425,7 @@ fn inbox_status(name: &str) -> InboxStatus {
         bytes: 17 << 32,
         oldest_ms: 1_763_803_380_000,
         seal: SEAL.to_owned(),
+        ..InboxStatus::default()
     }
 }
 
@@ -423,6 +439,7 @@ fn waiting_image() -> WaitingImage {
         details: Details::default(),
         accepted_ms: 1_763_803_380_000,
         is_damaged: true,
+        work: None,
     }
 }
 
@@ -656,6 +673,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
         hops: 1,
         body,
     }));
+    all.push(PeerMessage::Receiving { inboxes: vec![INBOX, InboxId(40)] });
     all.extend(leader_answers().into_iter().map(|body| PeerMessage::Answer { request: REQUEST, body }));
     all
 }
@@ -699,6 +717,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
             origin: Some(origin()),
             seals: 0xfeed,
             after: None,
+            input: None,
         }),
         LeaderRequest::Withdraw {
             image: IMAGE,
@@ -728,6 +747,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::ChangeCluster(ClusterChange::Set(settings())),
         LeaderRequest::ChangeCluster(ClusterChange::Leave(NodeId(4), Leaving::Safely)),
         LeaderRequest::Drop(inbox_drop()),
+        LeaderRequest::ChangeInbox(pools::changes(INBOX, SEAL).next().expect("there are some")),
     ]
 }
 
@@ -742,6 +762,7 @@ pub fn leader_answers() -> Vec<LeaderAnswer> {
         LeaderAnswer::Noted,
         LeaderAnswer::Refused { refusal: Refusal::OutOfWindow, text: "1024 above".to_owned() },
         LeaderAnswer::Dropped(inbox_dropped()),
+        LeaderAnswer::InboxChanged(pools::changed(INBOX, waiting_image())),
     ]
 }
 
@@ -815,7 +836,8 @@ pub fn records() -> Vec<Record> {
     bodies
         .into_iter()
         .chain(details().into_iter().map(detailed))
-        .chain([following, slow])
+        .chain([following, slow, RecordBody::Ready(Ready { input: Some((InboxId(40), InboxSeq(41))), ..ready() })])
+        .chain(pools::changes(INBOX, SEAL).map(RecordBody::ChangeInbox))
         .enumerate()
         .map(with_time)
         .collect()
@@ -845,6 +867,7 @@ pub fn pieces() -> Vec<Piece> {
         name: "gallery".into(),
         acked: InboxSeq(15),
         acked_record: LogIndex(900),
+        extra: None,
         seal: SEAL.to_owned(),
     };
     let sender: Arc<str> = "camera-1".into();
@@ -867,16 +890,18 @@ pub fn pieces() -> Vec<Piece> {
         receivers: vec![INBOX],
         holders: holders(),
         accepted_s: 1_763_803_375,
+        log_ms: 0,
         coming: vec![holders()[0]],
     };
     vec![
         Piece { head: Some(head), ..Piece::default() },
-        Piece { inboxes: vec![inbox], sessions: vec![session], images: vec![image], ..Piece::default() },
+        Piece { inboxes: vec![inbox.clone()], sessions: vec![session], images: vec![image], ..Piece::default() },
         Piece { undelivered: vec![undelivered.clone()], ..Piece::default() },
         Piece {
-            undelivered: vec![UndeliveredItem { description: described(details().remove(0)), ..undelivered }],
+            undelivered: vec![UndeliveredItem { description: described(details().remove(0)), ..undelivered.clone() }],
             ..Piece::default()
         },
+        pools::piece(inbox, undelivered),
     ]
 }
 
@@ -891,5 +916,18 @@ pub fn ready() -> Ready {
         holders: holders(),
         origin: None,
         after: None,
+        input: None,
     }
+}
+
+/// The same about a result, if it is about an image.
+fn as_result(message: &Message) -> Option<Message> {
+    let mut message = message.clone();
+    let input = match &mut message {
+        Message::Request(ClientRequest::Begin(begin)) => &mut begin.input,
+        Message::Peer(PeerMessage::Request { body: LeaderRequest::Intent(intent), .. }) => &mut intent.input,
+        _ => return None,
+    };
+    *input = Some(Box::new(PoolPlace { name: "detect".to_owned(), inbox: INBOX, place: InboxSeq(14) }));
+    Some(message)
 }

@@ -1,7 +1,8 @@
 //! The contents of a snapshot of the replicated state, in pieces. Their file: `logic::group::snapshot::layout`.
 //!
 //! ```text
-//! head; grants by key; inboxes by id; sessions by id; images that sessions remember, by id; undelivered images by record
+//! head; grants by key; inboxes by id; sessions by id; images that sessions remember, by id;
+//! images of pools that are not fresh, by place; spent leases by id; undelivered images by record
 //! ```
 //! A piece has items of one or more of these lists. The images that wait in an inbox are not listed again: they are the
 //! undelivered images for that inbox whose record is above `acked_record`, in order.
@@ -17,7 +18,9 @@ use crate::ids::{
     ClusterId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence, SessionId,
 };
 use crate::links::Link;
+use crate::pools::Work;
 use crate::ring::Ring;
+use crate::rules::Rules;
 use crate::versions::{Span, Version};
 
 /// The most items that one piece has, in all its lists together.
@@ -44,6 +47,12 @@ pub struct Piece {
     /// Images that some receiver has not acknowledged, ascending by record.
     #[wire(with = sparse)]
     pub undelivered: Vec<UndeliveredItem>,
+    /// Images of pools that are not fresh.
+    #[wire(with = sparse)]
+    pub outs: Vec<OutItem>,
+    /// Leases that have ended before their time.
+    #[wire(with = sparse)]
+    pub spent: Vec<SpentItem>,
 }
 
 /// See `Piece::head`.
@@ -120,6 +129,8 @@ pub struct InboxItem {
     /// The public key for which its images are sealed; empty if there is none.
     #[wire(with = sparse)]
     pub seal: String,
+    /// If it is a pool, or ever had rules.
+    pub extra: Option<ExtraItem>,
 }
 
 /// A sender's session.
@@ -181,4 +192,56 @@ pub struct UndeliveredItem {
     pub description: Description,
     /// Log time of the record, in seconds.
     pub accepted_s: u32,
+    /// When it was accepted, by log time; 0 if that was before `Version::POOLS`.
+    pub log_ms: u64,
+}
+
+/// What only some inboxes have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = snapshot::Extra)]
+pub struct ExtraItem {
+    /// Whether it is a pool.
+    pub is_pool: bool,
+    /// Its rules.
+    pub rules: Rules,
+    /// When it first got any, by log time. Images of an unknown age count from then.
+    pub since_ms: u64,
+    /// See `InboxStatus`.
+    pub expired: u64,
+    /// See `InboxStatus`.
+    pub dropped: u64,
+}
+
+/// An image of a pool that is not fresh.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = snapshot::Out)]
+pub struct OutItem {
+    /// The pool.
+    pub inbox: InboxId,
+    /// Its place.
+    pub place: InboxSeq,
+    /// The record that accepted it.
+    pub record: LogIndex,
+    /// Its stage and attempts.
+    pub work: Work,
+    /// When its lease or its wait is over, by log time.
+    pub until_ms: u64,
+    /// Its lease; 0 unless it is leased.
+    pub lease: u64,
+    /// When that began.
+    pub since_ms: u64,
+    /// Whether it had failed before that lease, which named its place.
+    pub was_failed: bool,
+}
+
+/// A lease that has no image any more. Until its time is over, a late request must not give it another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
+#[wire(table = snapshot::Spent)]
+pub struct SpentItem {
+    /// The pool.
+    pub inbox: InboxId,
+    /// The lease.
+    pub lease: u64,
+    /// When it is forgotten, by log time.
+    pub until_ms: u64,
 }

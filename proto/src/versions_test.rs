@@ -17,9 +17,12 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 2] = [
+const LATER_KINDS: [(Kind, &str); 5] = [
+    (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
+    (Kind::ReplyInboxChanged, "nothing: it answers `ChangeInbox`"),
     (Kind::LinkKept, "nothing: bodies are sent whole again"),
     (Kind::PeerLag, "nothing: it is sent only once version 8 is enabled"),
+    (Kind::PeerReceiving, "nothing: it is sent only once version 8 is enabled"),
 ];
 
 #[test]
@@ -52,6 +55,9 @@ fn every_new_refusal_has_one_that_protocol_7_knows_and_treats_alike() {
 fn every_reply_reaches_protocol_7_in_a_frame_and_with_codes_that_it_knows() {
     for (message, refusal) in Message::samples().iter().flat_map(|message| Refusal::ALL.map(|code| (message, code))) {
         let Message::Reply(mut reply) = message.clone() else { continue };
+        if matches!(reply, ClientReply::InboxChanged { .. }) {
+            continue; // Protocol 7 cannot ask for it.
+        }
         refusals_in(&mut reply).into_iter().for_each(|place| *place = refusal);
         let mut told = reply.known_in(Version::FIRST);
         assert!(refusals_in(&mut told).iter().all(|told| REFUSALS_OF_7.contains(&told.code())), "{told:?}");

@@ -103,6 +103,15 @@ def single_node(alone: Machine) -> None:
     follow(alone, "helio unregister NAME --yes", put=put)
 
 
+def pools(alone: Machine) -> None:
+    follow_block(alone, "--result-to review")
+    alone.run("cmp <(sha256sum <cat.png | cut -c-64) <(cut -c-64 sums/*1-cat.png)")
+    alone.run("helio send cat.png --to detect; helio work detect -- sh -c 'echo no cat >&2; exit 65'")
+    assert "no cat" in follow_block(alone, "--failed")
+    assert "drops the oldest" in follow_block(alone, "--keep-for")
+    alone.run("helio unregister detect review cellar --yes")
+
+
 def folders(alone: Machine) -> None:
     alone.run("helio register gallery; for n in 100 101; do mkdir -p card/DCIM/$n; cp cat.png card/DCIM/$n; done")
     follow_block(alone, "--keep-paths")
@@ -247,6 +256,7 @@ def main(base: str, package: str, work: str) -> None:
 
         chapter(single_node, own)
         chapter(folders, own)
+        chapter(pools, own)
         chapter(http_and_seals, own)
         own.run("systemctl stop heliograph; sed -i /^gallery/d .config/heliograph/known-receivers")
         chapter(three_nodes, own, nodes)

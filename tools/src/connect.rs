@@ -156,6 +156,17 @@ pub fn seal_key_path(receiver: &str) -> Result<PathBuf, Failure> {
     folder.map(|folder| folder.join(format!("{receiver}.seal-key"))).ok_or_else(missing)
 }
 
+/// The file with a receiver's private keys: the one that `--seal-key` names, or else the usual one, which need not exist.
+pub fn own_seal_key(named: Option<&std::path::Path>, receiver: &str) -> Result<Option<PathBuf>, Failure> {
+    match named {
+        Some(path) if !path.exists() => {
+            Err(Failure::new(Cause::File, format!("--seal-key {}: there is no such file", path.display())))
+        }
+        Some(path) => Ok(Some(path.to_owned())),
+        None => Ok(seal_key_path(receiver).ok()),
+    }
+}
+
 /// A client of the cluster.
 pub fn client(nodes: &Nodes) -> Result<Client, Failure> {
     Ok(Client::new(options(nodes)?)?)

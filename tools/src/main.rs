@@ -94,6 +94,10 @@ enum Command {
     Send(command::send::SendArguments),
     /// Receive images
     Inbox(command::inbox::InboxArguments),
+    /// Run a command for each image of a pool
+    Work(command::work::WorkArguments),
+    /// Give failed images of a pool new attempts
+    Retry(command::retry::RetryArguments),
     /// Look at images that wait for a receiver, without taking them
     Peek(command::peek::PeekArguments),
     /// Delete images that nobody will receive
@@ -148,6 +152,8 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Drop(arguments) => command::drop::run(&arguments),
         Command::Send(arguments) => command::send::run(&arguments),
         Command::Inbox(arguments) => command::inbox::run(&arguments),
+        Command::Work(arguments) => command::work::run(&arguments),
+        Command::Retry(arguments) => command::retry::run(&arguments),
         Command::Status(arguments) => command::status::run(&arguments),
         Command::Log(which) => command::log::run(&which),
         Command::Snapshot(which) => command::snapshot::run(&which),

@@ -363,6 +363,9 @@ impl Stages {
             ClientRequest::Ack { inbox, upto } => self.delivery.on_ack(cx, &mut self.holder, conn, inbox, upto),
             ClientRequest::InboxEnd { request } => self.delivery.on_end_ask(cx, conn, request),
             ClientRequest::Drop { request, drop } => self.clients.ask(cx, conn, request, LeaderRequest::Drop(drop)),
+            ClientRequest::ChangeInbox { request, change } => {
+                self.clients.ask(cx, conn, request, LeaderRequest::ChangeInbox(change));
+            }
             ClientRequest::ChangeLink { request, change } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::ChangeLink(change));
             }
@@ -371,7 +374,10 @@ impl Stages {
             }
             message => {
                 let RequestKind::Query(freshness) = kind else { unreachable!("no stage takes {message:?}") };
-                cx.tell(CoreId(0), CoreNote::ClientAsk { conn, message, freshness, grant: self.clients.grant(conn) });
+                // A node lists all inboxes for its metrics. It has the whole log anyway.
+                let sees_all = matches!(message, ClientRequest::Inboxes { .. }) && self.clients.is_node(conn);
+                let grant = self.clients.grant(conn).filter(|_| !sees_all);
+                cx.tell(CoreId(0), CoreNote::ClientAsk { conn, message, freshness, grant });
             }
         }
     }
@@ -402,6 +408,7 @@ impl Stages {
             | PeerMessage::Request { .. }
             | PeerMessage::Stored { .. }
             | PeerMessage::FullThere { .. }
+            | PeerMessage::Receiving { .. }
             | PeerMessage::Lag { .. }
             | PeerMessage::HealAsk { .. }
             | PeerMessage::HealAnswer { .. }

@@ -114,6 +114,7 @@ fn record(index: u64) -> Option<Record> {
             holders: vec![holder(1), holder(2)],
             origin: None,
             after: None,
+            input: None,
         }),
     };
     Some(Record { time_ms: 1_763_800_000_000 + index, behind_s: 0, body })

@@ -179,6 +179,9 @@ pub struct NodeConfig {
     /// Refuse plain HTTP from this machine, too. Probes are still answered.
     #[arg(long)]
     pub https_only: bool,
+    /// So many inboxes get metrics of their own. Any key can then read their names; 0 means 100, or none with --key
+    #[arg(long, value_name = "COUNT")]
+    pub metrics_inboxes: u16,
     /// Let other machines use plain HTTP, and connect although this node has no key. Without one, whoever reaches it can read and delete all images.
     #[arg(long)]
     pub insecure: bool,
@@ -285,6 +288,7 @@ impl Default for NodeConfig {
             https_cert: PathBuf::new(),
             https_key: PathBuf::new(),
             https_only: false,
+            metrics_inboxes: 0,
             insecure: false,
             rejoin: false,
             join: String::new(),

@@ -146,3 +146,12 @@ const _: () = assert!(INBOX_CREDIT_STEP_BYTES + CHUNK_BYTES_MAX as u64 <= INBOX_
 const _: () = assert!(BACKOFF_FIRST_US <= BACKOFF_MAX_US && PING_AFTER_US < SILENCE_MAX_US);
 /// A node answers `ClientRequest::Received` before it counts as silent.
 const _: () = assert!((RECEIVED_WAIT_MS_MAX as u64 + 1000) * 1000 < REQUEST_AGAIN_US);
+
+/// How often a worker looks whether its lease must be renewed. The shortest lease lasts a second.
+pub const RENEWAL_LOOK: Duration = Duration::from_millis(200);
+
+/// How long one request for a lease waits at the leader. A worker that was killed can get an image for that long.
+pub const LEASE_WAIT: Duration = Duration::from_secs(1);
+
+/// The pause before a result is offered again to a receiver that is full.
+pub const RESULT_PAUSE: Duration = Duration::from_millis(250);

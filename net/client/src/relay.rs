@@ -291,6 +291,7 @@ impl RelaySession {
             origin: Some(head.image),
             seals: 0, // It was judged in the own cluster.
             after: None,
+            input: None,
         };
         actions.push(Action::Send { link: up.link, request: ClientRequest::Begin(begin) });
     }

@@ -18,6 +18,7 @@ use proto::limits::{PROBE_BYTES_MAX, RECEIVERS_MAX};
 use proto::links::{Link, LinkChange};
 use proto::members::ClusterChange;
 use proto::name::{NameError, check_inner_name, check_prefix, check_receiver};
+use proto::pools::{InboxChange, InboxChanged};
 
 use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, REQUESTS_MAX};
 use crate::line::{Line, LineEvent};
@@ -57,6 +58,8 @@ pub enum Question {
     /// As `Waiting`. If there are no such images, a node waits that many milliseconds for a change of the inbox, unless it is of
     /// the first release.
     Watch(String, InboxSeq, u32),
+    /// Changes the rules of an inbox, or works on a pool. Only for a cluster that has enabled `Version::POOLS`.
+    ChangeInbox(InboxChange),
 }
 
 /// The answer to a question.
@@ -84,6 +87,10 @@ pub enum Answer {
     Peeked,
     /// To `Received`: how many receivers do not have the image.
     Received(u32),
+    /// To `Received`, if the image was deleted for some receivers: how many do not have it and still may, and for how many that was.
+    Deleted(u32, u32),
+    /// To `ChangeInbox`.
+    InboxChanged(InboxChanged),
 }
 
 /// An input of a request session.
@@ -229,6 +236,7 @@ impl RequestSession {
             (Question::Register(name, _), _) => check_receiver(name).err().map(invalid),
             (
                 Question::Drop(InboxDrop { name, .. })
+                | Question::ChangeInbox(InboxChange { name, .. })
                 | Question::Waiting(name, ..)
                 | Question::Watch(name, ..)
                 | Question::Peek(name, ..),
@@ -283,7 +291,13 @@ impl RequestSession {
             ClientReply::Grants { request, page } => self.on_answer(request, Answer::Grants(page), actions),
             ClientReply::Seals { request, seals } => self.on_answer(request, Answer::Seals(seals), actions),
             ClientReply::Links { request, links } => self.on_answer(request, Answer::Links(links), actions),
-            ClientReply::Received { request, missing } => self.on_answer(request, Answer::Received(missing), actions),
+            ClientReply::Received { request, missing, deleted } => {
+                let answer = if deleted == 0 { Answer::Received(missing) } else { Answer::Deleted(missing, deleted) };
+                self.on_answer(request, answer, actions);
+            }
+            ClientReply::InboxChanged { request, changed } => {
+                self.on_answer(request, Answer::InboxChanged(changed), actions)
+            }
             ClientReply::Failure { request, refusal, text } => {
                 let trouble = self.line.note_refusal(refusal, &text);
                 match request {
@@ -309,7 +323,8 @@ impl RequestSession {
                     | (Question::Drop(_), Answer::Dropped(_))
                     | (Question::Waiting(..) | Question::Watch(..), Answer::Waiting(_))
                     | (Question::Peek(..), Answer::Peeked)
-                    | (Question::Received(..), Answer::Received(_))
+                    | (Question::Received(..), Answer::Received(_) | Answer::Deleted(..))
+                    | (Question::ChangeInbox(_), Answer::InboxChanged(_))
             )
         };
         if !self.open.get(&request).is_some_and(fits) {
@@ -374,6 +389,7 @@ impl RequestSession {
                 Question::Status => ClientRequest::Status { request },
                 Question::Links(is_fresh) => ClientRequest::Links { request, is_fresh: *is_fresh },
                 Question::Grants(after) => ClientRequest::Grants { request, after: *after },
+                Question::ChangeInbox(change) => ClientRequest::ChangeInbox { request, change: change.clone() },
                 Question::ChangeLink(change) => ClientRequest::ChangeLink { request, change: change.clone() },
                 Question::ChangeCluster(change) => ClientRequest::ChangeCluster { request, change: change.clone() },
                 Question::Probe(payload) => ClientRequest::Probe { request, payload: payload.clone() },

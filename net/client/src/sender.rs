@@ -13,6 +13,7 @@ pub(crate) use session::too_large;
 use proto::description::Details;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, Sequence, SessionId};
+use proto::pools::PoolPlace;
 use proto::versions::Version;
 
 use crate::session::{Key, LinkId, LinkInput, SessionFailure};
@@ -64,6 +65,8 @@ pub enum SenderInput {
     },
     /// Send this image in the session of an idempotency key. Such images are accepted in the order of their submission.
     SubmitKeyed(ImageJob, Details, Keyed),
+    /// Send the result of an image of a pool: see `Begin::input`. Only for a cluster that has enabled `Version::POOLS`.
+    SubmitResult(ImageJob, Details, Box<PoolPlace>),
     /// A node has said that the cluster has enabled this version.
     Enabled(Version),
     /// Forget this image: its bytes cannot be read any more. No later event names it.

@@ -27,6 +27,7 @@ use crate::guard;
 use crate::limits::{JSON_BYTES_MAX, LIST_MAX};
 use crate::openapi::{Filter, Name, Receivers};
 use crate::problem::{Notes, Path, Problem, Query};
+use crate::rules::Standing;
 use crate::send::{Content, receivers_of};
 use crate::viewer::{Image, List, Meant, Viewer};
 
@@ -186,6 +187,8 @@ struct Inbox {
     waiting: u64,
     bytes: u64,
     key: Key,
+    #[serde(flatten)]
+    standing: Standing,
     /// Where its images are listed, from the root of the gateway: put the path prefix of a proxy in front.
     href: String,
 }
@@ -209,6 +212,7 @@ async fn inboxes(
         waiting: inbox.images,
         bytes: inbox.bytes,
         key: Key::of(&inbox.seal),
+        standing: Standing::of(inbox),
         href: format!("/v1/inboxes/{}", inbox.name),
     };
     let next_after = page.inboxes.last().filter(|_| page.more).map(|last| last.name.clone());
@@ -238,6 +242,8 @@ struct Waiting {
     waiting: u64,
     bytes: u64,
     key: Key,
+    #[serde(flatten)]
+    standing: Standing,
     /// The labels that the request asked for. A gateway that cannot filter leaves this out.
     filter: BTreeMap<String, String>,
     images: Vec<Image>,
@@ -282,6 +288,7 @@ async fn list(
         waiting: inbox.images,
         bytes: inbox.bytes,
         key: Key::of(&inbox.seal),
+        standing: Standing::of(&inbox),
         filter: labels_of(&wanted),
         next_after: next_after.map(|place| place.0),
         images,
@@ -342,6 +349,11 @@ async fn acknowledge(
     let acknowledge = move || {
         let (inbox, cluster) = caller.ask(|client| Ok((client.inbox(&name)?, client.cluster())))?;
         meant.check(cluster, &name, inbox.inbox)?;
+        if inbox.pool.is_some() {
+            return Err(Problem::bad(format!(
+                "'{name}' is a pool: lease and finish its images under /v1/pools/{name}"
+            )));
+        }
         // Images that come later are not meant.
         let upto = InboxSeq(upto.min(inbox.acked.0 + inbox.images));
         if upto <= inbox.acked {

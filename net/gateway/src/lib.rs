@@ -23,11 +23,14 @@ mod inboxes;
 mod kinds;
 mod limits;
 mod openapi;
+mod pools;
 mod probes;
 mod problem;
 mod read;
 mod relay;
+mod results;
 mod resumable;
+mod rules;
 mod send;
 mod spool;
 mod turn;
@@ -192,6 +195,9 @@ fn routes(door: Door, guard: Guard, readiness: Arc<Readiness>) -> Router {
     let routes = OpenApiRouter::new()
         .merge(send::routes())
         .merge(inboxes::routes())
+        .merge(pools::routes())
+        .merge(results::routes())
+        .merge(rules::routes())
         .merge(read::routes())
         .merge(events::routes())
         .merge(claims::routes())

@@ -111,3 +111,5 @@ pub const JSON_BYTES_MAX: usize = 4096;
 pub const SENDER_IDLE: Duration = Duration::from_secs(3600);
 /// Bytes of an `Idempotency-Key`.
 pub const KEY_BYTES_MAX: usize = 255;
+/// The longest wait of a request for a lease. Proxies cut requests that are silent for a minute.
+pub const LEASE_WAIT_MS_MAX: u32 = 20_000;

@@ -33,7 +33,7 @@ pub use self::plain::{check_plain, check_plain_trailers};
 pub use self::way::{Sending, Way, receivers_of};
 
 use self::form::{Address, Form};
-use self::parameters::Parameters;
+pub use self::parameters::Parameters;
 use self::parts::Parts;
 use crate::callers::Caller;
 use crate::description::{Asked, Described, Offered};
@@ -81,9 +81,16 @@ struct Stored {
     name: String,
 }
 
+impl Stored {
+    fn of(receipt: &client::Receipt, name: String) -> Stored {
+        let (image, checksum) = (receipt.image.to_string(), format!("{:016x}", receipt.fingerprint.checksum));
+        Stored { image, record: receipt.index.0, bytes: receipt.fingerprint.length, checksum, name }
+    }
+}
+
 /// The image; of a form, its first file.
 #[derive(Serialize, ToSchema)]
-struct Receipt {
+pub struct Receipt {
     #[serde(flatten)]
     first: Stored,
     /// Only for a form: all its files, in their order.
@@ -92,6 +99,13 @@ struct Receipt {
     /// What was changed or ignored, if anything.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
+}
+
+impl Receipt {
+    /// That of a single image.
+    pub fn of(receipt: &client::Receipt, name: String, notes: &Notes) -> Receipt {
+        Receipt { first: Stored::of(receipt, name), images: Vec::new(), notes: notes.texts() }
+    }
 }
 
 /// Send an image, or each file of a form; answers once all are accepted
@@ -224,7 +238,8 @@ async fn turn_of(bytes: u64) -> Turn<'static> {
     Turn::within(TURN_PATIENCE, &TURNS, bytes).await
 }
 
-async fn read_picture(door: &Door, mut content: Content, bytes_max: u64) -> Result<Spooled, Problem> {
+/// The whole body.
+pub async fn read_picture(door: &Door, mut content: Content, bytes_max: u64) -> Result<Spooled, Problem> {
     let mut spool = Spool::new(&door.spool, content.expected());
     while let Some(piece) = content.next().await? {
         spool.push(piece, bytes_max).await?;
@@ -304,8 +319,7 @@ async fn send_all(
             Err(problem) if count == 1 => return Err(problem),
             Err(problem) => return Err(halfway(problem, (&stored, &name), (&key.unwrap_or_default(), has_key))),
         };
-        let (image, checksum) = (receipt.image.to_string(), format!("{:016x}", receipt.fingerprint.checksum));
-        stored.push(Stored { image, record: receipt.index.0, bytes: receipt.fingerprint.length, checksum, name });
+        stored.push(Stored::of(&receipt, name));
     }
     Ok(stored)
 }

@@ -51,8 +51,25 @@ pub struct Image {
     checksum: String,
     accepted_ms: u64,
     is_damaged: bool,
+    /// Only in a pool, once the image is not fresh any more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    work: Option<Work>,
     /// Where its bytes are, from the root of the gateway: put the path prefix of a proxy in front.
     href: String,
+}
+
+/// What workers have done with an image.
+#[derive(Serialize, ToSchema)]
+struct Work {
+    /// `leased`, `waiting` or `failed`.
+    stage: String,
+    /// Attempts that were begun.
+    attempts: u32,
+    /// Why the last one failed.
+    reason: String,
+    /// It may have crashed its last worker, so it should run alone in its process.
+    is_suspect: bool,
 }
 
 /// A part of the images that wait.
@@ -129,6 +146,12 @@ impl Viewer {
             checksum: format!("{:016x}", image.fingerprint.checksum),
             accepted_ms: image.accepted_ms,
             is_damaged: image.is_damaged,
+            work: image.work.clone().map(|work| Work {
+                is_suspect: work.is_suspect(),
+                stage: work.stage.to_string(),
+                attempts: work.attempts,
+                reason: work.reason,
+            }),
             href: format!("/v1/inboxes/{}/{}?inbox={inbox}", self.name, image.seq),
         }
     }

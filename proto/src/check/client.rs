@@ -52,6 +52,7 @@ impl ClientRequest {
                 at_least_one("seq", seq.0)?;
                 chunk_offset(*offset)
             }
+            ClientRequest::ChangeInbox { request: _, change } => change.check(),
             ClientRequest::Drop { request: _, drop } => inner_name("name", &drop.name),
             ClientRequest::ChangeCluster { request: _, change } => cluster_change(change),
             ClientRequest::ChangeLink { request: _, change } => link_change(change),
@@ -93,6 +94,7 @@ impl Begin {
         image(self.image)?;
         client_name("sender", &self.sender)?;
         receiver_names(&self.receivers, self.origin.is_some())?;
+        self.input.iter().try_for_each(|input| input.check())?;
         self.origin.into_iter().chain(self.after).try_for_each(image)?;
         file_name(self.description.name())
     }
@@ -155,6 +157,7 @@ impl ClientReply {
                 length("seals", seals.len(), 1, RECEIVERS_MAX)?;
                 seals.iter().try_for_each(|public| seal(public))
             }
+            ClientReply::InboxChanged { request: _, changed } => changed.check(),
             ClientReply::Dropped { request: _, dropped } => dropped.left.check(),
             ClientReply::Grants { request: _, page } => {
                 length("grants", page.grants.len(), 0, GRANTS_PAGE)?;
@@ -198,7 +201,8 @@ impl InboxStatus {
 }
 
 impl WaitingImage {
-    fn check(&self) -> Result<(), CheckError> {
+    pub(super) fn check(&self) -> Result<(), CheckError> {
+        self.work.iter().try_for_each(|work| work.check())?;
         at_least_one("images.seq", self.seq.0)?;
         image(self.image)?;
         fingerprint(self.fingerprint)?;

@@ -83,6 +83,7 @@ impl PeerMessage {
             PeerMessage::SnapshotAsk { offset, .. } => sector_offset(*offset),
             PeerMessage::SnapshotOffer { .. } | PeerMessage::SnapshotGone { .. } => Ok(()),
             PeerMessage::FetchFailed { image: id, .. } => image(*id),
+            PeerMessage::Receiving { inboxes } => length("inboxes", inboxes.len(), 1, crate::limits::ACKS_MAX),
             PeerMessage::FullThere { receivers } => receiver_names(receivers, false),
             PeerMessage::Relay { outbox } => inner_name("outbox", outbox),
         }
@@ -159,7 +160,9 @@ impl LeaderRequest {
             }
             LeaderRequest::OpenSession { sender, key: _ } => inner_name("sender", sender),
             LeaderRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
+            LeaderRequest::ChangeInbox(change) => change.check(),
             LeaderRequest::Intent(intent) => {
+                intent.input.iter().try_for_each(|input| input.check())?;
                 image(intent.image)?;
                 intent.after.map_or(Ok(()), image)?;
                 fingerprint(intent.fingerprint)?;
@@ -198,6 +201,7 @@ impl LeaderAnswer {
                 holders(all, 0, HOLDERS_MAX)
             }
             LeaderAnswer::Acked { upto } => acknowledgements(upto, 0),
+            LeaderAnswer::InboxChanged(changed) => changed.check(),
             LeaderAnswer::Dropped(dropped) => dropped.left.check(),
             LeaderAnswer::Applied { .. } | LeaderAnswer::Noted | LeaderAnswer::Refused { .. } => Ok(()),
         }

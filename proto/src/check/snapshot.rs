@@ -10,7 +10,13 @@ use crate::snapshot::{Head, ImageItem, InboxItem, PIECE_ITEMS_MAX, Piece, Sessio
 impl Piece {
     /// The number of items in all its lists.
     pub fn items(&self) -> usize {
-        self.grants.len() + self.inboxes.len() + self.sessions.len() + self.images.len() + self.undelivered.len()
+        let of_pools = self.outs.len() + self.spent.len();
+        self.grants.len()
+            + self.inboxes.len()
+            + self.sessions.len()
+            + self.images.len()
+            + self.undelivered.len()
+            + of_pools
     }
 
     /// Whether each item keeps the rules.
@@ -21,6 +27,7 @@ impl Piece {
         self.inboxes.iter().try_for_each(InboxItem::check)?;
         self.sessions.iter().try_for_each(SessionItem::check)?;
         self.images.iter().try_for_each(ImageItem::check)?;
+        self.outs.iter().try_for_each(|out| out.work.check())?;
         self.undelivered.iter().try_for_each(UndeliveredItem::check)
     }
 }
@@ -47,6 +54,7 @@ impl InboxItem {
     fn check(&self) -> Result<(), CheckError> {
         inbox(self.inbox)?;
         inner_name("inboxes.name", &self.name)?;
+        self.extra.iter().try_for_each(|extra| extra.rules.check())?;
         seal(&self.seal)
     }
 }

@@ -599,6 +599,7 @@ impl<'a> Begin<'a> {
   pub const VT_SEALS: ::flatbuffers::VOffsetT = 24;
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 26;
   pub const VT_AFTER: ::flatbuffers::VOffsetT = 28;
+  pub const VT_INPUT: ::flatbuffers::VOffsetT = 30;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -612,6 +613,7 @@ impl<'a> Begin<'a> {
     let mut builder = BeginBuilder::new(_fbb);
     builder.add_seals(args.seals);
     builder.add_low_water(args.low_water);
+    if let Some(x) = args.input { builder.add_input(x); }
     if let Some(x) = args.after { builder.add_after(x); }
     if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.key { builder.add_key(x); }
@@ -718,6 +720,13 @@ impl<'a> Begin<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<super::ids::ImageId>(Begin::VT_AFTER, None)}
   }
+  #[inline]
+  pub fn input(&self) -> Option<super::ids::PoolPlace<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>(Begin::VT_INPUT, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Begin<'_> {
@@ -739,6 +748,7 @@ impl ::flatbuffers::Verifiable for Begin<'_> {
      .visit_field::<u64>("seals", Self::VT_SEALS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
      .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>("input", Self::VT_INPUT, false)?
      .finish();
     Ok(())
   }
@@ -757,6 +767,7 @@ pub struct BeginArgs<'a> {
     pub seals: u64,
     pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
     pub after: Option<&'a super::ids::ImageId>,
+    pub input: Option<::flatbuffers::WIPOffset<super::ids::PoolPlace<'a>>>,
 }
 impl<'a> Default for BeginArgs<'a> {
   #[inline]
@@ -775,6 +786,7 @@ impl<'a> Default for BeginArgs<'a> {
       seals: 0,
       details: None,
       after: None,
+      input: None,
     }
   }
 }
@@ -837,6 +849,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BeginBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<&super::ids::ImageId>(Begin::VT_AFTER, after);
   }
   #[inline]
+  pub fn add_input(&mut self, input: ::flatbuffers::WIPOffset<super::ids::PoolPlace<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::PoolPlace>>(Begin::VT_INPUT, input);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BeginBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     BeginBuilder {
@@ -874,6 +890,7 @@ impl ::core::fmt::Debug for Begin<'_> {
       ds.field("seals", &self.seals());
       ds.field("details", &self.details());
       ds.field("after", &self.after());
+      ds.field("input", &self.input());
       ds.finish()
   }
 }
@@ -3121,6 +3138,120 @@ impl ::core::fmt::Debug for Seals<'_> {
     let mut ds = f.debug_struct("Seals");
       ds.field("request", &self.request());
       ds.field("names", &self.names());
+      ds.finish()
+  }
+}
+pub enum ChangeInboxOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ChangeInbox<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ChangeInbox<'a> {
+  type Inner = ChangeInbox<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ChangeInbox<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ChangeInbox { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ChangeInboxArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<ChangeInbox<'bldr>> {
+    let mut builder = ChangeInboxBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.change { builder.add_change(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(ChangeInbox::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn change(&self) -> super::ids::InboxChange<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::InboxChange>>(ChangeInbox::VT_CHANGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ChangeInbox<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::InboxChange>>("change", Self::VT_CHANGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ChangeInboxArgs<'a> {
+    pub request: u64,
+    pub change: Option<::flatbuffers::WIPOffset<super::ids::InboxChange<'a>>>,
+}
+impl<'a> Default for ChangeInboxArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ChangeInboxArgs {
+      request: 0,
+      change: None, // required field
+    }
+  }
+}
+
+pub struct ChangeInboxBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeInboxBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(ChangeInbox::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::InboxChange<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::InboxChange>>(ChangeInbox::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ChangeInboxBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ChangeInboxBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ChangeInbox<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, ChangeInbox::VT_CHANGE,"change");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ChangeInbox<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ChangeInbox");
+      ds.field("request", &self.request());
+      ds.field("change", &self.change());
       ds.finish()
   }
 }
@@ -7501,6 +7632,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Received<'a> {
 impl<'a> Received<'a> {
   pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
   pub const VT_MISSING: ::flatbuffers::VOffsetT = 6;
+  pub const VT_DELETED: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -7513,6 +7645,7 @@ impl<'a> Received<'a> {
   ) -> ::flatbuffers::WIPOffset<Received<'bldr>> {
     let mut builder = ReceivedBuilder::new(_fbb);
     builder.add_request(args.request);
+    builder.add_deleted(args.deleted);
     builder.add_missing(args.missing);
     builder.finish()
   }
@@ -7532,6 +7665,13 @@ impl<'a> Received<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u32>(Received::VT_MISSING, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn deleted(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Received::VT_DELETED, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Received<'_> {
@@ -7542,6 +7682,7 @@ impl ::flatbuffers::Verifiable for Received<'_> {
     v.visit_table(pos)?
      .visit_field::<u64>("request", Self::VT_REQUEST, false)?
      .visit_field::<u32>("missing", Self::VT_MISSING, false)?
+     .visit_field::<u32>("deleted", Self::VT_DELETED, false)?
      .finish();
     Ok(())
   }
@@ -7549,6 +7690,7 @@ impl ::flatbuffers::Verifiable for Received<'_> {
 pub struct ReceivedArgs {
     pub request: u64,
     pub missing: u32,
+    pub deleted: u32,
 }
 impl<'a> Default for ReceivedArgs {
   #[inline]
@@ -7556,6 +7698,7 @@ impl<'a> Default for ReceivedArgs {
     ReceivedArgs {
       request: 0,
       missing: 0,
+      deleted: 0,
     }
   }
 }
@@ -7572,6 +7715,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReceivedBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_missing(&mut self, missing: u32) {
     self.fbb_.push_slot::<u32>(Received::VT_MISSING, missing, 0);
+  }
+  #[inline]
+  pub fn add_deleted(&mut self, deleted: u32) {
+    self.fbb_.push_slot::<u32>(Received::VT_DELETED, deleted, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReceivedBuilder<'a, 'b, A> {
@@ -7593,6 +7740,7 @@ impl ::core::fmt::Debug for Received<'_> {
     let mut ds = f.debug_struct("Received");
       ds.field("request", &self.request());
       ds.field("missing", &self.missing());
+      ds.field("deleted", &self.deleted());
       ds.finish()
   }
 }
@@ -7938,225 +8086,6 @@ impl ::core::fmt::Debug for Grants<'_> {
       ds.finish()
   }
 }
-pub enum WaitingImageOffset {}
-#[derive(Copy, Clone, PartialEq)]
-
-pub struct WaitingImage<'a> {
-  pub _tab: ::flatbuffers::Table<'a>,
-}
-
-impl<'a> ::flatbuffers::Follow<'a> for WaitingImage<'a> {
-  type Inner = WaitingImage<'a>;
-  #[inline]
-  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
-    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
-  }
-}
-
-impl<'a> WaitingImage<'a> {
-  pub const VT_SEQ: ::flatbuffers::VOffsetT = 4;
-  pub const VT_IMAGE: ::flatbuffers::VOffsetT = 6;
-  pub const VT_FINGERPRINT: ::flatbuffers::VOffsetT = 8;
-  pub const VT_SENDER: ::flatbuffers::VOffsetT = 10;
-  pub const VT_NAME: ::flatbuffers::VOffsetT = 12;
-  pub const VT_ACCEPTED_MS: ::flatbuffers::VOffsetT = 14;
-  pub const VT_DAMAGED: ::flatbuffers::VOffsetT = 16;
-  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 18;
-
-  #[inline]
-  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
-    WaitingImage { _tab: table }
-  }
-  #[allow(unused_mut)]
-  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
-    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
-    args: &'args WaitingImageArgs<'args>
-  ) -> ::flatbuffers::WIPOffset<WaitingImage<'bldr>> {
-    let mut builder = WaitingImageBuilder::new(_fbb);
-    builder.add_accepted_ms(args.accepted_ms);
-    builder.add_seq(args.seq);
-    if let Some(x) = args.details { builder.add_details(x); }
-    if let Some(x) = args.name { builder.add_name(x); }
-    if let Some(x) = args.sender { builder.add_sender(x); }
-    if let Some(x) = args.fingerprint { builder.add_fingerprint(x); }
-    if let Some(x) = args.image { builder.add_image(x); }
-    builder.add_damaged(args.damaged);
-    builder.finish()
-  }
-
-
-  #[inline]
-  pub fn seq(&self) -> u64 {
-    // Safety:
-    // Created from valid Table for this object
-    // which contains a valid value in this slot
-    unsafe { self._tab.get::<u64>(WaitingImage::VT_SEQ, Some(0)).unwrap()}
-  }
-  #[inline]
-  pub fn image(&self) -> &'a super::ids::ImageId {
-    // Safety:
-    // Created from valid Table for this object
-    // which contains a valid value in this slot
-    unsafe { self._tab.get::<super::ids::ImageId>(WaitingImage::VT_IMAGE, None).unwrap()}
-  }
-  #[inline]
-  pub fn fingerprint(&self) -> &'a super::ids::Fingerprint {
-    // Safety:
-    // Created from valid Table for this object
-    // which contains a valid value in this slot
-    unsafe { self._tab.get::<super::ids::Fingerprint>(WaitingImage::VT_FINGERPRINT, None).unwrap()}
-  }
-  #[inline]
-  pub fn sender(&self) -> &'a str {
-    // Safety:
-    // Created from valid Table for this object
-    // which contains a valid value in this slot
-    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(WaitingImage::VT_SENDER, None).unwrap()}
-  }
-  #[inline]
-  pub fn name(&self) -> &'a str {
-    // Safety:
-    // Created from valid Table for this object
-    // which contains a valid value in this slot
-    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(WaitingImage::VT_NAME, None).unwrap()}
-  }
-  #[inline]
-  pub fn accepted_ms(&self) -> u64 {
-    // Safety:
-    // Created from valid Table for this object
-    // which contains a valid value in this slot
-    unsafe { self._tab.get::<u64>(WaitingImage::VT_ACCEPTED_MS, Some(0)).unwrap()}
-  }
-  #[inline]
-  pub fn damaged(&self) -> bool {
-    // Safety:
-    // Created from valid Table for this object
-    // which contains a valid value in this slot
-    unsafe { self._tab.get::<bool>(WaitingImage::VT_DAMAGED, Some(false)).unwrap()}
-  }
-  #[inline]
-  pub fn details(&self) -> Option<super::ids::Details<'a>> {
-    // Safety:
-    // Created from valid Table for this object
-    // which contains a valid value in this slot
-    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(WaitingImage::VT_DETAILS, None)}
-  }
-}
-
-impl ::flatbuffers::Verifiable for WaitingImage<'_> {
-  #[inline]
-  fn run_verifier(
-    v: &mut ::flatbuffers::Verifier, pos: usize
-  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
-    v.visit_table(pos)?
-     .visit_field::<u64>("seq", Self::VT_SEQ, false)?
-     .visit_field::<super::ids::ImageId>("image", Self::VT_IMAGE, true)?
-     .visit_field::<super::ids::Fingerprint>("fingerprint", Self::VT_FINGERPRINT, true)?
-     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("sender", Self::VT_SENDER, true)?
-     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
-     .visit_field::<u64>("accepted_ms", Self::VT_ACCEPTED_MS, false)?
-     .visit_field::<bool>("damaged", Self::VT_DAMAGED, false)?
-     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
-     .finish();
-    Ok(())
-  }
-}
-pub struct WaitingImageArgs<'a> {
-    pub seq: u64,
-    pub image: Option<&'a super::ids::ImageId>,
-    pub fingerprint: Option<&'a super::ids::Fingerprint>,
-    pub sender: Option<::flatbuffers::WIPOffset<&'a str>>,
-    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
-    pub accepted_ms: u64,
-    pub damaged: bool,
-    pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
-}
-impl<'a> Default for WaitingImageArgs<'a> {
-  #[inline]
-  fn default() -> Self {
-    WaitingImageArgs {
-      seq: 0,
-      image: None, // required field
-      fingerprint: None, // required field
-      sender: None, // required field
-      name: None, // required field
-      accepted_ms: 0,
-      damaged: false,
-      details: None,
-    }
-  }
-}
-
-pub struct WaitingImageBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
-  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
-  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
-}
-impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WaitingImageBuilder<'a, 'b, A> {
-  #[inline]
-  pub fn add_seq(&mut self, seq: u64) {
-    self.fbb_.push_slot::<u64>(WaitingImage::VT_SEQ, seq, 0);
-  }
-  #[inline]
-  pub fn add_image(&mut self, image: &super::ids::ImageId) {
-    self.fbb_.push_slot_always::<&super::ids::ImageId>(WaitingImage::VT_IMAGE, image);
-  }
-  #[inline]
-  pub fn add_fingerprint(&mut self, fingerprint: &super::ids::Fingerprint) {
-    self.fbb_.push_slot_always::<&super::ids::Fingerprint>(WaitingImage::VT_FINGERPRINT, fingerprint);
-  }
-  #[inline]
-  pub fn add_sender(&mut self, sender: ::flatbuffers::WIPOffset<&'b  str>) {
-    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(WaitingImage::VT_SENDER, sender);
-  }
-  #[inline]
-  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
-    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(WaitingImage::VT_NAME, name);
-  }
-  #[inline]
-  pub fn add_accepted_ms(&mut self, accepted_ms: u64) {
-    self.fbb_.push_slot::<u64>(WaitingImage::VT_ACCEPTED_MS, accepted_ms, 0);
-  }
-  #[inline]
-  pub fn add_damaged(&mut self, damaged: bool) {
-    self.fbb_.push_slot::<bool>(WaitingImage::VT_DAMAGED, damaged, false);
-  }
-  #[inline]
-  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<super::ids::Details<'b >>) {
-    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(WaitingImage::VT_DETAILS, details);
-  }
-  #[inline]
-  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WaitingImageBuilder<'a, 'b, A> {
-    let start = _fbb.start_table();
-    WaitingImageBuilder {
-      fbb_: _fbb,
-      start_: start,
-    }
-  }
-  #[inline]
-  pub fn finish(self) -> ::flatbuffers::WIPOffset<WaitingImage<'a>> {
-    let o = self.fbb_.end_table(self.start_);
-    self.fbb_.required(o, WaitingImage::VT_IMAGE,"image");
-    self.fbb_.required(o, WaitingImage::VT_FINGERPRINT,"fingerprint");
-    self.fbb_.required(o, WaitingImage::VT_SENDER,"sender");
-    self.fbb_.required(o, WaitingImage::VT_NAME,"name");
-    ::flatbuffers::WIPOffset::new(o.value())
-  }
-}
-
-impl ::core::fmt::Debug for WaitingImage<'_> {
-  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
-    let mut ds = f.debug_struct("WaitingImage");
-      ds.field("seq", &self.seq());
-      ds.field("image", &self.image());
-      ds.field("fingerprint", &self.fingerprint());
-      ds.field("sender", &self.sender());
-      ds.field("name", &self.name());
-      ds.field("accepted_ms", &self.accepted_ms());
-      ds.field("damaged", &self.damaged());
-      ds.field("details", &self.details());
-      ds.finish()
-  }
-}
 pub enum WaitingOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -8209,11 +8138,11 @@ impl<'a> Waiting<'a> {
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::InboxStatus>>(Waiting::VT_INBOX, None).unwrap()}
   }
   #[inline]
-  pub fn images(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<WaitingImage<'a>>> {
+  pub fn images(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::WaitingImage<'a>>> {
     // Safety:
     // Created from valid Table for this object
     // which contains a valid value in this slot
-    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<WaitingImage>>>>(Waiting::VT_IMAGES, None).unwrap()}
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::WaitingImage>>>>(Waiting::VT_IMAGES, None).unwrap()}
   }
 }
 
@@ -8225,7 +8154,7 @@ impl ::flatbuffers::Verifiable for Waiting<'_> {
     v.visit_table(pos)?
      .visit_field::<u64>("request", Self::VT_REQUEST, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::InboxStatus>>("inbox", Self::VT_INBOX, true)?
-     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<WaitingImage>>>>("images", Self::VT_IMAGES, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::WaitingImage>>>>("images", Self::VT_IMAGES, true)?
      .finish();
     Ok(())
   }
@@ -8233,7 +8162,7 @@ impl ::flatbuffers::Verifiable for Waiting<'_> {
 pub struct WaitingArgs<'a> {
     pub request: u64,
     pub inbox: Option<::flatbuffers::WIPOffset<super::ids::InboxStatus<'a>>>,
-    pub images: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<WaitingImage<'a>>>>>,
+    pub images: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::WaitingImage<'a>>>>>,
 }
 impl<'a> Default for WaitingArgs<'a> {
   #[inline]
@@ -8260,7 +8189,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WaitingBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::InboxStatus>>(Waiting::VT_INBOX, inbox);
   }
   #[inline]
-  pub fn add_images(&mut self, images: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<WaitingImage<'b >>>>) {
+  pub fn add_images(&mut self, images: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<super::ids::WaitingImage<'b >>>>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Waiting::VT_IMAGES, images);
   }
   #[inline]
@@ -8332,11 +8261,11 @@ impl<'a> PlacedImage<'a> {
     unsafe { self._tab.get::<u64>(PlacedImage::VT_INBOX, Some(0)).unwrap()}
   }
   #[inline]
-  pub fn image(&self) -> WaitingImage<'a> {
+  pub fn image(&self) -> super::ids::WaitingImage<'a> {
     // Safety:
     // Created from valid Table for this object
     // which contains a valid value in this slot
-    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<WaitingImage>>(PlacedImage::VT_IMAGE, None).unwrap()}
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::WaitingImage>>(PlacedImage::VT_IMAGE, None).unwrap()}
   }
 }
 
@@ -8347,14 +8276,14 @@ impl ::flatbuffers::Verifiable for PlacedImage<'_> {
   ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
     v.visit_table(pos)?
      .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
-     .visit_field::<::flatbuffers::ForwardsUOffset<WaitingImage>>("image", Self::VT_IMAGE, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::WaitingImage>>("image", Self::VT_IMAGE, true)?
      .finish();
     Ok(())
   }
 }
 pub struct PlacedImageArgs<'a> {
     pub inbox: u64,
-    pub image: Option<::flatbuffers::WIPOffset<WaitingImage<'a>>>,
+    pub image: Option<::flatbuffers::WIPOffset<super::ids::WaitingImage<'a>>>,
 }
 impl<'a> Default for PlacedImageArgs<'a> {
   #[inline]
@@ -8376,8 +8305,8 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PlacedImageBuilder<'a, 'b, A>
     self.fbb_.push_slot::<u64>(PlacedImage::VT_INBOX, inbox, 0);
   }
   #[inline]
-  pub fn add_image(&mut self, image: ::flatbuffers::WIPOffset<WaitingImage<'b >>) {
-    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<WaitingImage>>(PlacedImage::VT_IMAGE, image);
+  pub fn add_image(&mut self, image: ::flatbuffers::WIPOffset<super::ids::WaitingImage<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::WaitingImage>>(PlacedImage::VT_IMAGE, image);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PlacedImageBuilder<'a, 'b, A> {
@@ -8758,6 +8687,120 @@ impl ::core::fmt::Debug for Failure<'_> {
       ds.field("request", &self.request());
       ds.field("refusal", &self.refusal());
       ds.field("text", &self.text());
+      ds.finish()
+  }
+}
+pub enum InboxChangedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct InboxChanged<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for InboxChanged<'a> {
+  type Inner = InboxChanged<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> InboxChanged<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CHANGED: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    InboxChanged { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args InboxChangedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<InboxChanged<'bldr>> {
+    let mut builder = InboxChangedBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.changed { builder.add_changed(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxChanged::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn changed(&self) -> super::ids::InboxChanged<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::InboxChanged>>(InboxChanged::VT_CHANGED, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for InboxChanged<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::InboxChanged>>("changed", Self::VT_CHANGED, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct InboxChangedArgs<'a> {
+    pub request: u64,
+    pub changed: Option<::flatbuffers::WIPOffset<super::ids::InboxChanged<'a>>>,
+}
+impl<'a> Default for InboxChangedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    InboxChangedArgs {
+      request: 0,
+      changed: None, // required field
+    }
+  }
+}
+
+pub struct InboxChangedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxChangedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(InboxChanged::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_changed(&mut self, changed: ::flatbuffers::WIPOffset<super::ids::InboxChanged<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::InboxChanged>>(InboxChanged::VT_CHANGED, changed);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxChangedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    InboxChangedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<InboxChanged<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, InboxChanged::VT_CHANGED,"changed");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for InboxChanged<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("InboxChanged");
+      ds.field("request", &self.request());
+      ds.field("changed", &self.changed());
       ds.finish()
   }
 }

@@ -7,6 +7,120 @@ extern crate alloc;
 pub mod ids {
 
 
+#[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
+pub const ENUM_MIN_INBOX_ACTION: u8 = 0;
+#[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
+pub const ENUM_MAX_INBOX_ACTION: u8 = 8;
+#[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
+#[allow(non_camel_case_types)]
+pub const ENUM_VALUES_INBOX_ACTION: [InboxAction; 9] = [
+  InboxAction::NONE,
+  InboxAction::Configure,
+  InboxAction::Lease,
+  InboxAction::Renew,
+  InboxAction::Done,
+  InboxAction::GiveBack,
+  InboxAction::Revive,
+  InboxAction::Discard,
+  InboxAction::Tidy,
+];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[repr(transparent)]
+pub struct InboxAction(pub u8);
+#[allow(non_upper_case_globals)]
+impl InboxAction {
+  pub const NONE: Self = Self(0);
+  pub const Configure: Self = Self(1);
+  pub const Lease: Self = Self(2);
+  pub const Renew: Self = Self(3);
+  pub const Done: Self = Self(4);
+  pub const GiveBack: Self = Self(5);
+  pub const Revive: Self = Self(6);
+  pub const Discard: Self = Self(7);
+  pub const Tidy: Self = Self(8);
+
+  pub const ENUM_MIN: u8 = 0;
+  pub const ENUM_MAX: u8 = 8;
+  pub const ENUM_VALUES: &'static [Self] = &[
+    Self::NONE,
+    Self::Configure,
+    Self::Lease,
+    Self::Renew,
+    Self::Done,
+    Self::GiveBack,
+    Self::Revive,
+    Self::Discard,
+    Self::Tidy,
+  ];
+  /// Returns the variant's name or "" if unknown.
+  pub fn variant_name(self) -> Option<&'static str> {
+    match self {
+      Self::NONE => Some("NONE"),
+      Self::Configure => Some("Configure"),
+      Self::Lease => Some("Lease"),
+      Self::Renew => Some("Renew"),
+      Self::Done => Some("Done"),
+      Self::GiveBack => Some("GiveBack"),
+      Self::Revive => Some("Revive"),
+      Self::Discard => Some("Discard"),
+      Self::Tidy => Some("Tidy"),
+      _ => None,
+    }
+  }
+}
+impl ::core::fmt::Debug for InboxAction {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    if let Some(name) = self.variant_name() {
+      f.write_str(name)
+    } else {
+      f.write_fmt(format_args!("<UNKNOWN {:?}>", self.0))
+    }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for InboxAction {
+  type Inner = Self;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    let b = unsafe { ::flatbuffers::read_scalar_at::<u8>(buf, loc) };
+    Self(b)
+  }
+}
+
+impl ::flatbuffers::Push for InboxAction {
+    type Output = InboxAction;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        unsafe { ::flatbuffers::emplace_scalar::<u8>(dst, self.0) };
+    }
+}
+
+impl ::flatbuffers::EndianScalar for InboxAction {
+  type Scalar = u8;
+  #[inline]
+  fn to_little_endian(self) -> u8 {
+    self.0.to_le()
+  }
+  #[inline]
+  #[allow(clippy::wrong_self_convention)]
+  fn from_little_endian(v: u8) -> Self {
+    let b = u8::from_le(v);
+    Self(b)
+  }
+}
+
+impl<'a> ::flatbuffers::Verifiable for InboxAction {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    u8::run_verifier(v, pos)
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for InboxAction {}
+pub struct InboxActionUnionTableOffset {}
+
 /// A cluster id or a bootstrap nonce.
 // struct U128, aligned to 8
 #[repr(transparent)]
@@ -1219,6 +1333,614 @@ impl ::core::fmt::Debug for Member<'_> {
       ds.finish()
   }
 }
+pub enum RulesOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+/// What each field means stands in src/rules.rs.
+pub struct Rules<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Rules<'a> {
+  type Inner = Rules<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Rules<'a> {
+  pub const VT_MAX_IMAGES: ::flatbuffers::VOffsetT = 4;
+  pub const VT_MAX_BYTES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_KEEP_MS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_DROPS_OLDEST: ::flatbuffers::VOffsetT = 10;
+  pub const VT_LEASE_MS: ::flatbuffers::VOffsetT = 12;
+  pub const VT_ATTEMPT_MS: ::flatbuffers::VOffsetT = 14;
+  pub const VT_ATTEMPTS: ::flatbuffers::VOffsetT = 16;
+  pub const VT_DELAY_MS: ::flatbuffers::VOffsetT = 18;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Rules { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RulesArgs
+  ) -> ::flatbuffers::WIPOffset<Rules<'bldr>> {
+    let mut builder = RulesBuilder::new(_fbb);
+    if let Some(x) = args.delay_ms { builder.add_delay_ms(x); }
+    if let Some(x) = args.attempt_ms { builder.add_attempt_ms(x); }
+    if let Some(x) = args.lease_ms { builder.add_lease_ms(x); }
+    if let Some(x) = args.keep_ms { builder.add_keep_ms(x); }
+    if let Some(x) = args.max_bytes { builder.add_max_bytes(x); }
+    if let Some(x) = args.max_images { builder.add_max_images(x); }
+    if let Some(x) = args.attempts { builder.add_attempts(x); }
+    if let Some(x) = args.drops_oldest { builder.add_drops_oldest(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn max_images(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Rules::VT_MAX_IMAGES, None)}
+  }
+  #[inline]
+  pub fn max_bytes(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Rules::VT_MAX_BYTES, None)}
+  }
+  #[inline]
+  pub fn keep_ms(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Rules::VT_KEEP_MS, None)}
+  }
+  #[inline]
+  pub fn drops_oldest(&self) -> Option<bool> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Rules::VT_DROPS_OLDEST, None)}
+  }
+  #[inline]
+  pub fn lease_ms(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Rules::VT_LEASE_MS, None)}
+  }
+  #[inline]
+  pub fn attempt_ms(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Rules::VT_ATTEMPT_MS, None)}
+  }
+  #[inline]
+  pub fn attempts(&self) -> Option<u32> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Rules::VT_ATTEMPTS, None)}
+  }
+  #[inline]
+  pub fn delay_ms(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Rules::VT_DELAY_MS, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Rules<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("max_images", Self::VT_MAX_IMAGES, false)?
+     .visit_field::<u64>("max_bytes", Self::VT_MAX_BYTES, false)?
+     .visit_field::<u64>("keep_ms", Self::VT_KEEP_MS, false)?
+     .visit_field::<bool>("drops_oldest", Self::VT_DROPS_OLDEST, false)?
+     .visit_field::<u64>("lease_ms", Self::VT_LEASE_MS, false)?
+     .visit_field::<u64>("attempt_ms", Self::VT_ATTEMPT_MS, false)?
+     .visit_field::<u32>("attempts", Self::VT_ATTEMPTS, false)?
+     .visit_field::<u64>("delay_ms", Self::VT_DELAY_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RulesArgs {
+    pub max_images: Option<u64>,
+    pub max_bytes: Option<u64>,
+    pub keep_ms: Option<u64>,
+    pub drops_oldest: Option<bool>,
+    pub lease_ms: Option<u64>,
+    pub attempt_ms: Option<u64>,
+    pub attempts: Option<u32>,
+    pub delay_ms: Option<u64>,
+}
+impl<'a> Default for RulesArgs {
+  #[inline]
+  fn default() -> Self {
+    RulesArgs {
+      max_images: None,
+      max_bytes: None,
+      keep_ms: None,
+      drops_oldest: None,
+      lease_ms: None,
+      attempt_ms: None,
+      attempts: None,
+      delay_ms: None,
+    }
+  }
+}
+
+pub struct RulesBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RulesBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_max_images(&mut self, max_images: u64) {
+    self.fbb_.push_slot_always::<u64>(Rules::VT_MAX_IMAGES, max_images);
+  }
+  #[inline]
+  pub fn add_max_bytes(&mut self, max_bytes: u64) {
+    self.fbb_.push_slot_always::<u64>(Rules::VT_MAX_BYTES, max_bytes);
+  }
+  #[inline]
+  pub fn add_keep_ms(&mut self, keep_ms: u64) {
+    self.fbb_.push_slot_always::<u64>(Rules::VT_KEEP_MS, keep_ms);
+  }
+  #[inline]
+  pub fn add_drops_oldest(&mut self, drops_oldest: bool) {
+    self.fbb_.push_slot_always::<bool>(Rules::VT_DROPS_OLDEST, drops_oldest);
+  }
+  #[inline]
+  pub fn add_lease_ms(&mut self, lease_ms: u64) {
+    self.fbb_.push_slot_always::<u64>(Rules::VT_LEASE_MS, lease_ms);
+  }
+  #[inline]
+  pub fn add_attempt_ms(&mut self, attempt_ms: u64) {
+    self.fbb_.push_slot_always::<u64>(Rules::VT_ATTEMPT_MS, attempt_ms);
+  }
+  #[inline]
+  pub fn add_attempts(&mut self, attempts: u32) {
+    self.fbb_.push_slot_always::<u32>(Rules::VT_ATTEMPTS, attempts);
+  }
+  #[inline]
+  pub fn add_delay_ms(&mut self, delay_ms: u64) {
+    self.fbb_.push_slot_always::<u64>(Rules::VT_DELAY_MS, delay_ms);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RulesBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RulesBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Rules<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Rules<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Rules");
+      ds.field("max_images", &self.max_images());
+      ds.field("max_bytes", &self.max_bytes());
+      ds.field("keep_ms", &self.keep_ms());
+      ds.field("drops_oldest", &self.drops_oldest());
+      ds.field("lease_ms", &self.lease_ms());
+      ds.field("attempt_ms", &self.attempt_ms());
+      ds.field("attempts", &self.attempts());
+      ds.field("delay_ms", &self.delay_ms());
+      ds.finish()
+  }
+}
+pub enum PoolStatusOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+/// What each field of this table and the next two means stands in src/pools.rs.
+pub struct PoolStatus<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for PoolStatus<'a> {
+  type Inner = PoolStatus<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> PoolStatus<'a> {
+  pub const VT_LEASED: ::flatbuffers::VOffsetT = 4;
+  pub const VT_WAITING: ::flatbuffers::VOffsetT = 6;
+  pub const VT_FAILED: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    PoolStatus { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PoolStatusArgs
+  ) -> ::flatbuffers::WIPOffset<PoolStatus<'bldr>> {
+    let mut builder = PoolStatusBuilder::new(_fbb);
+    builder.add_failed(args.failed);
+    builder.add_waiting(args.waiting);
+    builder.add_leased(args.leased);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn leased(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolStatus::VT_LEASED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn waiting(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolStatus::VT_WAITING, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn failed(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolStatus::VT_FAILED, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for PoolStatus<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("leased", Self::VT_LEASED, false)?
+     .visit_field::<u64>("waiting", Self::VT_WAITING, false)?
+     .visit_field::<u64>("failed", Self::VT_FAILED, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PoolStatusArgs {
+    pub leased: u64,
+    pub waiting: u64,
+    pub failed: u64,
+}
+impl<'a> Default for PoolStatusArgs {
+  #[inline]
+  fn default() -> Self {
+    PoolStatusArgs {
+      leased: 0,
+      waiting: 0,
+      failed: 0,
+    }
+  }
+}
+
+pub struct PoolStatusBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PoolStatusBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_leased(&mut self, leased: u64) {
+    self.fbb_.push_slot::<u64>(PoolStatus::VT_LEASED, leased, 0);
+  }
+  #[inline]
+  pub fn add_waiting(&mut self, waiting: u64) {
+    self.fbb_.push_slot::<u64>(PoolStatus::VT_WAITING, waiting, 0);
+  }
+  #[inline]
+  pub fn add_failed(&mut self, failed: u64) {
+    self.fbb_.push_slot::<u64>(PoolStatus::VT_FAILED, failed, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PoolStatusBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PoolStatusBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<PoolStatus<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for PoolStatus<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("PoolStatus");
+      ds.field("leased", &self.leased());
+      ds.field("waiting", &self.waiting());
+      ds.field("failed", &self.failed());
+      ds.finish()
+  }
+}
+pub enum WorkOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Work<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Work<'a> {
+  type Inner = Work<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Work<'a> {
+  pub const VT_STAGE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_ATTEMPTS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_REASON: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Work { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args WorkArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Work<'bldr>> {
+    let mut builder = WorkBuilder::new(_fbb);
+    if let Some(x) = args.reason { builder.add_reason(x); }
+    builder.add_attempts(args.attempts);
+    builder.add_stage(args.stage);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn stage(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(Work::VT_STAGE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn attempts(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Work::VT_ATTEMPTS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn reason(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Work::VT_REASON, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Work<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u8>("stage", Self::VT_STAGE, false)?
+     .visit_field::<u32>("attempts", Self::VT_ATTEMPTS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("reason", Self::VT_REASON, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct WorkArgs<'a> {
+    pub stage: u8,
+    pub attempts: u32,
+    pub reason: Option<::flatbuffers::WIPOffset<&'a str>>,
+}
+impl<'a> Default for WorkArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    WorkArgs {
+      stage: 0,
+      attempts: 0,
+      reason: None,
+    }
+  }
+}
+
+pub struct WorkBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WorkBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_stage(&mut self, stage: u8) {
+    self.fbb_.push_slot::<u8>(Work::VT_STAGE, stage, 0);
+  }
+  #[inline]
+  pub fn add_attempts(&mut self, attempts: u32) {
+    self.fbb_.push_slot::<u32>(Work::VT_ATTEMPTS, attempts, 0);
+  }
+  #[inline]
+  pub fn add_reason(&mut self, reason: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Work::VT_REASON, reason);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WorkBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    WorkBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Work<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Work<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Work");
+      ds.field("stage", &self.stage());
+      ds.field("attempts", &self.attempts());
+      ds.field("reason", &self.reason());
+      ds.finish()
+  }
+}
+pub enum PoolPlaceOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct PoolPlace<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for PoolPlace<'a> {
+  type Inner = PoolPlace<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> PoolPlace<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 6;
+  pub const VT_PLACE: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    PoolPlace { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PoolPlaceArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<PoolPlace<'bldr>> {
+    let mut builder = PoolPlaceBuilder::new(_fbb);
+    builder.add_place(args.place);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(PoolPlace::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolPlace::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn place(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolPlace::VT_PLACE, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for PoolPlace<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<u64>("place", Self::VT_PLACE, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PoolPlaceArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub inbox: u64,
+    pub place: u64,
+}
+impl<'a> Default for PoolPlaceArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PoolPlaceArgs {
+      name: None, // required field
+      inbox: 0,
+      place: 0,
+    }
+  }
+}
+
+pub struct PoolPlaceBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PoolPlaceBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(PoolPlace::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(PoolPlace::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_place(&mut self, place: u64) {
+    self.fbb_.push_slot::<u64>(PoolPlace::VT_PLACE, place, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PoolPlaceBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PoolPlaceBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<PoolPlace<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, PoolPlace::VT_NAME,"name");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for PoolPlace<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("PoolPlace");
+      ds.field("name", &self.name());
+      ds.field("inbox", &self.inbox());
+      ds.field("place", &self.place());
+      ds.finish()
+  }
+}
 pub enum InboxStatusOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -1243,6 +1965,11 @@ impl<'a> InboxStatus<'a> {
   pub const VT_BYTES: ::flatbuffers::VOffsetT = 12;
   pub const VT_OLDEST_MS: ::flatbuffers::VOffsetT = 14;
   pub const VT_SEAL: ::flatbuffers::VOffsetT = 16;
+  pub const VT_RULES: ::flatbuffers::VOffsetT = 18;
+  pub const VT_EXPIRED: ::flatbuffers::VOffsetT = 20;
+  pub const VT_DROPPED: ::flatbuffers::VOffsetT = 22;
+  pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 24;
+  pub const VT_POOL: ::flatbuffers::VOffsetT = 26;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1254,11 +1981,16 @@ impl<'a> InboxStatus<'a> {
     args: &'args InboxStatusArgs<'args>
   ) -> ::flatbuffers::WIPOffset<InboxStatus<'bldr>> {
     let mut builder = InboxStatusBuilder::new(_fbb);
+    builder.add_receivers(args.receivers);
+    builder.add_dropped(args.dropped);
+    builder.add_expired(args.expired);
     builder.add_oldest_ms(args.oldest_ms);
     builder.add_bytes(args.bytes);
     builder.add_images(args.images);
     builder.add_acked(args.acked);
     builder.add_inbox(args.inbox);
+    if let Some(x) = args.pool { builder.add_pool(x); }
+    if let Some(x) = args.rules { builder.add_rules(x); }
     if let Some(x) = args.seal { builder.add_seal(x); }
     if let Some(x) = args.name { builder.add_name(x); }
     builder.finish()
@@ -1314,6 +2046,41 @@ impl<'a> InboxStatus<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(InboxStatus::VT_SEAL, None)}
   }
+  #[inline]
+  pub fn rules(&self) -> Option<Rules<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Rules>>(InboxStatus::VT_RULES, None)}
+  }
+  #[inline]
+  pub fn expired(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxStatus::VT_EXPIRED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn dropped(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxStatus::VT_DROPPED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn receivers(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxStatus::VT_RECEIVERS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn pool(&self) -> Option<PoolStatus<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<PoolStatus>>(InboxStatus::VT_POOL, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for InboxStatus<'_> {
@@ -1329,6 +2096,11 @@ impl ::flatbuffers::Verifiable for InboxStatus<'_> {
      .visit_field::<u64>("bytes", Self::VT_BYTES, false)?
      .visit_field::<u64>("oldest_ms", Self::VT_OLDEST_MS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("seal", Self::VT_SEAL, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Rules>>("rules", Self::VT_RULES, false)?
+     .visit_field::<u64>("expired", Self::VT_EXPIRED, false)?
+     .visit_field::<u64>("dropped", Self::VT_DROPPED, false)?
+     .visit_field::<u64>("receivers", Self::VT_RECEIVERS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<PoolStatus>>("pool", Self::VT_POOL, false)?
      .finish();
     Ok(())
   }
@@ -1341,6 +2113,11 @@ pub struct InboxStatusArgs<'a> {
     pub bytes: u64,
     pub oldest_ms: u64,
     pub seal: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub rules: Option<::flatbuffers::WIPOffset<Rules<'a>>>,
+    pub expired: u64,
+    pub dropped: u64,
+    pub receivers: u64,
+    pub pool: Option<::flatbuffers::WIPOffset<PoolStatus<'a>>>,
 }
 impl<'a> Default for InboxStatusArgs<'a> {
   #[inline]
@@ -1353,6 +2130,11 @@ impl<'a> Default for InboxStatusArgs<'a> {
       bytes: 0,
       oldest_ms: 0,
       seal: None,
+      rules: None,
+      expired: 0,
+      dropped: 0,
+      receivers: 0,
+      pool: None,
     }
   }
 }
@@ -1391,6 +2173,26 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxStatusBuilder<'a, 'b, A>
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(InboxStatus::VT_SEAL, seal);
   }
   #[inline]
+  pub fn add_rules(&mut self, rules: ::flatbuffers::WIPOffset<Rules<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Rules>>(InboxStatus::VT_RULES, rules);
+  }
+  #[inline]
+  pub fn add_expired(&mut self, expired: u64) {
+    self.fbb_.push_slot::<u64>(InboxStatus::VT_EXPIRED, expired, 0);
+  }
+  #[inline]
+  pub fn add_dropped(&mut self, dropped: u64) {
+    self.fbb_.push_slot::<u64>(InboxStatus::VT_DROPPED, dropped, 0);
+  }
+  #[inline]
+  pub fn add_receivers(&mut self, receivers: u64) {
+    self.fbb_.push_slot::<u64>(InboxStatus::VT_RECEIVERS, receivers, 0);
+  }
+  #[inline]
+  pub fn add_pool(&mut self, pool: ::flatbuffers::WIPOffset<PoolStatus<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<PoolStatus>>(InboxStatus::VT_POOL, pool);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxStatusBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     InboxStatusBuilder {
@@ -1416,6 +2218,247 @@ impl ::core::fmt::Debug for InboxStatus<'_> {
       ds.field("bytes", &self.bytes());
       ds.field("oldest_ms", &self.oldest_ms());
       ds.field("seal", &self.seal());
+      ds.field("rules", &self.rules());
+      ds.field("expired", &self.expired());
+      ds.field("dropped", &self.dropped());
+      ds.field("receivers", &self.receivers());
+      ds.field("pool", &self.pool());
+      ds.finish()
+  }
+}
+pub enum WaitingImageOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct WaitingImage<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for WaitingImage<'a> {
+  type Inner = WaitingImage<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> WaitingImage<'a> {
+  pub const VT_SEQ: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_FINGERPRINT: ::flatbuffers::VOffsetT = 8;
+  pub const VT_SENDER: ::flatbuffers::VOffsetT = 10;
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 12;
+  pub const VT_ACCEPTED_MS: ::flatbuffers::VOffsetT = 14;
+  pub const VT_DAMAGED: ::flatbuffers::VOffsetT = 16;
+  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 18;
+  pub const VT_WORK: ::flatbuffers::VOffsetT = 20;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    WaitingImage { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args WaitingImageArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<WaitingImage<'bldr>> {
+    let mut builder = WaitingImageBuilder::new(_fbb);
+    builder.add_accepted_ms(args.accepted_ms);
+    builder.add_seq(args.seq);
+    if let Some(x) = args.work { builder.add_work(x); }
+    if let Some(x) = args.details { builder.add_details(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    if let Some(x) = args.sender { builder.add_sender(x); }
+    if let Some(x) = args.fingerprint { builder.add_fingerprint(x); }
+    if let Some(x) = args.image { builder.add_image(x); }
+    builder.add_damaged(args.damaged);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn seq(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(WaitingImage::VT_SEQ, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn image(&self) -> &'a ImageId {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<ImageId>(WaitingImage::VT_IMAGE, None).unwrap()}
+  }
+  #[inline]
+  pub fn fingerprint(&self) -> &'a Fingerprint {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<Fingerprint>(WaitingImage::VT_FINGERPRINT, None).unwrap()}
+  }
+  #[inline]
+  pub fn sender(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(WaitingImage::VT_SENDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(WaitingImage::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn accepted_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(WaitingImage::VT_ACCEPTED_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn damaged(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(WaitingImage::VT_DAMAGED, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn details(&self) -> Option<Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Details>>(WaitingImage::VT_DETAILS, None)}
+  }
+  #[inline]
+  pub fn work(&self) -> Option<Work<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Work>>(WaitingImage::VT_WORK, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for WaitingImage<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("seq", Self::VT_SEQ, false)?
+     .visit_field::<ImageId>("image", Self::VT_IMAGE, true)?
+     .visit_field::<Fingerprint>("fingerprint", Self::VT_FINGERPRINT, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("sender", Self::VT_SENDER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("accepted_ms", Self::VT_ACCEPTED_MS, false)?
+     .visit_field::<bool>("damaged", Self::VT_DAMAGED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Details>>("details", Self::VT_DETAILS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Work>>("work", Self::VT_WORK, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct WaitingImageArgs<'a> {
+    pub seq: u64,
+    pub image: Option<&'a ImageId>,
+    pub fingerprint: Option<&'a Fingerprint>,
+    pub sender: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub accepted_ms: u64,
+    pub damaged: bool,
+    pub details: Option<::flatbuffers::WIPOffset<Details<'a>>>,
+    pub work: Option<::flatbuffers::WIPOffset<Work<'a>>>,
+}
+impl<'a> Default for WaitingImageArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    WaitingImageArgs {
+      seq: 0,
+      image: None, // required field
+      fingerprint: None, // required field
+      sender: None, // required field
+      name: None, // required field
+      accepted_ms: 0,
+      damaged: false,
+      details: None,
+      work: None,
+    }
+  }
+}
+
+pub struct WaitingImageBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WaitingImageBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_seq(&mut self, seq: u64) {
+    self.fbb_.push_slot::<u64>(WaitingImage::VT_SEQ, seq, 0);
+  }
+  #[inline]
+  pub fn add_image(&mut self, image: &ImageId) {
+    self.fbb_.push_slot_always::<&ImageId>(WaitingImage::VT_IMAGE, image);
+  }
+  #[inline]
+  pub fn add_fingerprint(&mut self, fingerprint: &Fingerprint) {
+    self.fbb_.push_slot_always::<&Fingerprint>(WaitingImage::VT_FINGERPRINT, fingerprint);
+  }
+  #[inline]
+  pub fn add_sender(&mut self, sender: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(WaitingImage::VT_SENDER, sender);
+  }
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(WaitingImage::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_accepted_ms(&mut self, accepted_ms: u64) {
+    self.fbb_.push_slot::<u64>(WaitingImage::VT_ACCEPTED_MS, accepted_ms, 0);
+  }
+  #[inline]
+  pub fn add_damaged(&mut self, damaged: bool) {
+    self.fbb_.push_slot::<bool>(WaitingImage::VT_DAMAGED, damaged, false);
+  }
+  #[inline]
+  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Details>>(WaitingImage::VT_DETAILS, details);
+  }
+  #[inline]
+  pub fn add_work(&mut self, work: ::flatbuffers::WIPOffset<Work<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Work>>(WaitingImage::VT_WORK, work);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WaitingImageBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    WaitingImageBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<WaitingImage<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, WaitingImage::VT_IMAGE,"image");
+    self.fbb_.required(o, WaitingImage::VT_FINGERPRINT,"fingerprint");
+    self.fbb_.required(o, WaitingImage::VT_SENDER,"sender");
+    self.fbb_.required(o, WaitingImage::VT_NAME,"name");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for WaitingImage<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("WaitingImage");
+      ds.field("seq", &self.seq());
+      ds.field("image", &self.image());
+      ds.field("fingerprint", &self.fingerprint());
+      ds.field("sender", &self.sender());
+      ds.field("name", &self.name());
+      ds.field("accepted_ms", &self.accepted_ms());
+      ds.field("damaged", &self.damaged());
+      ds.field("details", &self.details());
+      ds.field("work", &self.work());
       ds.finish()
   }
 }
@@ -2898,6 +3941,1446 @@ impl ::core::fmt::Debug for LinkChange<'_> {
     let mut ds = f.debug_struct("LinkChange");
       ds.field("action", &self.action());
       ds.field("link", &self.link());
+      ds.finish()
+  }
+}
+pub enum ConfigureOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+/// What the tables from here on mean stands in src/pools.rs.
+pub struct Configure<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Configure<'a> {
+  type Inner = Configure<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Configure<'a> {
+  pub const VT_POOL: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RULES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_SEAL: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Configure { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ConfigureArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Configure<'bldr>> {
+    let mut builder = ConfigureBuilder::new(_fbb);
+    if let Some(x) = args.seal { builder.add_seal(x); }
+    if let Some(x) = args.rules { builder.add_rules(x); }
+    builder.add_pool(args.pool);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn pool(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Configure::VT_POOL, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn rules(&self) -> Rules<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Rules>>(Configure::VT_RULES, None).unwrap()}
+  }
+  #[inline]
+  pub fn seal(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Configure::VT_SEAL, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Configure<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<bool>("pool", Self::VT_POOL, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Rules>>("rules", Self::VT_RULES, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("seal", Self::VT_SEAL, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ConfigureArgs<'a> {
+    pub pool: bool,
+    pub rules: Option<::flatbuffers::WIPOffset<Rules<'a>>>,
+    pub seal: Option<::flatbuffers::WIPOffset<&'a str>>,
+}
+impl<'a> Default for ConfigureArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ConfigureArgs {
+      pool: false,
+      rules: None, // required field
+      seal: None,
+    }
+  }
+}
+
+pub struct ConfigureBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConfigureBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_pool(&mut self, pool: bool) {
+    self.fbb_.push_slot::<bool>(Configure::VT_POOL, pool, false);
+  }
+  #[inline]
+  pub fn add_rules(&mut self, rules: ::flatbuffers::WIPOffset<Rules<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Rules>>(Configure::VT_RULES, rules);
+  }
+  #[inline]
+  pub fn add_seal(&mut self, seal: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Configure::VT_SEAL, seal);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConfigureBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ConfigureBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Configure<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Configure::VT_RULES,"rules");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Configure<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Configure");
+      ds.field("pool", &self.pool());
+      ds.field("rules", &self.rules());
+      ds.field("seal", &self.seal());
+      ds.finish()
+  }
+}
+pub enum LeaseOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Lease<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Lease<'a> {
+  type Inner = Lease<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Lease<'a> {
+  pub const VT_LEASE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_LEASE_MS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_PLACE: ::flatbuffers::VOffsetT = 8;
+  pub const VT_DONE: ::flatbuffers::VOffsetT = 10;
+  pub const VT_WAIT_MS: ::flatbuffers::VOffsetT = 12;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Lease { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args LeaseArgs
+  ) -> ::flatbuffers::WIPOffset<Lease<'bldr>> {
+    let mut builder = LeaseBuilder::new(_fbb);
+    builder.add_done(args.done);
+    builder.add_place(args.place);
+    builder.add_lease_ms(args.lease_ms);
+    builder.add_lease(args.lease);
+    builder.add_wait_ms(args.wait_ms);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn lease(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Lease::VT_LEASE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn lease_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Lease::VT_LEASE_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn place(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Lease::VT_PLACE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn done(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Lease::VT_DONE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn wait_ms(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Lease::VT_WAIT_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Lease<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("lease", Self::VT_LEASE, false)?
+     .visit_field::<u64>("lease_ms", Self::VT_LEASE_MS, false)?
+     .visit_field::<u64>("place", Self::VT_PLACE, false)?
+     .visit_field::<u64>("done", Self::VT_DONE, false)?
+     .visit_field::<u32>("wait_ms", Self::VT_WAIT_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct LeaseArgs {
+    pub lease: u64,
+    pub lease_ms: u64,
+    pub place: u64,
+    pub done: u64,
+    pub wait_ms: u32,
+}
+impl<'a> Default for LeaseArgs {
+  #[inline]
+  fn default() -> Self {
+    LeaseArgs {
+      lease: 0,
+      lease_ms: 0,
+      place: 0,
+      done: 0,
+      wait_ms: 0,
+    }
+  }
+}
+
+pub struct LeaseBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> LeaseBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_lease(&mut self, lease: u64) {
+    self.fbb_.push_slot::<u64>(Lease::VT_LEASE, lease, 0);
+  }
+  #[inline]
+  pub fn add_lease_ms(&mut self, lease_ms: u64) {
+    self.fbb_.push_slot::<u64>(Lease::VT_LEASE_MS, lease_ms, 0);
+  }
+  #[inline]
+  pub fn add_place(&mut self, place: u64) {
+    self.fbb_.push_slot::<u64>(Lease::VT_PLACE, place, 0);
+  }
+  #[inline]
+  pub fn add_done(&mut self, done: u64) {
+    self.fbb_.push_slot::<u64>(Lease::VT_DONE, done, 0);
+  }
+  #[inline]
+  pub fn add_wait_ms(&mut self, wait_ms: u32) {
+    self.fbb_.push_slot::<u32>(Lease::VT_WAIT_MS, wait_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> LeaseBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    LeaseBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Lease<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Lease<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Lease");
+      ds.field("lease", &self.lease());
+      ds.field("lease_ms", &self.lease_ms());
+      ds.field("place", &self.place());
+      ds.field("done", &self.done());
+      ds.field("wait_ms", &self.wait_ms());
+      ds.finish()
+  }
+}
+pub enum RenewOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Renew<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Renew<'a> {
+  type Inner = Renew<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Renew<'a> {
+  pub const VT_LEASE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_LEASE_MS: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Renew { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RenewArgs
+  ) -> ::flatbuffers::WIPOffset<Renew<'bldr>> {
+    let mut builder = RenewBuilder::new(_fbb);
+    builder.add_lease_ms(args.lease_ms);
+    builder.add_lease(args.lease);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn lease(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Renew::VT_LEASE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn lease_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Renew::VT_LEASE_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Renew<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("lease", Self::VT_LEASE, false)?
+     .visit_field::<u64>("lease_ms", Self::VT_LEASE_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RenewArgs {
+    pub lease: u64,
+    pub lease_ms: u64,
+}
+impl<'a> Default for RenewArgs {
+  #[inline]
+  fn default() -> Self {
+    RenewArgs {
+      lease: 0,
+      lease_ms: 0,
+    }
+  }
+}
+
+pub struct RenewBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RenewBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_lease(&mut self, lease: u64) {
+    self.fbb_.push_slot::<u64>(Renew::VT_LEASE, lease, 0);
+  }
+  #[inline]
+  pub fn add_lease_ms(&mut self, lease_ms: u64) {
+    self.fbb_.push_slot::<u64>(Renew::VT_LEASE_MS, lease_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RenewBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RenewBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Renew<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Renew<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Renew");
+      ds.field("lease", &self.lease());
+      ds.field("lease_ms", &self.lease_ms());
+      ds.finish()
+  }
+}
+pub enum DoneOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Done<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Done<'a> {
+  type Inner = Done<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Done<'a> {
+  pub const VT_PLACES: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Done { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args DoneArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Done<'bldr>> {
+    let mut builder = DoneBuilder::new(_fbb);
+    if let Some(x) = args.places { builder.add_places(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn places(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Done::VT_PLACES, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Done<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("places", Self::VT_PLACES, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct DoneArgs<'a> {
+    pub places: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+}
+impl<'a> Default for DoneArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    DoneArgs {
+      places: None, // required field
+    }
+  }
+}
+
+pub struct DoneBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DoneBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_places(&mut self, places: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Done::VT_PLACES, places);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DoneBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    DoneBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Done<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Done::VT_PLACES,"places");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Done<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Done");
+      ds.field("places", &self.places());
+      ds.finish()
+  }
+}
+pub enum GiveBackOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct GiveBack<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for GiveBack<'a> {
+  type Inner = GiveBack<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> GiveBack<'a> {
+  pub const VT_LEASE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_HOW: ::flatbuffers::VOffsetT = 6;
+  pub const VT_REASON: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    GiveBack { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args GiveBackArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<GiveBack<'bldr>> {
+    let mut builder = GiveBackBuilder::new(_fbb);
+    builder.add_lease(args.lease);
+    if let Some(x) = args.reason { builder.add_reason(x); }
+    builder.add_how(args.how);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn lease(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(GiveBack::VT_LEASE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn how(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(GiveBack::VT_HOW, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn reason(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(GiveBack::VT_REASON, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for GiveBack<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("lease", Self::VT_LEASE, false)?
+     .visit_field::<u8>("how", Self::VT_HOW, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("reason", Self::VT_REASON, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct GiveBackArgs<'a> {
+    pub lease: u64,
+    pub how: u8,
+    pub reason: Option<::flatbuffers::WIPOffset<&'a str>>,
+}
+impl<'a> Default for GiveBackArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    GiveBackArgs {
+      lease: 0,
+      how: 0,
+      reason: None,
+    }
+  }
+}
+
+pub struct GiveBackBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> GiveBackBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_lease(&mut self, lease: u64) {
+    self.fbb_.push_slot::<u64>(GiveBack::VT_LEASE, lease, 0);
+  }
+  #[inline]
+  pub fn add_how(&mut self, how: u8) {
+    self.fbb_.push_slot::<u8>(GiveBack::VT_HOW, how, 0);
+  }
+  #[inline]
+  pub fn add_reason(&mut self, reason: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(GiveBack::VT_REASON, reason);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> GiveBackBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    GiveBackBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<GiveBack<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for GiveBack<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("GiveBack");
+      ds.field("lease", &self.lease());
+      ds.field("how", &self.how());
+      ds.field("reason", &self.reason());
+      ds.finish()
+  }
+}
+pub enum ReviveOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Revive<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Revive<'a> {
+  type Inner = Revive<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Revive<'a> {
+  pub const VT_PLACES: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Revive { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ReviveArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Revive<'bldr>> {
+    let mut builder = ReviveBuilder::new(_fbb);
+    if let Some(x) = args.places { builder.add_places(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn places(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Revive::VT_PLACES, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Revive<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("places", Self::VT_PLACES, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ReviveArgs<'a> {
+    pub places: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+}
+impl<'a> Default for ReviveArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ReviveArgs {
+      places: None, // required field
+    }
+  }
+}
+
+pub struct ReviveBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReviveBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_places(&mut self, places: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Revive::VT_PLACES, places);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReviveBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ReviveBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Revive<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Revive::VT_PLACES,"places");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Revive<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Revive");
+      ds.field("places", &self.places());
+      ds.finish()
+  }
+}
+pub enum DiscardOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Discard<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Discard<'a> {
+  type Inner = Discard<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Discard<'a> {
+  pub const VT_PLACES: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Discard { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args DiscardArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Discard<'bldr>> {
+    let mut builder = DiscardBuilder::new(_fbb);
+    if let Some(x) = args.places { builder.add_places(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn places(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Discard::VT_PLACES, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Discard<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("places", Self::VT_PLACES, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct DiscardArgs<'a> {
+    pub places: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+}
+impl<'a> Default for DiscardArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    DiscardArgs {
+      places: None, // required field
+    }
+  }
+}
+
+pub struct DiscardBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DiscardBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_places(&mut self, places: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Discard::VT_PLACES, places);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DiscardBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    DiscardBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Discard<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Discard::VT_PLACES,"places");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Discard<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Discard");
+      ds.field("places", &self.places());
+      ds.finish()
+  }
+}
+pub enum TidyOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Tidy<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Tidy<'a> {
+  type Inner = Tidy<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Tidy<'a> {
+  pub const VT_MAY_DROP: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Tidy { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args TidyArgs
+  ) -> ::flatbuffers::WIPOffset<Tidy<'bldr>> {
+    let mut builder = TidyBuilder::new(_fbb);
+    builder.add_may_drop(args.may_drop);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn may_drop(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Tidy::VT_MAY_DROP, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Tidy<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<bool>("may_drop", Self::VT_MAY_DROP, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct TidyArgs {
+    pub may_drop: bool,
+}
+impl<'a> Default for TidyArgs {
+  #[inline]
+  fn default() -> Self {
+    TidyArgs {
+      may_drop: false,
+    }
+  }
+}
+
+pub struct TidyBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TidyBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_may_drop(&mut self, may_drop: bool) {
+    self.fbb_.push_slot::<bool>(Tidy::VT_MAY_DROP, may_drop, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> TidyBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    TidyBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Tidy<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Tidy<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Tidy");
+      ds.field("may_drop", &self.may_drop());
+      ds.finish()
+  }
+}
+pub enum InboxChangeOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct InboxChange<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for InboxChange<'a> {
+  type Inner = InboxChange<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> InboxChange<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 6;
+  pub const VT_BODY_TYPE: ::flatbuffers::VOffsetT = 8;
+  pub const VT_BODY: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    InboxChange { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args InboxChangeArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<InboxChange<'bldr>> {
+    let mut builder = InboxChangeBuilder::new(_fbb);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.body { builder.add_body(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.add_body_type(args.body_type);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(InboxChange::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxChange::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn body_type(&self) -> InboxAction {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<InboxAction>(InboxChange::VT_BODY_TYPE, Some(InboxAction::NONE)).unwrap()}
+  }
+  #[inline]
+  pub fn body(&self) -> ::flatbuffers::Table<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Table<'a>>>(InboxChange::VT_BODY, None).unwrap()}
+  }
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_configure(&self) -> Option<Configure<'a>> {
+    if self.body_type() == InboxAction::Configure {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Configure::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_lease(&self) -> Option<Lease<'a>> {
+    if self.body_type() == InboxAction::Lease {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Lease::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_renew(&self) -> Option<Renew<'a>> {
+    if self.body_type() == InboxAction::Renew {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Renew::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_done(&self) -> Option<Done<'a>> {
+    if self.body_type() == InboxAction::Done {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Done::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_give_back(&self) -> Option<GiveBack<'a>> {
+    if self.body_type() == InboxAction::GiveBack {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { GiveBack::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_revive(&self) -> Option<Revive<'a>> {
+    if self.body_type() == InboxAction::Revive {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Revive::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_discard(&self) -> Option<Discard<'a>> {
+    if self.body_type() == InboxAction::Discard {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Discard::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_tidy(&self) -> Option<Tidy<'a>> {
+    if self.body_type() == InboxAction::Tidy {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Tidy::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+}
+
+impl ::flatbuffers::Verifiable for InboxChange<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_union::<InboxAction, _>("body_type", Self::VT_BODY_TYPE, "body", Self::VT_BODY, true, |key, v, pos| {
+        match key {
+          InboxAction::Configure => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Configure>>("InboxAction::Configure", pos),
+          InboxAction::Lease => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Lease>>("InboxAction::Lease", pos),
+          InboxAction::Renew => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Renew>>("InboxAction::Renew", pos),
+          InboxAction::Done => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Done>>("InboxAction::Done", pos),
+          InboxAction::GiveBack => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<GiveBack>>("InboxAction::GiveBack", pos),
+          InboxAction::Revive => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Revive>>("InboxAction::Revive", pos),
+          InboxAction::Discard => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Discard>>("InboxAction::Discard", pos),
+          InboxAction::Tidy => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Tidy>>("InboxAction::Tidy", pos),
+          _ => Ok(()),
+        }
+     })?
+     .finish();
+    Ok(())
+  }
+}
+pub struct InboxChangeArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub inbox: u64,
+    pub body_type: InboxAction,
+    pub body: Option<::flatbuffers::WIPOffset<::flatbuffers::UnionWIPOffset>>,
+}
+impl<'a> Default for InboxChangeArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    InboxChangeArgs {
+      name: None, // required field
+      inbox: 0,
+      body_type: InboxAction::NONE,
+      body: None, // required field
+    }
+  }
+}
+
+pub struct InboxChangeBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxChangeBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(InboxChange::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(InboxChange::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_body_type(&mut self, body_type: InboxAction) {
+    self.fbb_.push_slot::<InboxAction>(InboxChange::VT_BODY_TYPE, body_type, InboxAction::NONE);
+  }
+  #[inline]
+  pub fn add_body(&mut self, body: ::flatbuffers::WIPOffset<::flatbuffers::UnionWIPOffset>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(InboxChange::VT_BODY, body);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxChangeBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    InboxChangeBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<InboxChange<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, InboxChange::VT_NAME,"name");
+    self.fbb_.required(o, InboxChange::VT_BODY,"body");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for InboxChange<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("InboxChange");
+      ds.field("name", &self.name());
+      ds.field("inbox", &self.inbox());
+      ds.field("body_type", &self.body_type());
+      match self.body_type() {
+        InboxAction::Configure => {
+          if let Some(x) = self.body_as_configure() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        InboxAction::Lease => {
+          if let Some(x) = self.body_as_lease() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        InboxAction::Renew => {
+          if let Some(x) = self.body_as_renew() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        InboxAction::Done => {
+          if let Some(x) = self.body_as_done() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        InboxAction::GiveBack => {
+          if let Some(x) = self.body_as_give_back() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        InboxAction::Revive => {
+          if let Some(x) = self.body_as_revive() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        InboxAction::Discard => {
+          if let Some(x) = self.body_as_discard() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        InboxAction::Tidy => {
+          if let Some(x) = self.body_as_tidy() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        _ => {
+          let x: Option<()> = None;
+          ds.field("body", &x)
+        },
+      };
+      ds.finish()
+  }
+}
+pub enum InboxChangedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct InboxChanged<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for InboxChanged<'a> {
+  type Inner = InboxChanged<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> InboxChanged<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_LEASED: ::flatbuffers::VOffsetT = 8;
+  pub const VT_LEASE_MS: ::flatbuffers::VOffsetT = 10;
+  pub const VT_OVER: ::flatbuffers::VOffsetT = 12;
+  pub const VT_UNFINISHED: ::flatbuffers::VOffsetT = 14;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    InboxChanged { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args InboxChangedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<InboxChanged<'bldr>> {
+    let mut builder = InboxChangedBuilder::new(_fbb);
+    builder.add_lease_ms(args.lease_ms);
+    builder.add_images(args.images);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.leased { builder.add_leased(x); }
+    builder.add_unfinished(args.unfinished);
+    builder.add_over(args.over);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxChanged::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn images(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxChanged::VT_IMAGES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn leased(&self) -> Option<WaitingImage<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<WaitingImage>>(InboxChanged::VT_LEASED, None)}
+  }
+  #[inline]
+  pub fn lease_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxChanged::VT_LEASE_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn over(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(InboxChanged::VT_OVER, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn unfinished(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(InboxChanged::VT_UNFINISHED, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for InboxChanged<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<u64>("images", Self::VT_IMAGES, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<WaitingImage>>("leased", Self::VT_LEASED, false)?
+     .visit_field::<u64>("lease_ms", Self::VT_LEASE_MS, false)?
+     .visit_field::<bool>("over", Self::VT_OVER, false)?
+     .visit_field::<bool>("unfinished", Self::VT_UNFINISHED, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct InboxChangedArgs<'a> {
+    pub inbox: u64,
+    pub images: u64,
+    pub leased: Option<::flatbuffers::WIPOffset<WaitingImage<'a>>>,
+    pub lease_ms: u64,
+    pub over: bool,
+    pub unfinished: bool,
+}
+impl<'a> Default for InboxChangedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    InboxChangedArgs {
+      inbox: 0,
+      images: 0,
+      leased: None,
+      lease_ms: 0,
+      over: false,
+      unfinished: false,
+    }
+  }
+}
+
+pub struct InboxChangedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxChangedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(InboxChanged::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_images(&mut self, images: u64) {
+    self.fbb_.push_slot::<u64>(InboxChanged::VT_IMAGES, images, 0);
+  }
+  #[inline]
+  pub fn add_leased(&mut self, leased: ::flatbuffers::WIPOffset<WaitingImage<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<WaitingImage>>(InboxChanged::VT_LEASED, leased);
+  }
+  #[inline]
+  pub fn add_lease_ms(&mut self, lease_ms: u64) {
+    self.fbb_.push_slot::<u64>(InboxChanged::VT_LEASE_MS, lease_ms, 0);
+  }
+  #[inline]
+  pub fn add_over(&mut self, over: bool) {
+    self.fbb_.push_slot::<bool>(InboxChanged::VT_OVER, over, false);
+  }
+  #[inline]
+  pub fn add_unfinished(&mut self, unfinished: bool) {
+    self.fbb_.push_slot::<bool>(InboxChanged::VT_UNFINISHED, unfinished, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxChangedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    InboxChangedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<InboxChanged<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for InboxChanged<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("InboxChanged");
+      ds.field("inbox", &self.inbox());
+      ds.field("images", &self.images());
+      ds.field("leased", &self.leased());
+      ds.field("lease_ms", &self.lease_ms());
+      ds.field("over", &self.over());
+      ds.field("unfinished", &self.unfinished());
       ds.finish()
   }
 }

@@ -726,10 +726,10 @@ pub mod ask {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_REQUEST: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_REQUEST: u8 = 13;
+pub const ENUM_MAX_LEADER_REQUEST: u8 = 14;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 14] = [
+pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 15] = [
   LeaderRequest::NONE,
   LeaderRequest::Register,
   LeaderRequest::OpenSession,
@@ -744,6 +744,7 @@ pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 14] = [
   LeaderRequest::ChangeLink,
   LeaderRequest::Copied,
   LeaderRequest::ChangeCluster,
+  LeaderRequest::ChangeInbox,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -765,9 +766,10 @@ impl LeaderRequest {
   pub const ChangeLink: Self = Self(11);
   pub const Copied: Self = Self(12);
   pub const ChangeCluster: Self = Self(13);
+  pub const ChangeInbox: Self = Self(14);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 13;
+  pub const ENUM_MAX: u8 = 14;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Register,
@@ -783,6 +785,7 @@ impl LeaderRequest {
     Self::ChangeLink,
     Self::Copied,
     Self::ChangeCluster,
+    Self::ChangeInbox,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -801,6 +804,7 @@ impl LeaderRequest {
       Self::ChangeLink => Some("ChangeLink"),
       Self::Copied => Some("Copied"),
       Self::ChangeCluster => Some("ChangeCluster"),
+      Self::ChangeInbox => Some("ChangeInbox"),
       _ => None,
     }
   }
@@ -1227,6 +1231,7 @@ impl<'a> Intent<'a> {
   pub const VT_SEALS: ::flatbuffers::VOffsetT = 20;
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 22;
   pub const VT_AFTER: ::flatbuffers::VOffsetT = 24;
+  pub const VT_INPUT: ::flatbuffers::VOffsetT = 26;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1240,6 +1245,7 @@ impl<'a> Intent<'a> {
     let mut builder = IntentBuilder::new(_fbb);
     builder.add_seals(args.seals);
     builder.add_low_water(args.low_water);
+    if let Some(x) = args.input { builder.add_input(x); }
     if let Some(x) = args.after { builder.add_after(x); }
     if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.key { builder.add_key(x); }
@@ -1330,6 +1336,13 @@ impl<'a> Intent<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<super::ids::ImageId>(Intent::VT_AFTER, None)}
   }
+  #[inline]
+  pub fn input(&self) -> Option<super::ids::PoolPlace<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>(Intent::VT_INPUT, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Intent<'_> {
@@ -1349,6 +1362,7 @@ impl ::flatbuffers::Verifiable for Intent<'_> {
      .visit_field::<u64>("seals", Self::VT_SEALS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
      .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>("input", Self::VT_INPUT, false)?
      .finish();
     Ok(())
   }
@@ -1365,6 +1379,7 @@ pub struct IntentArgs<'a> {
     pub seals: u64,
     pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
     pub after: Option<&'a super::ids::ImageId>,
+    pub input: Option<::flatbuffers::WIPOffset<super::ids::PoolPlace<'a>>>,
 }
 impl<'a> Default for IntentArgs<'a> {
   #[inline]
@@ -1381,6 +1396,7 @@ impl<'a> Default for IntentArgs<'a> {
       seals: 0,
       details: None,
       after: None,
+      input: None,
     }
   }
 }
@@ -1435,6 +1451,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> IntentBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<&super::ids::ImageId>(Intent::VT_AFTER, after);
   }
   #[inline]
+  pub fn add_input(&mut self, input: ::flatbuffers::WIPOffset<super::ids::PoolPlace<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::PoolPlace>>(Intent::VT_INPUT, input);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> IntentBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     IntentBuilder {
@@ -1468,6 +1488,7 @@ impl ::core::fmt::Debug for Intent<'_> {
       ds.field("seals", &self.seals());
       ds.field("details", &self.details());
       ds.field("after", &self.after());
+      ds.field("input", &self.input());
       ds.finish()
   }
 }
@@ -2621,6 +2642,103 @@ impl ::core::fmt::Debug for ChangeCluster<'_> {
       ds.finish()
   }
 }
+pub enum ChangeInboxOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ChangeInbox<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ChangeInbox<'a> {
+  type Inner = ChangeInbox<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ChangeInbox<'a> {
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ChangeInbox { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ChangeInboxArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<ChangeInbox<'bldr>> {
+    let mut builder = ChangeInboxBuilder::new(_fbb);
+    if let Some(x) = args.change { builder.add_change(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn change(&self) -> super::ids::InboxChange<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::InboxChange>>(ChangeInbox::VT_CHANGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ChangeInbox<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::InboxChange>>("change", Self::VT_CHANGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ChangeInboxArgs<'a> {
+    pub change: Option<::flatbuffers::WIPOffset<super::ids::InboxChange<'a>>>,
+}
+impl<'a> Default for ChangeInboxArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ChangeInboxArgs {
+      change: None, // required field
+    }
+  }
+}
+
+pub struct ChangeInboxBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeInboxBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::InboxChange<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::InboxChange>>(ChangeInbox::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ChangeInboxBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ChangeInboxBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ChangeInbox<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, ChangeInbox::VT_CHANGE,"change");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ChangeInbox<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ChangeInbox");
+      ds.field("change", &self.change());
+      ds.finish()
+  }
+}
 }  // pub mod ask
 
 #[allow(unused_imports, dead_code)]
@@ -2631,10 +2749,10 @@ pub mod answer {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_ANSWER: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_ANSWER: u8 = 8;
+pub const ENUM_MAX_LEADER_ANSWER: u8 = 9;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 9] = [
+pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 10] = [
   LeaderAnswer::NONE,
   LeaderAnswer::Registered,
   LeaderAnswer::SessionOpened,
@@ -2644,6 +2762,7 @@ pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 9] = [
   LeaderAnswer::Noted,
   LeaderAnswer::Refused,
   LeaderAnswer::Dropped,
+  LeaderAnswer::InboxChanged,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -2660,9 +2779,10 @@ impl LeaderAnswer {
   pub const Noted: Self = Self(6);
   pub const Refused: Self = Self(7);
   pub const Dropped: Self = Self(8);
+  pub const InboxChanged: Self = Self(9);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 8;
+  pub const ENUM_MAX: u8 = 9;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Registered,
@@ -2673,6 +2793,7 @@ impl LeaderAnswer {
     Self::Noted,
     Self::Refused,
     Self::Dropped,
+    Self::InboxChanged,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -2686,6 +2807,7 @@ impl LeaderAnswer {
       Self::Noted => Some("Noted"),
       Self::Refused => Some("Refused"),
       Self::Dropped => Some("Dropped"),
+      Self::InboxChanged => Some("InboxChanged"),
       _ => None,
     }
   }
@@ -3598,6 +3720,103 @@ impl ::core::fmt::Debug for Dropped<'_> {
       ds.finish()
   }
 }
+pub enum InboxChangedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct InboxChanged<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for InboxChanged<'a> {
+  type Inner = InboxChanged<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> InboxChanged<'a> {
+  pub const VT_CHANGED: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    InboxChanged { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args InboxChangedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<InboxChanged<'bldr>> {
+    let mut builder = InboxChangedBuilder::new(_fbb);
+    if let Some(x) = args.changed { builder.add_changed(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn changed(&self) -> super::ids::InboxChanged<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::InboxChanged>>(InboxChanged::VT_CHANGED, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for InboxChanged<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::InboxChanged>>("changed", Self::VT_CHANGED, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct InboxChangedArgs<'a> {
+    pub changed: Option<::flatbuffers::WIPOffset<super::ids::InboxChanged<'a>>>,
+}
+impl<'a> Default for InboxChangedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    InboxChangedArgs {
+      changed: None, // required field
+    }
+  }
+}
+
+pub struct InboxChangedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxChangedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_changed(&mut self, changed: ::flatbuffers::WIPOffset<super::ids::InboxChanged<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::InboxChanged>>(InboxChanged::VT_CHANGED, changed);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxChangedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    InboxChangedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<InboxChanged<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, InboxChanged::VT_CHANGED,"changed");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for InboxChanged<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("InboxChanged");
+      ds.field("changed", &self.changed());
+      ds.finish()
+  }
+}
 }  // pub mod answer
 
 #[allow(unused_imports, dead_code)]
@@ -4165,6 +4384,20 @@ impl<'a> Request<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_change_inbox(&self) -> Option<super::ask::ChangeInbox<'a>> {
+    if self.body_type() == super::ask::LeaderRequest::ChangeInbox {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::ask::ChangeInbox::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Request<'_> {
@@ -4191,6 +4424,7 @@ impl ::flatbuffers::Verifiable for Request<'_> {
           super::ask::LeaderRequest::ChangeLink => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeLink>>("super::ask::LeaderRequest::ChangeLink", pos),
           super::ask::LeaderRequest::Copied => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Copied>>("super::ask::LeaderRequest::Copied", pos),
           super::ask::LeaderRequest::ChangeCluster => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeCluster>>("super::ask::LeaderRequest::ChangeCluster", pos),
+          super::ask::LeaderRequest::ChangeInbox => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeInbox>>("super::ask::LeaderRequest::ChangeInbox", pos),
           _ => Ok(()),
         }
      })?
@@ -4354,6 +4588,13 @@ impl ::core::fmt::Debug for Request<'_> {
         },
         super::ask::LeaderRequest::ChangeCluster => {
           if let Some(x) = self.body_as_change_cluster() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::ask::LeaderRequest::ChangeInbox => {
+          if let Some(x) = self.body_as_change_inbox() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
@@ -4537,6 +4778,20 @@ impl<'a> Answer<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_inbox_changed(&self) -> Option<super::answer::InboxChanged<'a>> {
+    if self.body_type() == super::answer::LeaderAnswer::InboxChanged {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::answer::InboxChanged::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Answer<'_> {
@@ -4556,6 +4811,7 @@ impl ::flatbuffers::Verifiable for Answer<'_> {
           super::answer::LeaderAnswer::Noted => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Noted>>("super::answer::LeaderAnswer::Noted", pos),
           super::answer::LeaderAnswer::Refused => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Refused>>("super::answer::LeaderAnswer::Refused", pos),
           super::answer::LeaderAnswer::Dropped => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Dropped>>("super::answer::LeaderAnswer::Dropped", pos),
+          super::answer::LeaderAnswer::InboxChanged => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::InboxChanged>>("super::answer::LeaderAnswer::InboxChanged", pos),
           _ => Ok(()),
         }
      })?
@@ -4669,6 +4925,13 @@ impl ::core::fmt::Debug for Answer<'_> {
         },
         super::answer::LeaderAnswer::Dropped => {
           if let Some(x) = self.body_as_dropped() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::answer::LeaderAnswer::InboxChanged => {
+          if let Some(x) = self.body_as_inbox_changed() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
@@ -8365,6 +8628,103 @@ impl ::core::fmt::Debug for FetchFailed<'_> {
       ds.field("request", &self.request());
       ds.field("image", &self.image());
       ds.field("refusal", &self.refusal());
+      ds.finish()
+  }
+}
+pub enum ReceivingOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Receiving<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Receiving<'a> {
+  type Inner = Receiving<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Receiving<'a> {
+  pub const VT_INBOXES: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Receiving { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ReceivingArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Receiving<'bldr>> {
+    let mut builder = ReceivingBuilder::new(_fbb);
+    if let Some(x) = args.inboxes { builder.add_inboxes(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inboxes(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Receiving::VT_INBOXES, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Receiving<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("inboxes", Self::VT_INBOXES, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ReceivingArgs<'a> {
+    pub inboxes: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+}
+impl<'a> Default for ReceivingArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ReceivingArgs {
+      inboxes: None, // required field
+    }
+  }
+}
+
+pub struct ReceivingBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReceivingBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inboxes(&mut self, inboxes: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Receiving::VT_INBOXES, inboxes);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReceivingBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ReceivingBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Receiving<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Receiving::VT_INBOXES,"inboxes");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Receiving<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Receiving");
+      ds.field("inboxes", &self.inboxes());
       ds.finish()
   }
 }

@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 26;
+pub const ENUM_MAX_RECORD_BODY: u8 = 27;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 27] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 28] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -43,6 +43,7 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 27] = [
   RecordBody::Revoke,
   RecordBody::Enable,
   RecordBody::Slow,
+  RecordBody::ChangeInbox,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -77,9 +78,10 @@ impl RecordBody {
   pub const Revoke: Self = Self(24);
   pub const Enable: Self = Self(25);
   pub const Slow: Self = Self(26);
+  pub const ChangeInbox: Self = Self(27);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 26;
+  pub const ENUM_MAX: u8 = 27;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -108,6 +110,7 @@ impl RecordBody {
     Self::Revoke,
     Self::Enable,
     Self::Slow,
+    Self::ChangeInbox,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -139,6 +142,7 @@ impl RecordBody {
       Self::Revoke => Some("Revoke"),
       Self::Enable => Some("Enable"),
       Self::Slow => Some("Slow"),
+      Self::ChangeInbox => Some("ChangeInbox"),
       _ => None,
     }
   }
@@ -696,6 +700,7 @@ impl<'a> Ready<'a> {
   pub const VT_ORIGIN_IMAGE: ::flatbuffers::VOffsetT = 18;
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 20;
   pub const VT_AFTER: ::flatbuffers::VOffsetT = 22;
+  pub const VT_INPUT: ::flatbuffers::VOffsetT = 24;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -708,6 +713,7 @@ impl<'a> Ready<'a> {
   ) -> ::flatbuffers::WIPOffset<Ready<'bldr>> {
     let mut builder = ReadyBuilder::new(_fbb);
     builder.add_low_water(args.low_water);
+    if let Some(x) = args.input { builder.add_input(x); }
     if let Some(x) = args.after { builder.add_after(x); }
     if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.origin_image { builder.add_origin_image(x); }
@@ -791,6 +797,13 @@ impl<'a> Ready<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<super::ids::ImageId>(Ready::VT_AFTER, None)}
   }
+  #[inline]
+  pub fn input(&self) -> Option<&'a super::ids::InboxPlace> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::InboxPlace>(Ready::VT_INPUT, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Ready<'_> {
@@ -809,6 +822,7 @@ impl ::flatbuffers::Verifiable for Ready<'_> {
      .visit_field::<super::ids::ImageId>("origin_image", Self::VT_ORIGIN_IMAGE, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
      .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
+     .visit_field::<super::ids::InboxPlace>("input", Self::VT_INPUT, false)?
      .finish();
     Ok(())
   }
@@ -824,6 +838,7 @@ pub struct ReadyArgs<'a> {
     pub origin_image: Option<&'a super::ids::ImageId>,
     pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
     pub after: Option<&'a super::ids::ImageId>,
+    pub input: Option<&'a super::ids::InboxPlace>,
 }
 impl<'a> Default for ReadyArgs<'a> {
   #[inline]
@@ -839,6 +854,7 @@ impl<'a> Default for ReadyArgs<'a> {
       origin_image: None,
       details: None,
       after: None,
+      input: None,
     }
   }
 }
@@ -889,6 +905,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReadyBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<&super::ids::ImageId>(Ready::VT_AFTER, after);
   }
   #[inline]
+  pub fn add_input(&mut self, input: &super::ids::InboxPlace) {
+    self.fbb_.push_slot_always::<&super::ids::InboxPlace>(Ready::VT_INPUT, input);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReadyBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ReadyBuilder {
@@ -921,6 +941,7 @@ impl ::core::fmt::Debug for Ready<'_> {
       ds.field("origin_image", &self.origin_image());
       ds.field("details", &self.details());
       ds.field("after", &self.after());
+      ds.field("input", &self.input());
       ds.finish()
   }
 }
@@ -3303,6 +3324,103 @@ impl ::core::fmt::Debug for Slow<'_> {
       ds.finish()
   }
 }
+pub enum ChangeInboxOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ChangeInbox<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ChangeInbox<'a> {
+  type Inner = ChangeInbox<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ChangeInbox<'a> {
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ChangeInbox { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ChangeInboxArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<ChangeInbox<'bldr>> {
+    let mut builder = ChangeInboxBuilder::new(_fbb);
+    if let Some(x) = args.change { builder.add_change(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn change(&self) -> super::ids::InboxChange<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::InboxChange>>(ChangeInbox::VT_CHANGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ChangeInbox<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::InboxChange>>("change", Self::VT_CHANGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ChangeInboxArgs<'a> {
+    pub change: Option<::flatbuffers::WIPOffset<super::ids::InboxChange<'a>>>,
+}
+impl<'a> Default for ChangeInboxArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ChangeInboxArgs {
+      change: None, // required field
+    }
+  }
+}
+
+pub struct ChangeInboxBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeInboxBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::InboxChange<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::InboxChange>>(ChangeInbox::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ChangeInboxBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ChangeInboxBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ChangeInbox<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, ChangeInbox::VT_CHANGE,"change");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ChangeInbox<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ChangeInbox");
+      ds.field("change", &self.change());
+      ds.finish()
+  }
+}
 pub enum RecordOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -3734,6 +3852,20 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_change_inbox(&self) -> Option<ChangeInbox<'a>> {
+    if self.body_type() == RecordBody::ChangeInbox {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { ChangeInbox::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -3771,6 +3903,7 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::Revoke => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Revoke>>("RecordBody::Revoke", pos),
           RecordBody::Enable => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Enable>>("RecordBody::Enable", pos),
           RecordBody::Slow => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Slow>>("RecordBody::Slow", pos),
+          RecordBody::ChangeInbox => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<ChangeInbox>>("RecordBody::ChangeInbox", pos),
           _ => Ok(()),
         }
      })?
@@ -4017,6 +4150,13 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::Slow => {
           if let Some(x) = self.body_as_slow() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::ChangeInbox => {
+          if let Some(x) = self.body_as_change_inbox() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

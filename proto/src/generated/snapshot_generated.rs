@@ -936,6 +936,171 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.finish()
   }
 }
+pub enum ExtraOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Extra<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Extra<'a> {
+  type Inner = Extra<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Extra<'a> {
+  pub const VT_POOL: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RULES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_SINCE_MS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_EXPIRED: ::flatbuffers::VOffsetT = 10;
+  pub const VT_DROPPED: ::flatbuffers::VOffsetT = 12;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Extra { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ExtraArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Extra<'bldr>> {
+    let mut builder = ExtraBuilder::new(_fbb);
+    builder.add_dropped(args.dropped);
+    builder.add_expired(args.expired);
+    builder.add_since_ms(args.since_ms);
+    if let Some(x) = args.rules { builder.add_rules(x); }
+    builder.add_pool(args.pool);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn pool(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Extra::VT_POOL, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn rules(&self) -> super::ids::Rules<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Rules>>(Extra::VT_RULES, None).unwrap()}
+  }
+  #[inline]
+  pub fn since_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Extra::VT_SINCE_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn expired(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Extra::VT_EXPIRED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn dropped(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Extra::VT_DROPPED, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Extra<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<bool>("pool", Self::VT_POOL, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Rules>>("rules", Self::VT_RULES, true)?
+     .visit_field::<u64>("since_ms", Self::VT_SINCE_MS, false)?
+     .visit_field::<u64>("expired", Self::VT_EXPIRED, false)?
+     .visit_field::<u64>("dropped", Self::VT_DROPPED, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ExtraArgs<'a> {
+    pub pool: bool,
+    pub rules: Option<::flatbuffers::WIPOffset<super::ids::Rules<'a>>>,
+    pub since_ms: u64,
+    pub expired: u64,
+    pub dropped: u64,
+}
+impl<'a> Default for ExtraArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ExtraArgs {
+      pool: false,
+      rules: None, // required field
+      since_ms: 0,
+      expired: 0,
+      dropped: 0,
+    }
+  }
+}
+
+pub struct ExtraBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ExtraBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_pool(&mut self, pool: bool) {
+    self.fbb_.push_slot::<bool>(Extra::VT_POOL, pool, false);
+  }
+  #[inline]
+  pub fn add_rules(&mut self, rules: ::flatbuffers::WIPOffset<super::ids::Rules<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Rules>>(Extra::VT_RULES, rules);
+  }
+  #[inline]
+  pub fn add_since_ms(&mut self, since_ms: u64) {
+    self.fbb_.push_slot::<u64>(Extra::VT_SINCE_MS, since_ms, 0);
+  }
+  #[inline]
+  pub fn add_expired(&mut self, expired: u64) {
+    self.fbb_.push_slot::<u64>(Extra::VT_EXPIRED, expired, 0);
+  }
+  #[inline]
+  pub fn add_dropped(&mut self, dropped: u64) {
+    self.fbb_.push_slot::<u64>(Extra::VT_DROPPED, dropped, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ExtraBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ExtraBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Extra<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Extra::VT_RULES,"rules");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Extra<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Extra");
+      ds.field("pool", &self.pool());
+      ds.field("rules", &self.rules());
+      ds.field("since_ms", &self.since_ms());
+      ds.field("expired", &self.expired());
+      ds.field("dropped", &self.dropped());
+      ds.finish()
+  }
+}
 pub enum InboxOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -957,6 +1122,7 @@ impl<'a> Inbox<'a> {
   pub const VT_ACKED: ::flatbuffers::VOffsetT = 8;
   pub const VT_ACKED_RECORD: ::flatbuffers::VOffsetT = 10;
   pub const VT_SEAL: ::flatbuffers::VOffsetT = 12;
+  pub const VT_EXTRA: ::flatbuffers::VOffsetT = 14;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -971,6 +1137,7 @@ impl<'a> Inbox<'a> {
     builder.add_acked_record(args.acked_record);
     builder.add_acked(args.acked);
     builder.add_inbox(args.inbox);
+    if let Some(x) = args.extra { builder.add_extra(x); }
     if let Some(x) = args.seal { builder.add_seal(x); }
     if let Some(x) = args.name { builder.add_name(x); }
     builder.finish()
@@ -1012,6 +1179,13 @@ impl<'a> Inbox<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Inbox::VT_SEAL, None)}
   }
+  #[inline]
+  pub fn extra(&self) -> Option<Extra<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Extra>>(Inbox::VT_EXTRA, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Inbox<'_> {
@@ -1025,6 +1199,7 @@ impl ::flatbuffers::Verifiable for Inbox<'_> {
      .visit_field::<u64>("acked", Self::VT_ACKED, false)?
      .visit_field::<u64>("acked_record", Self::VT_ACKED_RECORD, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("seal", Self::VT_SEAL, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Extra>>("extra", Self::VT_EXTRA, false)?
      .finish();
     Ok(())
   }
@@ -1035,6 +1210,7 @@ pub struct InboxArgs<'a> {
     pub acked: u64,
     pub acked_record: u64,
     pub seal: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub extra: Option<::flatbuffers::WIPOffset<Extra<'a>>>,
 }
 impl<'a> Default for InboxArgs<'a> {
   #[inline]
@@ -1045,6 +1221,7 @@ impl<'a> Default for InboxArgs<'a> {
       acked: 0,
       acked_record: 0,
       seal: None,
+      extra: None,
     }
   }
 }
@@ -1075,6 +1252,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Inbox::VT_SEAL, seal);
   }
   #[inline]
+  pub fn add_extra(&mut self, extra: ::flatbuffers::WIPOffset<Extra<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Extra>>(Inbox::VT_EXTRA, extra);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     InboxBuilder {
@@ -1098,6 +1279,7 @@ impl ::core::fmt::Debug for Inbox<'_> {
       ds.field("acked", &self.acked());
       ds.field("acked_record", &self.acked_record());
       ds.field("seal", &self.seal());
+      ds.field("extra", &self.extra());
       ds.finish()
   }
 }
@@ -1477,6 +1659,7 @@ impl<'a> Undelivered<'a> {
   pub const VT_ACCEPTED_S: ::flatbuffers::VOffsetT = 18;
   pub const VT_COMING: ::flatbuffers::VOffsetT = 20;
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 22;
+  pub const VT_LOG_MS: ::flatbuffers::VOffsetT = 24;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1488,6 +1671,7 @@ impl<'a> Undelivered<'a> {
     args: &'args UndeliveredArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Undelivered<'bldr>> {
     let mut builder = UndeliveredBuilder::new(_fbb);
+    builder.add_log_ms(args.log_ms);
     builder.add_index(args.index);
     if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.coming { builder.add_coming(x); }
@@ -1572,6 +1756,13 @@ impl<'a> Undelivered<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(Undelivered::VT_DETAILS, None)}
   }
+  #[inline]
+  pub fn log_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Undelivered::VT_LOG_MS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Undelivered<'_> {
@@ -1590,6 +1781,7 @@ impl ::flatbuffers::Verifiable for Undelivered<'_> {
      .visit_field::<u32>("accepted_s", Self::VT_ACCEPTED_S, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Holder>>>("coming", Self::VT_COMING, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
+     .visit_field::<u64>("log_ms", Self::VT_LOG_MS, false)?
      .finish();
     Ok(())
   }
@@ -1605,6 +1797,7 @@ pub struct UndeliveredArgs<'a> {
     pub accepted_s: u32,
     pub coming: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>,
     pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
+    pub log_ms: u64,
 }
 impl<'a> Default for UndeliveredArgs<'a> {
   #[inline]
@@ -1620,6 +1813,7 @@ impl<'a> Default for UndeliveredArgs<'a> {
       accepted_s: 0,
       coming: None,
       details: None,
+      log_ms: 0,
     }
   }
 }
@@ -1670,6 +1864,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> UndeliveredBuilder<'a, 'b, A>
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(Undelivered::VT_DETAILS, details);
   }
   #[inline]
+  pub fn add_log_ms(&mut self, log_ms: u64) {
+    self.fbb_.push_slot::<u64>(Undelivered::VT_LOG_MS, log_ms, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> UndeliveredBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     UndeliveredBuilder {
@@ -1703,6 +1901,353 @@ impl ::core::fmt::Debug for Undelivered<'_> {
       ds.field("accepted_s", &self.accepted_s());
       ds.field("coming", &self.coming());
       ds.field("details", &self.details());
+      ds.field("log_ms", &self.log_ms());
+      ds.finish()
+  }
+}
+pub enum OutOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Out<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Out<'a> {
+  type Inner = Out<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Out<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PLACE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_RECORD: ::flatbuffers::VOffsetT = 8;
+  pub const VT_WORK: ::flatbuffers::VOffsetT = 10;
+  pub const VT_UNTIL_MS: ::flatbuffers::VOffsetT = 12;
+  pub const VT_LEASE: ::flatbuffers::VOffsetT = 14;
+  pub const VT_SINCE_MS: ::flatbuffers::VOffsetT = 16;
+  pub const VT_WAS_FAILED: ::flatbuffers::VOffsetT = 18;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Out { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args OutArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Out<'bldr>> {
+    let mut builder = OutBuilder::new(_fbb);
+    builder.add_since_ms(args.since_ms);
+    builder.add_lease(args.lease);
+    builder.add_until_ms(args.until_ms);
+    builder.add_record(args.record);
+    builder.add_place(args.place);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.work { builder.add_work(x); }
+    builder.add_was_failed(args.was_failed);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Out::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn place(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Out::VT_PLACE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn record(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Out::VT_RECORD, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn work(&self) -> super::ids::Work<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Work>>(Out::VT_WORK, None).unwrap()}
+  }
+  #[inline]
+  pub fn until_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Out::VT_UNTIL_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn lease(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Out::VT_LEASE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn since_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Out::VT_SINCE_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn was_failed(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Out::VT_WAS_FAILED, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Out<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<u64>("place", Self::VT_PLACE, false)?
+     .visit_field::<u64>("record", Self::VT_RECORD, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Work>>("work", Self::VT_WORK, true)?
+     .visit_field::<u64>("until_ms", Self::VT_UNTIL_MS, false)?
+     .visit_field::<u64>("lease", Self::VT_LEASE, false)?
+     .visit_field::<u64>("since_ms", Self::VT_SINCE_MS, false)?
+     .visit_field::<bool>("was_failed", Self::VT_WAS_FAILED, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct OutArgs<'a> {
+    pub inbox: u64,
+    pub place: u64,
+    pub record: u64,
+    pub work: Option<::flatbuffers::WIPOffset<super::ids::Work<'a>>>,
+    pub until_ms: u64,
+    pub lease: u64,
+    pub since_ms: u64,
+    pub was_failed: bool,
+}
+impl<'a> Default for OutArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    OutArgs {
+      inbox: 0,
+      place: 0,
+      record: 0,
+      work: None, // required field
+      until_ms: 0,
+      lease: 0,
+      since_ms: 0,
+      was_failed: false,
+    }
+  }
+}
+
+pub struct OutBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OutBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(Out::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_place(&mut self, place: u64) {
+    self.fbb_.push_slot::<u64>(Out::VT_PLACE, place, 0);
+  }
+  #[inline]
+  pub fn add_record(&mut self, record: u64) {
+    self.fbb_.push_slot::<u64>(Out::VT_RECORD, record, 0);
+  }
+  #[inline]
+  pub fn add_work(&mut self, work: ::flatbuffers::WIPOffset<super::ids::Work<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Work>>(Out::VT_WORK, work);
+  }
+  #[inline]
+  pub fn add_until_ms(&mut self, until_ms: u64) {
+    self.fbb_.push_slot::<u64>(Out::VT_UNTIL_MS, until_ms, 0);
+  }
+  #[inline]
+  pub fn add_lease(&mut self, lease: u64) {
+    self.fbb_.push_slot::<u64>(Out::VT_LEASE, lease, 0);
+  }
+  #[inline]
+  pub fn add_since_ms(&mut self, since_ms: u64) {
+    self.fbb_.push_slot::<u64>(Out::VT_SINCE_MS, since_ms, 0);
+  }
+  #[inline]
+  pub fn add_was_failed(&mut self, was_failed: bool) {
+    self.fbb_.push_slot::<bool>(Out::VT_WAS_FAILED, was_failed, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> OutBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    OutBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Out<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Out::VT_WORK,"work");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Out<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Out");
+      ds.field("inbox", &self.inbox());
+      ds.field("place", &self.place());
+      ds.field("record", &self.record());
+      ds.field("work", &self.work());
+      ds.field("until_ms", &self.until_ms());
+      ds.field("lease", &self.lease());
+      ds.field("since_ms", &self.since_ms());
+      ds.field("was_failed", &self.was_failed());
+      ds.finish()
+  }
+}
+pub enum SpentOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Spent<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Spent<'a> {
+  type Inner = Spent<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Spent<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_LEASE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_UNTIL_MS: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Spent { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SpentArgs
+  ) -> ::flatbuffers::WIPOffset<Spent<'bldr>> {
+    let mut builder = SpentBuilder::new(_fbb);
+    builder.add_until_ms(args.until_ms);
+    builder.add_lease(args.lease);
+    builder.add_inbox(args.inbox);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Spent::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn lease(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Spent::VT_LEASE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn until_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Spent::VT_UNTIL_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Spent<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<u64>("lease", Self::VT_LEASE, false)?
+     .visit_field::<u64>("until_ms", Self::VT_UNTIL_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SpentArgs {
+    pub inbox: u64,
+    pub lease: u64,
+    pub until_ms: u64,
+}
+impl<'a> Default for SpentArgs {
+  #[inline]
+  fn default() -> Self {
+    SpentArgs {
+      inbox: 0,
+      lease: 0,
+      until_ms: 0,
+    }
+  }
+}
+
+pub struct SpentBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SpentBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(Spent::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_lease(&mut self, lease: u64) {
+    self.fbb_.push_slot::<u64>(Spent::VT_LEASE, lease, 0);
+  }
+  #[inline]
+  pub fn add_until_ms(&mut self, until_ms: u64) {
+    self.fbb_.push_slot::<u64>(Spent::VT_UNTIL_MS, until_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SpentBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SpentBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Spent<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Spent<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Spent");
+      ds.field("inbox", &self.inbox());
+      ds.field("lease", &self.lease());
+      ds.field("until_ms", &self.until_ms());
       ds.finish()
   }
 }
@@ -1728,6 +2273,8 @@ impl<'a> Piece<'a> {
   pub const VT_IMAGES: ::flatbuffers::VOffsetT = 10;
   pub const VT_UNDELIVERED: ::flatbuffers::VOffsetT = 12;
   pub const VT_GRANTS: ::flatbuffers::VOffsetT = 14;
+  pub const VT_OUTS: ::flatbuffers::VOffsetT = 16;
+  pub const VT_SPENT: ::flatbuffers::VOffsetT = 18;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1739,6 +2286,8 @@ impl<'a> Piece<'a> {
     args: &'args PieceArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Piece<'bldr>> {
     let mut builder = PieceBuilder::new(_fbb);
+    if let Some(x) = args.spent { builder.add_spent(x); }
+    if let Some(x) = args.outs { builder.add_outs(x); }
     if let Some(x) = args.grants { builder.add_grants(x); }
     if let Some(x) = args.undelivered { builder.add_undelivered(x); }
     if let Some(x) = args.images { builder.add_images(x); }
@@ -1791,6 +2340,20 @@ impl<'a> Piece<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Grant>>>>(Piece::VT_GRANTS, None)}
   }
+  #[inline]
+  pub fn outs(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Out<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Out>>>>(Piece::VT_OUTS, None)}
+  }
+  #[inline]
+  pub fn spent(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Spent<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Spent>>>>(Piece::VT_SPENT, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Piece<'_> {
@@ -1805,6 +2368,8 @@ impl ::flatbuffers::Verifiable for Piece<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Image>>>>("images", Self::VT_IMAGES, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Undelivered>>>>("undelivered", Self::VT_UNDELIVERED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Grant>>>>("grants", Self::VT_GRANTS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Out>>>>("outs", Self::VT_OUTS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Spent>>>>("spent", Self::VT_SPENT, false)?
      .finish();
     Ok(())
   }
@@ -1816,6 +2381,8 @@ pub struct PieceArgs<'a> {
     pub images: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Image<'a>>>>>,
     pub undelivered: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Undelivered<'a>>>>>,
     pub grants: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Grant<'a>>>>>,
+    pub outs: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Out<'a>>>>>,
+    pub spent: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Spent<'a>>>>>,
 }
 impl<'a> Default for PieceArgs<'a> {
   #[inline]
@@ -1827,6 +2394,8 @@ impl<'a> Default for PieceArgs<'a> {
       images: None,
       undelivered: None,
       grants: None,
+      outs: None,
+      spent: None,
     }
   }
 }
@@ -1861,6 +2430,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PieceBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_GRANTS, grants);
   }
   #[inline]
+  pub fn add_outs(&mut self, outs: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Out<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_OUTS, outs);
+  }
+  #[inline]
+  pub fn add_spent(&mut self, spent: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Spent<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_SPENT, spent);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PieceBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PieceBuilder {
@@ -1884,6 +2461,8 @@ impl ::core::fmt::Debug for Piece<'_> {
       ds.field("images", &self.images());
       ds.field("undelivered", &self.undelivered());
       ds.field("grants", &self.grants());
+      ds.field("outs", &self.outs());
+      ds.field("spent", &self.spent());
       ds.finish()
   }
 }

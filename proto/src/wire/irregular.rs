@@ -8,7 +8,7 @@ use crate::check;
 use crate::client::Target;
 use crate::counts::TIMES;
 use crate::description::{Description, Details, DetailsError};
-use crate::generated::{ids, peer, reply};
+use crate::generated::{ids, peer};
 use crate::ids::{CoreId, NodeId, RingEpoch};
 use crate::inboxes::WaitingPage;
 use crate::links::Origin;
@@ -18,7 +18,7 @@ use crate::ring::{Member, Ring};
 use crate::versions::Version;
 
 type Text = Offset<&'static str>;
-type Images<'a> = Vector<'a, ForwardsUOffset<reply::WaitingImage<'a>>>;
+type Images<'a> = Vector<'a, ForwardsUOffset<ids::WaitingImage<'a>>>;
 type Heads<'a> = Vector<'a, peer::RaftEntry>;
 
 stored! {

@@ -16,6 +16,7 @@ use crate::ids::{
 use crate::links::LinkAction;
 use crate::members::Leaving;
 use crate::peer::Lane;
+use crate::pools::{Back, Stage};
 use crate::snapshot::{Down, Reported};
 use crate::versions::{Span, Version};
 
@@ -106,6 +107,7 @@ arg!(Option<ids::U128>: |out| -> Option<&'a ids::U128> { out.as_ref() });
 arg!(ask::LeaderRequest: |code| -> Self { *code });
 arg!(answer::LeaderAnswer: |code| -> Self { *code });
 arg!(record::RecordBody: |code| -> Self { *code });
+arg!(ids::InboxAction: |code| -> Self { *code });
 
 stored! {
     u128: |&number, _| -> ids::U128 { ids::U128::new((number >> 64) as u64, number as u64) },
@@ -131,6 +133,8 @@ stored! {
     Lane: |&lane, _| -> u8 { lane as u8 }, |code: u8| known("lane", code, Lane::ALL.get(usize::from(code)).copied());
     RoleKind: |&role, _| -> u8 { role as u8 },
         |code: u8| known("role", code, RoleKind::ALL.get(usize::from(code)).copied());
+    Stage: |&stage, _| -> u8 { stage as u8 }, |code: u8| known("stage", code, Stage::ALL.get(usize::from(code)).copied());
+    Back: |&how, _| -> u8 { how as u8 }, |code: u8| known("how", code, Back::ALL.get(usize::from(code)).copied());
     LinkAction: |action, _| -> u8 { action.code() },
         |code: u8| known("action", code, LinkAction::ALL.get(usize::from(code)).copied());
     // A number of a later program means at least that the node leaves.

@@ -141,3 +141,21 @@ fn copy_all(from: &Path, to: &Path) {
         }
     }
 }
+
+#[test]
+fn pool_behind_a_link_gets_images_and_sends_its_results_back() {
+    let (west, east) = (lone(), lone());
+    let (nodes, there) = (&west.address(1).client, &east.address(1).client);
+    helio(there, &["register", "gallery", "--pool"]).ok();
+    link(nodes, there);
+    helio(nodes, &["register", "gallery"]).ok();
+    helio(there, &["link", "add", "west", nodes]).ok();
+    helio(there, &["register", "gallery@west"]).ok();
+    let picture = west.folder().join("a.png");
+    fs::write(&picture, b"a picture").unwrap();
+    helio(nodes, &["send", picture.to_str().unwrap(), "--to", "gallery@east"]).ok();
+    let mut work = cluster::command(HELIO);
+    work.args(["work", "gallery", "--follow", "--nodes", there, "--result-to", "gallery@west", "--", "cat"]);
+    let _worker = cluster::Process::start(&mut work, &east.folder().join("worker.log")).unwrap();
+    assert_eq!(names(&west, 1), ["a.png"]);
+}

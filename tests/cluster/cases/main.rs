@@ -23,6 +23,7 @@ mod members;
 mod mistakes;
 mod one_address;
 mod pauses;
+mod pools;
 mod receiving;
 mod rejoin;
 mod repair;

@@ -80,6 +80,7 @@ fn attempt_on(connection: &mut Connection, id: ClusterId, image: ImageId, receiv
         origin: None,
         seals: 0,
         after: None,
+        input: None,
     };
     connection.send(&ClientRequest::Begin(begin), &[]).unwrap();
     connection.flush().unwrap();
@@ -200,6 +201,7 @@ fn upload_to_a_name_that_is_unregistered_is_refused_at_once_and_stays_refused() 
         origin: None,
         seals: 0,
         after: None,
+        input: None,
     };
     let announce = |connection: &mut Connection| {
         connection.send(&ClientRequest::Begin(begin.clone()), &[]).unwrap();

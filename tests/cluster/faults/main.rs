@@ -21,6 +21,7 @@ mod kills;
 mod load;
 mod members;
 mod partitions;
+mod pools;
 mod power;
 mod receivers;
 mod report;
@@ -95,11 +96,12 @@ enum PartName {
     Receivers,
     Rot,
     Members,
+    Pools,
 }
 
 type Run = fn(&mut Case) -> Result<(), Problem>;
 
-const PARTS: [(PartName, &str, Run); 14] = [
+const PARTS: [(PartName, &str, Run); 15] = [
     (PartName::Kills, "kills", kills::kills),
     (PartName::Pauses, "pauses", kills::pauses),
     (PartName::Partitions, "partitions", partitions::partitions),
@@ -114,6 +116,7 @@ const PARTS: [(PartName, &str, Run); 14] = [
     (PartName::Receivers, "receivers", receivers::receivers),
     (PartName::Rot, "rot", rot::rot),
     (PartName::Members, "members", members::members),
+    (PartName::Pools, "pools", pools::pools),
 ];
 
 fn main() -> ExitCode {

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use client::{Client, ProbeLoad, ProbePlan, Routing, SendError, Sender};
+use client::{Client, ProbeLoad, ProbePlan, Routing, Rules, SendError, Sender, Worker};
 use cluster::{Cluster, Ledger, Setup};
 use proto::client::Target;
 use proto::error::Refusal;
@@ -36,6 +36,8 @@ pub fn run(folder: &Path) {
     let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
     client.register("gallery").unwrap();
     let sender = Sender::connect(cluster.options(Routing::Home, std::time::Duration::from_secs(10)), "camera").unwrap();
+    client.configure("detect", true, Rules::default(), "").unwrap();
+    (0..3).for_each(|_| _ = sender.send_bytes(vec![7; 1000], "a.png", &["detect".to_owned()]).unwrap());
     let mut ledger = Ledger::new();
     let refusal = (0..IMAGES_MAX).find_map(|image| {
         let flying = hand_over(&sender, &mut ledger, &format!("image-{image}"), &["gallery"], IMAGE_BYTES);
@@ -78,6 +80,9 @@ pub fn run(folder: &Path) {
         cluster.start_node(number).unwrap();
         cluster.wait_ready(PATIENCE).unwrap();
     }
+    let mut worker = Worker::open(options, "detect").unwrap();
+    worker.run_until_idle(std::time::Duration::from_secs(1), |_, _| Ok(None)).unwrap();
+    assert_eq!(client.inbox("detect").unwrap().images, 0, "a pool drains on a full disk");
     receive_and_check(&cluster, &ledger, "gallery");
     // The acknowledgements freed space: a new image fits again.
     send(&sender, &mut ledger, "afterwards", &["gallery"], IMAGE_BYTES);

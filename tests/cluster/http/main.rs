@@ -9,6 +9,7 @@ mod details;
 mod forms;
 mod ground;
 mod images;
+mod pools;
 mod reading;
 mod server;
 #[allow(dead_code)] // The other process tests use the rest.

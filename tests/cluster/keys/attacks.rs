@@ -186,6 +186,7 @@ fn begin(session: u64, key: u128, sequence: u64, receiver: String, cluster: Clus
         origin: None,
         seals: 0,
         after: None,
+        input: None,
     })
 }
 

@@ -4,10 +4,11 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, ClientError, Inbox, MemorySource, Options, PendingImage, Sender};
+use client::{Client, ClientError, Description, Inbox, MemorySource, Options, PendingImage, Rules, SendError, Sender};
 use cluster::{Problem, problem};
 use proto::error::Refusal;
-use proto::ids::{InboxSeq, LogIndex};
+use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};
+use proto::pools::PoolPlace;
 
 use crate::ground::{Ground, ensure};
 
@@ -56,6 +57,21 @@ fn shown<T: Debug>(answer: Result<T, ClientError>) -> String {
     }
 }
 
+/// Sends an image to `cam`, as `scanner` may, and calls it the result of one that waits for `secret`.
+fn result_for_secret(key: &Options) -> String {
+    let Ok(sender) = Sender::connect(key.clone(), "scanner") else { return NO.to_owned() };
+    let fingerprint = Fingerprint { length: 1, checksum: proto::checksum::crc64(&[7]) };
+    let input = PoolPlace { name: "secret".to_owned(), inbox: InboxId(1), place: InboxSeq(1) };
+    let source = Arc::new(MemorySource(vec![7].into()));
+    let sent =
+        sender.submit_known_result((source, fingerprint), &Description::named("a.png"), &["cam".to_owned()], input);
+    match sent.and_then(PendingImage::wait) {
+        Err(SendError::Refused { refusal: Refusal::NotPermitted, .. }) => NO.to_owned(),
+        Err(SendError::Refused { refusal, .. }) => format!("{refusal:?}"),
+        other => format!("{other:?}"),
+    }
+}
+
 /// `record` is that of the image for `camera-1`.
 fn native(keys: &[Options], record: LogIndex) -> Result<usize, Problem> {
     type Ask<'a> = &'a dyn Fn(&mut Client, &Options) -> String;
@@ -63,7 +79,7 @@ fn native(keys: &[Options], record: LogIndex) -> Result<usize, Problem> {
         let page = client.inboxes(prefix, after);
         shown(page.map(|page| page.inboxes.into_iter().map(|inbox| inbox.name).collect::<Vec<_>>()))
     };
-    let cases: [(&str, Ask<'_>, Answers); 14] = [
+    let cases: [(&str, Ask<'_>, Answers); 16] = [
         ("list", &|c, _| list(c, "", ""), ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2 secret"]),
         ("prefix", &|c, _| list(c, "cam", ""), ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2"]),
         ("after", &|c, _| list(c, "cam", "camera-1"), ["", "camera-2", "", "", "camera-2"]),
@@ -80,6 +96,12 @@ fn native(keys: &[Options], record: LogIndex) -> Result<usize, Problem> {
         ),
         ("open", &|_, key| shown(Inbox::open(key.clone(), "camera-1").map(drop)), [NO, "()", NO, NO, "()"]),
         ("register", &|c, _| shown(c.register("camera-1").map(drop)), [NO, "()", NO, NO, "()"]),
+        (
+            "rules",
+            &|c, _| shown(c.configure("camera-1", false, Rules::default(), "").map(drop)),
+            [NO, "()", NO, NO, "()"],
+        ),
+        ("result", &|_, key| result_for_secret(key), [NO, NO, NO, NO, "NotWaiting"]),
         ("receipt", &|c, _| shown(c.wait_received(&[record], Duration::ZERO)), [NO, "1", "1", NO, "1"]),
         ("public key", &|c, _| shown(c.seals(&["camera-1".to_owned()]).map(drop)), [NO, "()", "()", "()", "()"]),
         // The refusal is the same for a name that nobody has.
@@ -102,12 +124,13 @@ fn native(keys: &[Options], record: LogIndex) -> Result<usize, Problem> {
 fn http(ground: &Ground) -> Result<usize, Problem> {
     let door = ground.gateway(ground.options(&ground.file("admin.pem")))?;
     let of_reader = [NO, "camera-1", NO, NO, "camera-1"];
-    let cases: [(&str, Answers); 13] = [
+    let cases: [(&str, Answers); 14] = [
         ("GET /v1/inboxes", ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2 secret"]),
         ("GET /v1/inboxes?prefix=cam", ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2"]),
         ("GET /v1/inboxes?after=camera-1", ["", "camera-2", "", "", "camera-2 secret"]),
         ("GET /v1/inboxes/camera-1", of_reader),
         ("PUT /v1/inboxes/camera-1", of_reader),
+        ("PUT /v1/pools/camera-1/leases/0000000000000001", [NO, "400", NO, NO, "400"]),
         ("GET /v1/inboxes/camera-1/1", [NO, "", NO, NO, ""]),
         ("GET /v1/inboxes/camera-1/9", [NO, "404", NO, NO, "404"]),
         ("GET /v1/inboxes/nobody", [NO, NO, NO, NO, "404"]),

@@ -165,6 +165,7 @@ fn ready(script: &mut Script<'_>, model: &Model) -> Ready {
         holders: (0..1 + script.below(2)).map(|_| some_holder(script.byte())).collect(),
         origin: None,
         after: None,
+        input: None,
     }
 }
 

@@ -38,6 +38,7 @@ use proto::record::{Copies, Ready, RecordBody};
 use proto::ring::Ring;
 use proto::versions::Version;
 
+use crate::pool_checks::PoolChecks;
 use crate::setup::CACHE_BYTES;
 use crate::world::Disks;
 
@@ -62,6 +63,8 @@ pub struct Checks {
     pub made: u64,
     /// Copies that records declare lost.
     pub lost: u64,
+    /// What is checked about pools.
+    pub pools: PoolChecks,
     leaders: BTreeMap<u64, NodeId>,              // by term
     chosen: Vec<(u64, u32)>,                     // term and checksum of the record, from index 1
     seen: BTreeMap<NodeId, (u64, u64)>,          // process, and the last index checked
@@ -96,6 +99,7 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         LeaderRequest::Return { .. } | LeaderRequest::Lost(_) | LeaderRequest::Copied(_) => {
             |answer| matches!(answer, LeaderAnswer::Noted)
         }
+        LeaderRequest::ChangeInbox(_) => |answer| matches!(answer, LeaderAnswer::InboxChanged(_)),
         LeaderRequest::Drop(_) => |answer| matches!(answer, LeaderAnswer::Dropped(_)),
     }
 }
@@ -110,6 +114,7 @@ impl Checks {
             marked_slow: 0,
             made: 0,
             lost: 0,
+            pools: PoolChecks::default(),
             leaders: BTreeMap::new(),
             chosen: Vec::new(),
             seen: BTreeMap::new(),
@@ -139,6 +144,11 @@ impl Checks {
         let members = self.state.ring().members();
         let voters = members.iter().filter(|member| member.voter).map(|member| member.node);
         if members.is_empty() { (1..=self.founders).map(NodeId).collect() } else { voters.collect() }
+    }
+
+    /// How many of them are not given up.
+    pub fn staying_voters(&self) -> usize {
+        self.voters().into_iter().filter(|&node| !self.state.is_gone(node)).count()
     }
 
     /// Whether images have too few copies, by the committed records.
@@ -243,6 +253,7 @@ impl Checks {
         let was_holder = |lost: &Copies| lost.records.iter().any(|&index| is_whole(index, &lost.holder));
         let gives_up = matches!(&record.body, RecordBody::Lost(lost) if was_holder(lost));
         let outcome = self.state.apply(LogIndex(index), &record);
+        self.pools.after(&record.body, &outcome, &self.state);
         assert!(record.body.needs() <= self.state.enabled(), "record {index} needs a version that is not enabled");
         if matches!(record.body, RecordBody::Enable { .. } | RecordBody::RingChange { rejoin: Some(_), .. }) {
             self.check_floors(index, disks);

@@ -1,7 +1,7 @@
 //! A deterministic simulation of whole clusters: the real logic and client sessions; everything else is simulated.
 //!
 //! Each run has one thread and one seed. `world` keeps time and events and carries out effects; `node` has the processes,
-//! `disk` their disks, `network` their connections, with `credit` and slow `lines`. `user` has senders and receivers, `clerk` an operator. `faults` go
+//! `disk` their disks, `network` their connections, with `credit` and slow `lines`. `user` has senders and receivers, `crew` workers of pools, `clerk` an operator. `faults` go
 //! wrong, `checks` must hold after every step, and `scenario` is a whole run. `shrink` reduces a failing run. `mutants`
 //! are wrong decisions that must be caught.
 
@@ -11,6 +11,7 @@ mod checks;
 mod clerk;
 mod clock;
 mod credit;
+mod crew;
 mod disk;
 pub mod faults;
 mod keyed;
@@ -20,6 +21,7 @@ mod members;
 pub mod mutants;
 mod network;
 mod node;
+mod pool_checks;
 mod power;
 mod questions;
 mod random;

@@ -7,7 +7,8 @@ use crate::scenario::Limits;
 use crate::shrink::{Failure, try_run, try_with};
 
 /// They need schedules that are seldom drawn: tests of `logic` have them.
-pub const CAUGHT_BY_LOGIC: [Mutant; 3] = [Mutant::VotersTwice, Mutant::ReadyWithFormerLife, Mutant::SessionOfOthers];
+pub const CAUGHT_BY_LOGIC: [Mutant; 4] =
+    [Mutant::InputWithoutResult, Mutant::VotersTwice, Mutant::ReadyWithFormerLife, Mutant::SessionOfOthers];
 
 /// Seeds within which each mutant must be caught.
 pub const SEEDS_MAX: u64 = 400;
@@ -46,6 +47,8 @@ pub fn focus(mutant: Mutant) -> Mask {
             &[Fault::Emptied]
         }
         Mutant::RejoinBeforeCommit => &[Fault::Emptied, Fault::Isolate],
+        Mutant::AgeByWallClock => &[Fault::ClockJump],
+        Mutant::SnapshotForgetsAttempts => &[Fault::Kill, Fault::Overload],
         Mutant::AdmitOlder => &[Fault::Join],
         Mutant::DropIdleCopy => &[Fault::Clog],
         Mutant::MarkAheadOfAck => &[Fault::PowerAll],
@@ -68,10 +71,31 @@ fn is_of_links(mutant: Mutant) -> bool {
     )
 }
 
+/// Whether a mutant does harm only in pools.
+pub fn is_of_pools(mutant: Mutant) -> bool {
+    matches!(
+        mutant,
+        Mutant::StaleLease
+            | Mutant::EndOvertakesRenewal
+            | Mutant::SecondResult
+            | Mutant::InputWithoutResult
+            | Mutant::LeaseAgain
+            | Mutant::DoneTakesFresh
+            | Mutant::SnapshotForgetsAttempts
+            | Mutant::AgeByWallClock
+    )
+}
+
 /// Runs seeds from `from` on until one catches the mutant, at most `seeds_max`.
 pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
     (from..from + seeds_max).enumerate().find_map(|(count, seed)| {
-        let limits = Limits { mutant, focus: focus(mutant), links: is_of_links(mutant), ..Limits::FULL };
+        let limits = Limits {
+            mutant,
+            focus: focus(mutant),
+            links: is_of_links(mutant),
+            pools: is_of_pools(mutant),
+            ..Limits::FULL
+        };
         // A schedule expects that every node which joins is admitted.
         let scheduled = Limits { versions: false, ..limits };
         let failure = match mutant {

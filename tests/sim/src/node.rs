@@ -313,7 +313,9 @@ impl World {
         let others = self.nodes.keys().filter(|other| **other != id && self.is_damaged(**other)).count();
         // A node that left may have taken copies with it that it had lost.
         let lacks_copies = self.removed > 0 && self.checks.lacks_copies();
-        others < (self.voters() - 1) / 2 && !lacks_copies
+        // A voter that is given up has failed for good. Until another node votes in its place, it counts as damaged.
+        let given_up = self.voters().saturating_sub(self.checks.staying_voters());
+        others + given_up < (self.voters() - 1) / 2 && !lacks_copies
     }
 
     /// How many nodes are damaged.

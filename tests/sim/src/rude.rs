@@ -162,6 +162,7 @@ impl Rude {
             origin: None,
             seals: 0,
             after: None,
+            input: None,
         })
     }
 

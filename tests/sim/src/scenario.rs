@@ -13,6 +13,7 @@ use proto::members::{ClusterChange, Leaving, Seat};
 
 use crate::book::{Book, Want};
 use crate::clerk::{Clerk, Task};
+use crate::crew::Crew;
 use crate::faults::{Counts, Fault, Mask, Phase, Rates};
 use crate::mutants::Mutant;
 use crate::random::Random;
@@ -52,6 +53,8 @@ pub struct Limits {
     pub links: bool,
     /// Some seeds have nodes of mixed versions.
     pub versions: bool,
+    /// Workers use pools meanwhile.
+    pub pools: bool,
 }
 
 impl Limits {
@@ -64,6 +67,7 @@ impl Limits {
         trace_lines: 0,
         links: false,
         versions: true,
+        pools: false,
     };
 }
 
@@ -76,6 +80,10 @@ pub struct Done {
     pub told: u64,
     /// How often a sender was told that all receivers have an image.
     pub received: u64,
+    /// Leases of images in pools.
+    pub leases: u64,
+    /// Results of workers that were accepted.
+    pub results: u64,
     /// Deliveries checked.
     pub deliveries: u64,
     /// Records committed.
@@ -118,6 +126,8 @@ impl Done {
         self.images += done.images;
         self.told += done.told;
         self.received += done.received;
+        self.leases += done.leases;
+        self.results += done.results;
         self.deliveries += done.deliveries;
         self.records += done.records;
         self.checks += done.checks;
@@ -149,6 +159,7 @@ pub struct Run {
     pub(crate) names: Vec<String>,
     pub(crate) book: Book,
     rude: Rude,
+    crew: Option<Crew>,
     pub(crate) weather: Random, // draws faults and work, independently of `World::random`
     pub(crate) restarts: BTreeMap<NodeId, u64>,
     endings: Vec<(u64, Ending)>,
@@ -206,6 +217,7 @@ impl Run {
             names,
             book,
             rude,
+            crew: None,
             weather,
             restarts,
             endings,
@@ -491,7 +503,8 @@ impl Run {
                     deadline_us += HEALED_SECONDS * 1_000_000;
                     continue;
                 }
-                panic!("not settled within {HEALED_SECONDS} s: {}\n{}", self.report(), self.world.describe());
+                let crew = self.crew.as_ref().map(|crew| crew.progress(&self.world)).unwrap_or_default();
+                panic!("not settled within {HEALED_SECONDS} s: {crew} {}\n{}", self.report(), self.world.describe());
             }
             self.step();
         }
@@ -507,6 +520,8 @@ impl Run {
             images: self.book.images(),
             told: self.told,
             received: self.received,
+            leases: self.world.checks.pools.leased,
+            results: self.world.checks.pools.results,
             deliveries,
             records: self.world.checks.committed(),
             checks: self.world.checks.made + deliveries,
@@ -542,6 +557,7 @@ impl Run {
 
     pub(crate) fn heal(&mut self) {
         self.world.rates = Rates::default();
+        self.crew.iter_mut().for_each(Crew::end);
         self.world.heal_network();
         self.world.heal_nodes();
         self.world.upgrade(false);
@@ -596,7 +612,9 @@ impl Run {
 
     pub(crate) fn is_settled(&self) -> bool {
         let is_all_there = self.book.is_settled(&self.inboxes) && self.inboxes.iter().all(InboxUser::is_settled);
-        is_all_there && self.clerk.as_ref().is_none_or(Clerk::is_idle)
+        is_all_there
+            && self.clerk.as_ref().is_none_or(Clerk::is_idle)
+            && self.crew.iter().all(|crew| crew.is_idle(&self.world))
     }
 
     /// Lets the next event happen. Returns what all users heard.
@@ -622,6 +640,7 @@ impl Run {
             user.tick(&mut self.world);
         }
         self.go_on_with_clerk(&heard);
+        self.crew.iter_mut().for_each(|crew| crew.go_on(&mut self.world, &heard));
         self.check_questions();
         for want in self.book.take_retries(self.world.now_us) {
             self.send(want);
@@ -852,6 +871,7 @@ impl Run {
         if self.world.nodes().len() == 1 && limits.mask.has(Fault::Join) {
             (0..2).for_each(|_| _ = self.world.join());
         }
+        self.crew = limits.pools.then(|| Crew::new(&mut self.world, seed));
         let drawn = 4 + seed % (PHASES_MAX - 3);
         self.torment(limits.mask, limits.focus, drawn.min(limits.phases));
         self.settle()

@@ -13,6 +13,7 @@ use proto::description::{Description, Details};
 use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, CoreId, Fingerprint, InboxId, InboxSeq, LogIndex, NodeId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
+use proto::pools::PoolPlace;
 use proto::ring::core_of;
 use proto::versions::Version;
 
@@ -40,6 +41,8 @@ pub struct SenderUser {
     chain: Option<Chain>,   // if each image has an idempotency key
     /// The next image's file changes after its checksum was taken.
     pub changes_next: bool,
+    /// The next image is the result of this one.
+    pub input: Option<PoolPlace>,
     /// Outcomes of images, not yet taken.
     pub outcomes: Vec<Outcome>,
     /// The image accepted last, with its records.
@@ -227,6 +230,7 @@ impl SenderUser {
             changed: BTreeSet::new(),
             chain: None,
             changes_next: false,
+            input: None,
             outcomes: Vec::new(),
             accepted: None,
         };
@@ -253,11 +257,17 @@ impl SenderUser {
         let name = format!("{}{content}.img", if is_detailed { "0" } else { "" });
         let (fingerprint, details) = (fingerprint(content, length), details_of(&name));
         let job = ImageJob { key, receivers: receivers.to_vec(), fingerprint, name, seals: 0 };
-        let input = match &mut self.chain {
-            Some(chain) => chain.open(job, details),
-            None => SenderInput::SubmitWith(job, details),
+        let input = match (&mut self.chain, self.input.take()) {
+            (Some(chain), _) => chain.open(job, details),
+            (None, Some(input)) => SenderInput::SubmitResult(job, details, Box::new(input)),
+            (None, None) => SenderInput::SubmitWith(job, details),
         };
         self.step(world, input);
+    }
+
+    /// Whether no image is under way.
+    pub fn is_idle(&self) -> bool {
+        self.images.is_empty()
     }
 
     /// The newest image under way, with its content.

@@ -169,6 +169,7 @@ impl Disks<'_> {
 
 /// What users hear.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "nearly all are replies")]
 pub enum Heard {
     /// A node replied.
     Reply(ConnId, ClientReply, Option<Facts>),

@@ -3,6 +3,7 @@
 use std::io::IsTerminal;
 
 use clap::Args;
+use client::Client;
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
@@ -44,6 +45,8 @@ the places. Other receivers still get these images; their bytes are freed when n
 stay, and so does the name. Without --yes nothing is deleted: the command says how many images it would delete, and ends with \
 exit code 3.
 
+Of a pool, only the image at PLACE is deleted, unless a worker has it. `helio peek` shows the places.
+
 Example:
   helio drop gallery 1216 --yes
   helio link drop @east/3 17 --yes")]
@@ -69,6 +72,9 @@ pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
     let name = &arguments.name;
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     let inbox = client.inbox(name)?;
+    if inbox.pool.is_some() {
+        return drop_one(&mut client, arguments, &inbox);
+    }
     // Images that arrive while this runs have later places, and stay.
     let upto = InboxSeq(arguments.place.min(inbox.acked.0 + inbox.images));
     let images = upto.0.saturating_sub(inbox.acked.0);
@@ -89,6 +95,33 @@ pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
         say!("{}", json!({ "name": name, "images": dropped.images, "bytes": dropped.bytes, "upto": upto.0 }));
     } else {
         say!("{name}: {} deleted, up to place {upto}", amount(dropped.images, dropped.bytes));
+    }
+    Ok(())
+}
+
+fn drop_one(client: &mut Client, arguments: &DropArguments, pool: &InboxStatus) -> Result<(), Failure> {
+    let (name, place) = (&pool.name, InboxSeq(arguments.place));
+    let page = client.waiting(name, InboxSeq(place.0 - 1), true)?;
+    let refused = |text: String| Err(Failure::new(Cause::Refused, text));
+    let Some(image) = page.images.first().filter(|image| image.seq == place) else {
+        return refused(format!("no image waits at place {place} for '{name}': see `helio peek {name}`"));
+    };
+    let bytes = image.fingerprint.length;
+    if !arguments.yes {
+        return refused(format!(
+            "{} at place {place} of '{name}' would be deleted: add --yes to delete it",
+            amount(1, bytes)
+        ));
+    }
+    if client.discard(pool, &[place])? == 0 {
+        return refused(format!(
+            "the image at place {place} of '{name}' was not deleted: a worker has it, or it is gone"
+        ));
+    }
+    if arguments.json {
+        say!("{}", json!({ "name": name, "images": 1, "bytes": bytes, "place": place.0 }));
+    } else {
+        say!("{name}: {} deleted, at place {place}", amount(1, bytes));
     }
     Ok(())
 }

@@ -116,7 +116,9 @@ pub fn beside(config: &NodeConfig) -> Result<Option<Running>, Failure> {
     let own = options.clone();
     let mut gateway = gateway(options, config.data.clone(), config.http_names.clone());
     gateway.node = Some(config.node_id());
-    gateway.metrics = Some(Arc::new(move || metrics::of_node(&own)));
+    // Any key may read the metrics, but not every name.
+    let inboxes = if config.metrics_inboxes == 0 && own.key.is_none() { 100 } else { config.metrics_inboxes };
+    gateway.metrics = Some(Arc::new(move || metrics::of_node(&own, inboxes.into())));
     start(listener, gateway, settings).map(Some)
 }
 

@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::file_name::{printable, printable_path};
-use client::{ClientError, DirectoryInbox, Naming, StoredFile};
+use client::session::SessionFailure;
+use client::{ClientError, DirectoryInbox, Naming, PoolDirectory, StoredFile};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use proto::error::Refusal;
 use serde_json::json;
 
 use crate::connect::{self, Nodes, Watch};
@@ -39,7 +41,7 @@ With --keep-paths each image gets the path and the modification time that it was
 through a symbolic link. If a path is taken, the place is added to the name (cat~7.png). Senders can then create any new file \
 in DIR, hidden ones too, so use a directory that has nothing but images. Every change of a name is reported.
 
-A name has one receiver at a time: a new one ends the one before.
+A name has one receiver at a time: a new one ends the one before. Of a pool, the command is one worker among others.
 
 The file .heliograph-inbox in DIR records what was received, and from which cluster. With it, a later run stores no image \
 twice and refuses to mix two receivers. Keep it as long as you receive images there. Other files in DIR are ignored and \
@@ -81,17 +83,17 @@ pub struct InboxArguments {
 pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {
     let mut options = connect::options(&arguments.nodes)?;
     options.seals.keeps_unopened = arguments.keep_sealed;
-    options.seals.own = match &arguments.seal_key {
-        Some(path) if !path.exists() => {
-            return Err(Failure::new(Cause::File, format!("--seal-key {}: there is no such file", path.display())));
-        }
-        Some(path) => Some(path.clone()),
-        None => connect::seal_key_path(&arguments.name).ok(),
-    };
+    options.seals.own = connect::own_seal_key(arguments.seal_key.as_deref(), &arguments.name)?;
     let watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
     let naming = if arguments.keep_paths { Naming::Paths } else { Naming::Places };
-    let mut inbox = DirectoryInbox::open(options, &arguments.name, &arguments.out)?.with_naming(naming);
+    let opened = DirectoryInbox::open(options.clone(), &arguments.name, &arguments.out);
     drop(watch);
+    let mut inbox = match opened {
+        Err(ClientError::Session(SessionFailure::Refused { refusal: Refusal::BadRequest, .. })) => {
+            return work(arguments, PoolDirectory::open(options, &arguments.name, &arguments.out, naming)?);
+        }
+        opened => opened?.with_naming(naming),
+    };
     // From here on an interrupted command acknowledges what it stored.
     let stop = signals::on_stop(Arc::default(), Second::Exits)?;
     let (mut count, mut damaged) = (0u64, 0u64);
@@ -128,6 +130,27 @@ pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {
         note!("helio: the inbox of {} is empty", arguments.name);
     }
     Ok(())
+}
+
+/// Takes images of a pool until interrupted. Without --follow it also ends when only failed ones are left.
+fn work(arguments: &InboxArguments, mut pool: PoolDirectory) -> Result<(), Failure> {
+    let stop = signals::on_stop(Arc::default(), Second::Exits)?;
+    let mut moved_at = Instant::now();
+    while !stop.load(Ordering::Acquire) {
+        match pool.receive(if arguments.follow { Duration::from_secs(1) } else { LOOK }) {
+            Ok(Some(file)) => {
+                show(&file, arguments);
+                moved_at = Instant::now();
+            }
+            Ok(None) if arguments.follow || moved_at.elapsed().as_secs_f64() < arguments.wait => {}
+            Ok(None) if pool.is_drained()? => return Ok(()),
+            Ok(None) => {}
+            Err(error @ ClientError::TimedOut { .. }) if arguments.follow => note!("helio: {error}; trying again"),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let text = format!("interrupted; images may still wait for {}", arguments.name);
+    if arguments.follow { Ok(()) } else { Err(Failure::new(Cause::Interrupted, text)) }
 }
 
 /// Receives images until interrupted. Without --follow it also ends when none came for a while and the home has no more.

@@ -11,6 +11,7 @@ use proto::inboxes::{InboxPage, InboxStatus};
 use proto::name::check_prefix;
 use serde_json::json;
 
+use super::rules;
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::moment::now_ms;
@@ -27,6 +28,7 @@ One line for each name:
   waiting  images that were accepted and not yet received; an image for several receivers counts for each
   places   places of the first and the last of them in the inbox, as in the file names of `helio inbox`
   oldest   how long ago the first of them was accepted
+  notes    of a pool, its images by their stage, and its workers; what expired or was dropped; the rules
 
 Any node answers. If it cannot reach a leader, the list may be out of date. Then a line on standard error says so, and the \
 exit code is 4.
@@ -56,6 +58,9 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
     loop {
         for inbox in page.inboxes.iter().filter(|inbox| matches(&arguments.pattern, &inbox.name)) {
             (names, images, bytes) = (names + 1, images + inbox.images, bytes + inbox.bytes);
+            // Only the leader knows the workers. A key that may not receive is not told.
+            let newer = (inbox.pool.is_some() && page.contact).then(|| client.inbox(&inbox.name).ok()).flatten();
+            let inbox = &InboxStatus { receivers: newer.as_ref().unwrap_or(inbox).receivers, ..inbox.clone() };
             if arguments.json {
                 say!("{}", json_of(inbox));
             } else {
@@ -106,44 +111,58 @@ fn json_of(inbox: &InboxStatus) -> serde_json::Value {
     json!({
         "name": inbox.name, "inbox": inbox.inbox.0, "images": inbox.images, "bytes": inbox.bytes,
         "received_upto": inbox.acked.0, "last": inbox.acked.0 + inbox.images, "oldest_ms": oldest,
+        "expired": inbox.expired, "dropped": inbox.dropped, "rules": rules::json_of(&inbox.rules),
+        "pool": inbox.pool.map(|pool| json!({
+            "fresh": inbox.images - pool.out(), "leased": pool.leased, "waiting": pool.waiting, "failed": pool.failed,
+            "workers": inbox.receivers,
+        })),
     })
+}
+
+fn notes_of(inbox: &InboxStatus) -> String {
+    let pool = inbox.pool.map(|pool| {
+        let [fresh, leased, waiting, failed] =
+            [inbox.images - pool.out(), pool.leased, pool.waiting, pool.failed].map(grouped);
+        format!(
+            "pool: {fresh} fresh, {leased} leased, {waiting} waiting, {failed} failed, {}",
+            counted(inbox.receivers, "worker")
+        )
+    });
+    let deleted = [(inbox.expired, "expired"), (inbox.dropped, "dropped")].into_iter().filter(|(count, _)| *count > 0);
+    let parts = pool.into_iter().chain(deleted.map(|(count, how)| format!("{} {how}", grouped(count))));
+    parts.chain(rules::text_of(&inbox.rules)).collect::<Vec<_>>().join("; ")
 }
 
 /// The part of the table that is not printed yet.
 struct Rows {
-    table: Table,
-    count: usize,
+    rows: Vec<[String; 6]>,
     now_ms: u64,
 }
 
 impl Rows {
     fn new() -> Rows {
-        Rows { table: empty(), count: 0, now_ms: now_ms() }
+        Rows { rows: Vec::new(), now_ms: now_ms() }
     }
 
     fn add(&mut self, inbox: &InboxStatus) {
         let InboxStatus { name, acked, images, bytes, oldest_ms, .. } = inbox;
-        let (places, age) = match images {
-            0 => ("-".to_owned(), "-".to_owned()),
-            _ => (format!("{}-{}", acked.0 + 1, acked.0 + images), age(self.now_ms.saturating_sub(*oldest_ms))),
-        };
-        self.table.row(vec![name.clone(), grouped(*images), grouped(*bytes), places, age]);
-        self.count += 1;
-        if self.count == ROWS_MAX {
+        let places = (*images > 0 && inbox.pool.is_none()).then(|| format!("{}-{}", acked.0 + 1, acked.0 + images));
+        let age = (*images > 0).then(|| age(self.now_ms.saturating_sub(*oldest_ms)));
+        let [places, age] = [places, age].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
+        self.rows.push([name.clone(), grouped(*images), grouped(*bytes), places, age, notes_of(inbox)]);
+        if self.rows.len() == ROWS_MAX {
             self.print();
         }
     }
 
     fn print(&mut self) {
-        if self.count > 0 {
-            say!("{}", std::mem::replace(&mut self.table, empty()).render());
+        let columns = if self.rows.iter().all(|row| row[5].is_empty()) { 5 } else { 6 };
+        let mut table = Table::new(&["name", "waiting", "bytes", "places", "oldest", "notes"][..columns]);
+        self.rows.drain(..).for_each(|row| table.row(row.into_iter().take(columns).collect()));
+        if !table.is_empty() {
+            say!("{}", table.render());
         }
-        self.count = 0;
     }
-}
-
-fn empty() -> Table {
-    Table::new(&["name", "waiting", "bytes", "places", "oldest"])
 }
 
 /// A duration in the largest unit of which it has at least two.

@@ -1,6 +1,7 @@
 //! `helio log`: shows the contents of log segments. Reads them in place with the reader that recovery uses.
 
 mod arguments;
+mod changes;
 pub mod entry;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -1,4 +1,7 @@
-//! What a node has done and how it is, as Prometheus reads it. Labels name cores, drives, reasons and links, never clients.
+//! What a node has done and how it is, as Prometheus reads it. Labels name cores, drives, reasons, links, and a bounded number of inboxes.
+
+mod gauges;
+mod inboxes;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,15 +17,19 @@ use proto::client::{CoreStatus, DriveStatus, NodeStatus, RoleKind};
 use proto::counts::{Counts, Histogram};
 use proto::links::link_of;
 
+use self::gauges::{gauge, signed};
+use self::inboxes::Inboxes;
+
 /// How long the node may take to answer.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The metrics of the first node that `options` name.
-pub fn of_node(options: &Options) -> Result<String, ClientError> {
+/// The metrics of the first node that `options` name, with those of at most `inboxes_max` inboxes.
+pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientError> {
     let address = options.nodes.first().ok_or(ClientError::NoNodes)?;
     let Look { status, certificate } = look_at(address, options.key.as_ref(), options.cluster, PATIENCE)?;
     let key_until_ms = certificate.and_then(|certificate| valid_until_ms(&certificate));
-    Ok(Reading { status, key_until_ms }.page())
+    let inboxes = (inboxes_max > 0).then(|| Inboxes::ask(options, inboxes_max, PATIENCE)).flatten();
+    Ok(Reading { status, key_until_ms, inboxes }.page())
 }
 
 /// What the node said at one moment.
@@ -30,6 +37,7 @@ pub fn of_node(options: &Options) -> Result<String, ClientError> {
 struct Reading {
     status: NodeStatus,
     key_until_ms: Option<u64>,
+    inboxes: Option<Inboxes>,
 }
 
 impl Reading {
@@ -47,6 +55,7 @@ impl Collector for Reading {
         state(&mut page, &self.status)?;
         parts(&mut page, &self.status)?;
         drives(&mut page, &self.status.drives)?;
+        self.inboxes.iter().try_for_each(|inboxes| inboxes.encode(&mut page))?;
         let help = "When the node's key expires, since 1970.";
         self.key_until_ms.map_or(Ok(()), |until_ms| gauge(&mut page, "key_expires_seconds", help, until_ms / 1000))
     }
@@ -133,21 +142,12 @@ fn counter(page: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u64)
     page.encode_descriptor(name, help, None, MetricType::Counter)?.encode_counter::<NoLabelSet, u64, u64>(&value, None)
 }
 
-fn gauge(page: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u64) -> fmt::Result {
-    page.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&signed(value))
-}
-
 fn times(page: &mut DescriptorEncoder<'_>, name: &str, help: &str, of: &Histogram) -> fmt::Result {
     let bound = |bucket| Histogram::bound_us(bucket).map_or(f64::INFINITY, |us| us as f64 / 1e6);
     let buckets: Vec<(f64, u64)> =
         of.buckets.iter().enumerate().map(|(bucket, count)| (bound(bucket), *count)).collect();
     let mut histogram = page.encode_descriptor(name, help, None, MetricType::Histogram)?;
     histogram.encode_histogram::<NoLabelSet>(of.sum_us as f64 / 1e6, of.buckets.iter().sum(), &buckets, None)
-}
-
-/// Gauges have a sign.
-fn signed(value: u64) -> i64 {
-    i64::try_from(value).unwrap_or(i64::MAX)
 }
 
 /// "NoSpace" as "no_space".
@@ -175,7 +175,7 @@ mod tests {
         status.drives.push(DriveStatus { path: "/a\"b".to_owned(), image_bytes: 1, room_bytes: 2 });
         status.counts.refuse(Refusal::NoSpace, 3);
         [200, 400, 9_000_000].into_iter().for_each(|us| status.counts.acceptance.add(us));
-        let page = Reading { status, key_until_ms: Some(7000) }.page();
+        let page = Reading { status, key_until_ms: Some(7000), inboxes: None }.page();
         for line in [
             "heliograph_images_refused_total{reason=\"no_space\"} 3\n",
             "heliograph_acceptance_seconds_bucket{le=\"0.00025\"} 1\n",

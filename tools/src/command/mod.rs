@@ -17,11 +17,14 @@ pub mod migrate;
 pub mod node;
 pub mod peek;
 pub mod register;
+pub mod retry;
+pub mod rules;
 pub mod send;
 pub mod service;
 pub mod snapshot;
 pub mod status;
 pub mod trace;
+pub mod work;
 
 use std::path::Path;
 

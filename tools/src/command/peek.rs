@@ -12,6 +12,7 @@ use proto::inboxes::WaitingImage;
 use serde_json::json;
 
 use super::list::age;
+use super::retry::{has_failed, need_pool};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::table::{Table, counted, grouped};
@@ -24,6 +25,7 @@ The receiver does not notice: it still gets every image, in order.
 Examples:
   helio peek gallery
   helio peek gallery --label line=3 --label verdict=bad
+  helio peek detect --failed
   helio peek gallery 17 --out photo.jpg
   helio peek gallery 17 --out - | display")]
 pub struct PeekArguments {
@@ -38,6 +40,9 @@ pub struct PeekArguments {
     /// List only images with this label. If it is given several times, they must have all.
     #[arg(long = "label", value_name = "KEY=VALUE", conflicts_with = "place")]
     pub labels: Vec<String>,
+    /// List only the failed images of a pool.
+    #[arg(long, conflicts_with = "place")]
+    pub failed: bool,
     #[command(flatten)]
     pub nodes: Nodes,
     /// Print one JSON object for each image.
@@ -81,12 +86,19 @@ fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Res
     let now_ms = moment::now_ms();
     let mut page = client.waiting(&arguments.name, InboxSeq(0), true)?;
     let inbox = page.inbox.clone();
+    if arguments.failed {
+        need_pool(&inbox)?;
+    }
     let (mut matching, mut sealed) = (0, 0);
+    let mut head = vec!["place", "from", "name", "bytes", "waiting since", "modified", "type", "labels"];
+    head.extend(inbox.pool.iter().flat_map(|_| ["stage", "attempts", "last reason"]));
     loop {
-        let mut table = Table::new(&["place", "from", "name", "bytes", "waiting since", "modified", "type", "labels"]);
+        let mut table = Table::new(&head);
         // Images that come later are not listed, or a busy inbox would have no end.
-        let is_listed = |image: &&WaitingImage| image.seq.0 <= inbox.acked.0 + inbox.images;
-        for image in page.images.iter().filter(is_listed) {
+        let is_listed = |image: &&WaitingImage| {
+            image.seq.0 <= inbox.acked.0 + inbox.images && (image.work.is_some() || !arguments.failed)
+        };
+        for image in page.images.iter().filter(is_listed).filter(|image| !arguments.failed || has_failed(image)) {
             if !image.details.has_labels_of(wanted) {
                 sealed += u64::from(image.name == seal::OUTER_NAME);
                 continue;
@@ -95,7 +107,7 @@ fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Res
             if arguments.json {
                 say!("{}", json_of(image));
             } else {
-                table.row(row_of(image, now_ms));
+                table.row(row_of(image, now_ms).into_iter().take(head.len()).collect());
             }
         }
         if !table.is_empty() {
@@ -110,6 +122,7 @@ fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Res
     if !arguments.json {
         let (images, bytes) = (counted(inbox.images, "image"), counted(inbox.bytes, "byte"));
         let found = details::labels(wanted).map(|labels| format!("; {} with {labels}", grouped(matching)));
+        let found = if arguments.failed { Some(format!("; {} failed", grouped(matching))) } else { found };
         say!("{images} waiting for '{}', {bytes}{}", arguments.name, found.unwrap_or_default());
     }
     Ok(())
@@ -125,6 +138,12 @@ fn row_of(image: &WaitingImage, now_ms: u64) -> Vec<String> {
         vec![image.seq.to_string(), image.sender.clone(), name.to_owned(), grouped(image.fingerprint.length), since];
     let more = [details::modified(shown), shown.content_type().map(str::to_owned), details::labels(shown)];
     row.extend(more.map(|cell| cell.unwrap_or_else(|| "-".to_owned())));
+    row.extend(match &image.work {
+        Some(work) => {
+            [work.stage.to_string(), work.attempts.to_string(), work.reason.lines().last().unwrap_or("-").to_owned()]
+        }
+        None => ["fresh", "0", "-"].map(str::to_owned),
+    });
     row
 }
 
@@ -133,6 +152,9 @@ fn json_of(image: &WaitingImage) -> serde_json::Value {
         "place": image.seq.0, "image": image.image.to_string(), "from": image.sender, "name": image.name,
         "bytes": image.fingerprint.length, "checksum": format!("{:016x}", image.fingerprint.checksum),
         "accepted_ms": image.accepted_ms, "is_damaged": image.is_damaged,
+        "work": image.work.as_ref().map(|work| json!({
+            "stage": work.stage.to_string(), "attempts": work.attempts, "reason": work.reason,
+        })),
     });
     details::added_to(line, "path", &image.details)
 }

@@ -6,17 +6,22 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use client::{Client, ClientError, text_file, warn_if_public};
+use client::{Client, ClientError, Rules, text_file, warn_if_public};
+use proto::ids::InboxId;
 use proto::name::{check_name, check_receiver};
 use seal::Keys;
 use serde_json::json;
 
+use super::rules::{self, RuleArguments};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-A name that is registered already keeps its inbox.
+A name that is registered already keeps its inbox, and the rules that the command does not name.
+
+An ordered inbox has one receiver, which gets the images in order. The images of a pool are shared by any number of workers: see \
+`helio work`. The kind is chosen when a name is first registered.
 
 With --seal, senders encrypt images for this receiver, and no server can see them. The command makes a private key on this machine and \
 prints the public one: tell it to senders, so that they can compare. Make a copy of the private key. Without it nobody can open the \
@@ -25,11 +30,16 @@ images. It is a key of the program `age`. If the file exists, its last key is us
 Examples:
   helio register gallery archive
   helio register gallery --seal
+  helio register detect --pool
+  helio register archive --keep-for 2d --max-bytes 500G --when-full drop-oldest
   helio register gallery@east")]
 pub struct RegisterArguments {
     /// Names: letters, digits, '.', '_' and '-', at most 128 of them. `gallery@east` is a client of a linked cluster.
     #[arg(required = true, value_name = "NAME")]
     pub names: Vec<String>,
+    /// Make it a pool, whose images are shared by workers.
+    #[arg(long)]
+    pub pool: bool,
     /// Accept only images that are encrypted for this receiver.
     #[arg(long)]
     pub seal: bool,
@@ -41,13 +51,22 @@ pub struct RegisterArguments {
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub rules: RuleArguments,
+}
+
+impl RegisterArguments {
+    /// Whether they say more than names and keys, which older clusters understand.
+    fn has_rules(&self) -> bool {
+        self.pool || self.rules.change() != Rules::default()
+    }
 }
 
 /// Registers the names one after the other; a known one keeps its inbox.
 pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {
     for name in &arguments.names {
         // A receiver in another cluster gets its key there.
-        let checked = if arguments.seal { check_name(name) } else { check_receiver(name) };
+        let checked = if arguments.seal || arguments.has_rules() { check_name(name) } else { check_receiver(name) };
         checked.map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
     }
     let (watch, mut client) = connect::watched(&arguments.nodes)?;
@@ -57,15 +76,31 @@ pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {
             watch.on_news();
             continue;
         }
-        let inbox = client.register(name)?;
+        let (inbox, more) = match arguments.has_rules() {
+            true => configure(&mut client, arguments, name, "")?,
+            false => (client.register(name)?, String::new()),
+        };
         watch.on_news();
         if arguments.json {
             say!("{}", json!({ "name": name, "inbox": inbox.0 }));
         } else {
-            say!("{name}: inbox {inbox}");
+            say!("{name}: inbox {inbox}{more}");
         }
     }
     Ok(())
+}
+
+/// Returns the inbox, and its kind and all its rules in words, each after a comma.
+fn configure(
+    client: &mut Client,
+    arguments: &RegisterArguments,
+    name: &str,
+    public: &str,
+) -> Result<(InboxId, String), Failure> {
+    let inbox = client.configure(name, arguments.pool, arguments.rules.change(), public)?;
+    let status = client.inbox(name)?;
+    let parts = status.pool.map(|_| "a pool".to_owned()).into_iter().chain(rules::text_of(&status.rules));
+    Ok((inbox, parts.map(|part| format!(", {part}")).collect()))
 }
 
 fn register_sealed(client: &mut Client, arguments: &RegisterArguments, name: &str) -> Result<(), Failure> {
@@ -76,12 +111,15 @@ fn register_sealed(client: &mut Client, arguments: &RegisterArguments, name: &st
     let keys = load_or_make(&path)?;
     let public = keys.public();
     let before = client.seals(&[name.to_owned()])?;
-    let inbox = client.register_sealed(name, &public)?;
+    let (inbox, more) = match arguments.has_rules() {
+        true => configure(client, arguments, name, &public)?,
+        false => (client.register_sealed(name, &public)?, String::new()),
+    };
     if arguments.json {
         say!("{}", json!({ "name": name, "inbox": inbox.0, "key": public, "key_file": path.to_string_lossy() }));
         return Ok(());
     }
-    say!("{name}: inbox {inbox}, sealed for {public}");
+    say!("{name}: inbox {inbox}{more}, sealed for {public}");
     note!("The private key is in {}. Keep a copy: without it nobody can open the images.", path.display());
     if let Some(before) = before.first().filter(|before| !before.is_empty() && **before != public) {
         note!("It replaces {before}. Tell the senders: their next image is refused until they confirm the new key.");

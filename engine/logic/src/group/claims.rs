@@ -34,7 +34,7 @@ impl Claims {
 
     /// The claims that the record at `index` has made.
     pub fn tell_new(self, cx: &mut Context<'_>, state: &State, index: LogIndex, applied: (&RecordBody, &Outcome)) {
-        if let (RecordBody::Ready(ready), Outcome::Ready(_)) = applied {
+        if let (RecordBody::Ready(ready), Outcome::Ready(_) | Outcome::Result(..)) = applied {
             let claim = Claim { image: ready.image, fingerprint: ready.fingerprint, index, is_coming: false };
             self.cores(&ready.holders).for_each(|core| cx.tell(core, CoreNote::Claims(vec![claim])));
         } else if let (RecordBody::Copying(copies), Outcome::Copying(begun, _)) = applied {

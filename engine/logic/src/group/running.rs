@@ -130,11 +130,13 @@ impl Running {
                 self.on_request(cx, Request { origin, request, hops, body })
             }
             // The next leader is told again.
-            PeerMessage::Stored { .. } | PeerMessage::FullThere { .. } if manager.state().role != RoleKind::Leader => {}
+            PeerMessage::Stored { .. } | PeerMessage::FullThere { .. } | PeerMessage::Receiving { .. }
+                if manager.state().role != RoleKind::Leader => {}
             PeerMessage::Stored { image, fingerprint, incarnation } => {
                 duties.admission.on_stored(state, image, fingerprint, Holder { address: from, incarnation }, cx.now);
             }
             PeerMessage::FullThere { receivers } => duties.admission.on_full_there(receivers, cx.now),
+            PeerMessage::Receiving { inboxes } => duties.admission.on_receiving(state, &inboxes, cx.now),
             PeerMessage::Lag { lag_us } => duties.on_lag(state, from.node, lag_us, cx.now),
             other => snapshots.on_peer(cx, state, manager, from, other),
         }
@@ -176,6 +178,7 @@ impl Running {
         self.snapshots.on_tick(cx, &mut self.state, &self.manager);
         self.queries.on_tick(cx, &self.state);
         self.duties.on_tick(cx, (&self.state, &mut self.manager), &self.gate, heard);
+        self.queries.idle_workers = self.manager.is_serving().then(|| self.duties.admission.idle_workers());
     }
 
     /// A node cannot be reached.
@@ -244,6 +247,7 @@ impl Running {
 
     /// Applies a committed entry, and tells everyone whom it concerns. Returns whether the view may have changed.
     fn apply_entry(&mut self, cx: &mut Context<'_>, entry: &Committed, audience: &mut Audience) -> bool {
+        let pools = self.state.pools().len();
         let applied = apply(&mut self.state, entry.index, entry.data()).unwrap_or_else(|error| {
             cx.out.push(Effect::Fatal { text: error.text });
             None
@@ -265,17 +269,19 @@ impl Running {
         }
         self.end_if_outdated(cx);
         matches!(outcome, Outcome::Founded | Outcome::RingChanged | Outcome::Changed | Outcome::Removed(_))
+            || self.state.pools().len() != pools
     }
 
     /// Adds the nodes that must hear of this commit at once. Of the frequent records, those are only the homes of the
-    /// receivers and the node that set a read barrier. Whoever asked for the record gets an answer anyway.
+    /// receivers, the node of a worker, and the node that set a read barrier. Whoever asked for the record gets an answer anyway.
     fn widen(&self, audience: &mut Audience, index: LogIndex, record: &RecordBody, outcome: &Outcome) {
-        if !matches!(record, RecordBody::Ready(_) | RecordBody::Acked { .. } | RecordBody::Probe { .. }) {
+        let is_work = matches!(record, RecordBody::ChangeInbox(change) if change.body.is_work());
+        if !is_work && !matches!(record, RecordBody::Ready(_) | RecordBody::Acked { .. } | RecordBody::Probe { .. }) {
             *audience = Audience::All;
-        } else if let Outcome::Ready(fresh) = outcome {
+        } else if let Some(fresh) = outcome.accepted() {
             let receivers = self.state.names_of(fresh);
             receivers.iter().filter_map(|name| self.state.ring().home(name)).for_each(|home| audience.add(home.node));
-        } else if record.is_mark()
+        } else if (is_work || record.is_mark())
             && let Some(asker) = self.duties.admission.asker_of(index)
         {
             audience.add(asker.node);
@@ -289,7 +295,7 @@ impl Running {
         self.claims.tell_new(cx, &self.state, index, (record, outcome));
         self.queries.on_applied(cx, &self.state, outcome);
         self.claims.tell_freed(cx, outcome);
-        if matches!(outcome, Outcome::Ready(_)) {
+        if outcome.accepted().is_some() {
             self.accepted_us = Some(cx.now.mono_us);
         }
         if let (RecordBody::RingChange { node, .. }, Outcome::RingChanged) = (record, outcome) {
@@ -420,6 +426,7 @@ impl Running {
             && known.enabled == self.state.enabled()
             && Arc::ptr_eq(&known.links, self.state.links())
             && Arc::ptr_eq(&known.grants, self.state.grants())
+            && Arc::ptr_eq(&known.pools, self.state.pools())
             && Arc::ptr_eq(&known.revoking, self.revoking.keys());
         (!is_known).then(|| View {
             cluster: self.state.cluster(),
@@ -433,6 +440,7 @@ impl Running {
             log_growth_bytes,
             links: Arc::clone(self.state.links()),
             grants: Arc::clone(self.state.grants()),
+            pools: Arc::clone(self.state.pools()),
             revoking: Arc::clone(self.revoking.keys()),
             shut_out: known.shut_out.clone(),
         })

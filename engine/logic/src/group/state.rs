@@ -15,23 +15,29 @@ mod grants;
 mod holders;
 mod inboxes;
 mod items;
+mod limits;
 mod links;
 mod lives;
 mod memory;
+mod outs;
 mod pieces;
+mod pool_items;
+mod pools;
 mod rebuild;
 mod sessions;
 mod versions;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use proto::error::Refusal;
 use proto::ids::{
     ClusterId, CoreId, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RingEpoch, Sequence,
     SessionId,
 };
 use proto::inboxes::InboxDropped;
 use proto::links::{Link, OUTBOXES, link_of};
+use proto::pools::InboxChanged;
 use proto::record::{Copies, Record, RecordBody};
 use proto::ring::{Member, Ring};
 use proto::snapshot::{Down, Reported};
@@ -43,8 +49,12 @@ use self::holders::{HolderSets, Holders};
 use self::items::{Inbox, ReadyState, Receivers, Session};
 pub use self::links::text_of_unknown;
 pub use self::memory::{Remembered, Waiting};
+use self::pool_items::{Deleted, Outs};
+#[cfg(test)]
+pub(crate) use self::pools::tests::Feed as PoolFeed;
+pub use self::pools::text_of_pool;
 pub use self::rebuild::{BadSnapshot, Rebuild};
-pub use self::sessions::{Standing, content_of, earlier_content_of};
+pub use self::sessions::{Standing, content_of, earlier_content_of, with_input};
 use crate::seam::io::{Claim, InboxEntry};
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 use crate::seam::mutant::Mutant;
@@ -61,6 +71,10 @@ pub enum Outcome {
     SessionOpened(SessionId, Sequence),
     /// The image is accepted, for these receivers.
     Ready(Vec<InboxId>),
+    /// The same for a result. Its input is gone, and perhaps nobody waits for that one's record any more.
+    Result(Vec<InboxId>, Vec<Freed>),
+    /// What a change of an inbox did or why it could not, and the records that nobody waits for any more.
+    Inbox(Result<InboxChanged, (Refusal, String)>, Vec<Freed>),
     /// A `Ready` record that does not count: it came out of turn, or what it says is not true any more.
     Ignored,
     /// What was acknowledged, clamped, and the records whose last receiver acknowledged.
@@ -88,10 +102,20 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// The inboxes that have got an image, if the record has accepted one.
+    pub fn accepted(&self) -> Option<&[InboxId]> {
+        match self {
+            Outcome::Ready(inboxes) | Outcome::Result(inboxes, _) => Some(inboxes),
+            _ => None,
+        }
+    }
+
     /// The bytes that are not needed any more.
     pub fn freed(&self) -> &[Freed] {
         match self {
             Outcome::Acked(_, freed)
+            | Outcome::Result(_, freed)
+            | Outcome::Inbox(_, freed)
             | Outcome::Lost(freed, _)
             | Outcome::Dropped(_, freed)
             | Outcome::Copying(_, freed)
@@ -132,6 +156,10 @@ pub struct State {
     reports: BTreeMap<NodeId, Reported>, // may differ between nodes; see `versions`
     clients: BTreeMap<Arc<str>, InboxId>,
     inboxes: BTreeMap<InboxId, Inbox>,
+    pools: Arc<BTreeSet<Arc<str>>>, // their names
+    deleting: BTreeSet<InboxId>,    // those whose rules delete images
+    deleted: Deleted,
+    outs: Outs,
     sessions: BTreeMap<SessionId, Session>,
     session_keys: BTreeMap<u128, SessionId>,
     readies: BTreeMap<LogIndex, ReadyState>,
@@ -152,7 +180,8 @@ impl State {
             RecordBody::Genesis { cluster, members, copies, image_bytes_max } => {
                 self.found(index, *cluster, members, *copies, *image_bytes_max)
             }
-            RecordBody::Register { name, seal } => self.register(index, name, seal),
+            RecordBody::Register { name, seal } => Outcome::Registered(self.register(index, name, seal)),
+            RecordBody::ChangeInbox(change) => self.change_inbox(index, change, record.wall_ms()),
             RecordBody::OpenSession { sender, key } => self.open_session(index, sender, *key),
             RecordBody::EndSession { session } => {
                 self.end_session(*session);
@@ -226,30 +255,31 @@ impl State {
 
     /// At most `count` entries of an inbox after `after`, in order.
     pub fn entries_after(&self, inbox: InboxId, after: InboxSeq, count: usize) -> Vec<InboxEntry> {
-        let Some(state) = self.inboxes.get(&inbox) else { return Vec::new() };
-        let link = link_of(&state.name);
-        let first = after.max(state.acked).0.saturating_add(1); // A client may ask for anything.
-        let skip = (first - state.acked.0 - 1) as usize;
-        state
-            .waiting
-            .iter()
-            .skip(skip)
-            .take(count)
-            .enumerate()
-            .map(|(position, &index)| {
-                let ready = &self.readies[&index];
-                InboxEntry {
-                    seq: InboxSeq(first + position as u64),
-                    image: ready.image,
-                    fingerprint: ready.fingerprint,
-                    sender: self.shown_sender(&ready.sender),
-                    description: ready.description.clone(),
-                    receivers: link.map_or_else(Vec::new, |link| self.receivers_over(link, ready)),
-                    holders: ready.holders.whole.clone(),
-                    index,
-                }
-            })
-            .collect()
+        let link = self.name_of(inbox).and_then(link_of);
+        let entry = |(seq, index): (InboxSeq, LogIndex)| {
+            let ready = &self.readies[&index];
+            InboxEntry {
+                seq,
+                image: ready.image,
+                fingerprint: ready.fingerprint,
+                sender: self.shown_sender(&ready.sender),
+                description: ready.description.clone(),
+                receivers: link.map_or_else(Vec::new, |link| self.receivers_over(link, ready)),
+                holders: ready.holders.whole.clone(),
+                index,
+            }
+        };
+        self.places_after(inbox, after).take(count).map(entry).collect()
+    }
+
+    /// The places of an inbox after `after` that have an image, and its record.
+    fn places_after(&self, inbox: InboxId, after: InboxSeq) -> impl Iterator<Item = (InboxSeq, LogIndex)> {
+        let queue = self.inboxes.get(&inbox).into_iter().flat_map(move |state| {
+            // A client may ask for anything.
+            let skip = after.0.saturating_sub(state.acked.0).min(state.waiting.len() as u64);
+            (state.acked.0 + skip + 1..).map(InboxSeq).zip(state.waiting.range(skip as usize..).copied())
+        });
+        self.outs.after(inbox, after).map(|out| (out.place, out.record)).chain(queue)
     }
 
     /// Whether any of these acknowledgements would change anything.
@@ -340,7 +370,7 @@ impl State {
         Outcome::Founded
     }
 
-    fn register(&mut self, index: LogIndex, name: &str, seal: &str) -> Outcome {
+    fn register(&mut self, index: LogIndex, name: &str, seal: &str) -> InboxId {
         let seal = (!seal.is_empty()).then(|| seal.into());
         if let Some(&id) = self.clients.get(name) {
             let inbox = self.inboxes.get_mut(&id).expect("a client has an inbox");
@@ -350,14 +380,14 @@ impl State {
                 }
                 inbox.seal = seal;
             }
-            return Outcome::Registered(id);
+            return id;
         }
         let inbox = InboxId(self.id_of(index, Mutant::InboxIdTwice));
         let name: Arc<str> = name.into();
         self.clients.insert(name.clone(), inbox);
         let (acked, acked_record, waiting) = (InboxSeq(0), LogIndex(0), VecDeque::new());
-        self.inboxes.insert(inbox, Inbox { name, acked, acked_record, waiting, bytes: 0, seal });
-        Outcome::Registered(inbox)
+        self.inboxes.insert(inbox, Inbox { name, acked, acked_record, waiting, bytes: 0, seal, extra: None });
+        inbox
     }
 
     fn acknowledge(&mut self, upto: &[(InboxId, InboxSeq)]) -> Outcome {
@@ -370,33 +400,49 @@ impl State {
 
     /// Takes everything up to `seq` out of an inbox, and adds to `freed` the records that nobody waits for any more.
     fn take_upto(&mut self, inbox: InboxId, seq: InboxSeq, freed: &mut Vec<Freed>) {
-        let Some(state) = self.inboxes.get_mut(&inbox) else { return };
-        let assigned = InboxSeq(state.acked.0 + state.waiting.len() as u64);
-        let target = seq.min(assigned);
-        if let Some(frozen) = self.frozen.as_mut().filter(|_| state.acked < target) {
-            frozen.keep_inbox(inbox, state);
-        }
-        while state.acked < target {
-            let index = state.waiting.pop_front().expect("target is not beyond what was assigned");
-            state.acked.0 += 1;
-            state.acked_record = index;
-            let ready = self.readies.get_mut(&index).expect("a waiting entry has its record");
-            state.bytes -= ready.fingerprint.length;
-            ready.left -= 1;
-            if Mutant::FreeAtFirstAck.is_planted() {
-                freed.push(Freed { image: ready.image, index, holders: ready.holders.all().collect() });
-            }
-            if ready.left == 0 {
-                let ready = self.readies.remove(&index).expect("it was there a line above");
-                freed.push(Freed { image: ready.image, index, holders: ready.holders.all().collect() });
-                if let Some(frozen) = &mut self.frozen {
-                    frozen.keep_ready(index, ready);
-                }
-            }
+        let Some(state) = self.inboxes.get(&inbox).filter(|state| state.pool().is_none()) else { return };
+        for _ in state.acked.0..seq.min(state.last()).0 {
+            let index = self.take_first(inbox);
+            self.leave_inbox(inbox, index, freed);
         }
         if Mutant::AckUnclamped.is_planted() {
+            let state = self.inbox_to_change(inbox);
             state.acked = state.acked.max(seq);
         }
+    }
+
+    /// Takes the first image out of an inbox's queue, and returns its record.
+    fn take_first(&mut self, inbox: InboxId) -> LogIndex {
+        let state = self.inbox_to_change(inbox);
+        state.acked.0 += 1;
+        state.acked_record = state.waiting.pop_front().expect("the caller found an image");
+        state.acked_record
+    }
+
+    /// An inbox no longer has the image of this record. Adds it to `freed` if no other one has.
+    fn leave_inbox(&mut self, inbox: InboxId, index: LogIndex, freed: &mut Vec<Freed>) {
+        let ready = self.readies.get_mut(&index).expect("an image in an inbox has its record");
+        self.inboxes.get_mut(&inbox).expect("it had the image").bytes -= ready.fingerprint.length;
+        ready.left -= 1;
+        if Mutant::FreeAtFirstAck.is_planted() {
+            freed.push(Freed { image: ready.image, index, holders: ready.holders.all().collect() });
+        }
+        if ready.left == 0 {
+            let ready = self.readies.remove(&index).expect("it was there a line above");
+            freed.push(Freed { image: ready.image, index, holders: ready.holders.all().collect() });
+            if let Some(frozen) = &mut self.frozen {
+                frozen.keep_ready(index, ready);
+            }
+        }
+    }
+
+    /// An inbox that exists. A snapshot that is being made keeps it as it was.
+    fn inbox_to_change(&mut self, id: InboxId) -> &mut Inbox {
+        let inbox = self.inboxes.get_mut(&id).expect("the caller found it");
+        if let Some(frozen) = &mut self.frozen {
+            frozen.keep_inbox(id, inbox);
+        }
+        inbox
     }
 
     /// Removes a holder from records that name it. At most one of them loses its last holder.
@@ -431,7 +477,8 @@ impl State {
         let state = self.inboxes.get_mut(&inbox).expect("a client has an inbox");
         state.waiting.push_back(index);
         state.bytes += damaged.fingerprint.length;
-        self.readies.insert(index, ReadyState { receivers: Receivers::One(inbox), left: 1, ..damaged });
+        let log_ms = self.acceptance_ms();
+        self.readies.insert(index, ReadyState { receivers: Receivers::One(inbox), left: 1, log_ms, ..damaged });
         Some(inbox)
     }
 

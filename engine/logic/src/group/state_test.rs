@@ -72,6 +72,7 @@ impl Feed {
             holders: holders.to_vec(),
             origin: None,
             after: None,
+            input: None,
         }));
         match outcome {
             Outcome::Ready(ready) => ready.len(),
@@ -294,7 +295,7 @@ fn dropped_images_go_on_to_their_other_receivers_and_are_freed_with_the_last() {
         images: 1,
         bytes: 10,
         oldest_ms: 1000,
-        seal: String::new(),
+        ..InboxStatus::default()
     };
     assert_eq!(feed.drop_images(a, 2, false), Some((InboxDropped { images: 2, bytes: 20, left: left.clone() }, 1)));
     assert_eq!(feed.drop_images(a, 2, false), Some((InboxDropped { images: 0, bytes: 0, left }, 0)), "once");

@@ -169,6 +169,11 @@ impl Clients {
         self.conns.get(&conn)?.grant.clone()
     }
 
+    /// Whether a connection has the key of a node.
+    pub fn is_node(&self, conn: ConnId) -> bool {
+        self.conns.get(&conn).is_some_and(|guest| matches!(guest.caller, Caller::Node(_)))
+    }
+
     /// Whose account a connection uses.
     pub fn payer(&self, conn: ConnId) -> Payer {
         self.conns.get(&conn).map_or(Payer::Conn(conn), |guest| Payer::of(guest.caller, conn))
@@ -259,6 +264,9 @@ impl Clients {
             }
             Answer::Other(LeaderAnswer::SessionOpened { session, next }) => {
                 cx.reply(conn, ClientReply::SessionOpened { request, session: SessionId(session.0), next });
+            }
+            Answer::Other(LeaderAnswer::InboxChanged(changed)) => {
+                cx.reply(conn, ClientReply::InboxChanged { request, changed });
             }
             Answer::Committed(index) => cx.reply(conn, ClientReply::ProbeDone { request, index }),
             Answer::Other(LeaderAnswer::Dropped(mut dropped)) => {

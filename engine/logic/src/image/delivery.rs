@@ -134,6 +134,7 @@ impl Delivery {
                 let name = &session.name;
                 let text = match refusal {
                     Refusal::UnknownReceiver => format!("client '{name}' is not registered; register it first"),
+                    Refusal::BadRequest => format!("'{name}' is a pool: its images are leased, as `helio work` does"),
                     _ => format!("the inbox of '{name}' cannot be opened yet: this node hears no leader; try again"),
                 };
                 cx.dismiss(conn, refusal, &text);

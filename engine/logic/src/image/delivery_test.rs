@@ -295,6 +295,7 @@ fn image_without_room_is_withdrawn_once() {
         origin: None,
         seals: 0,
         after: None,
+        input: None,
     };
     home.client(ClientRequest::Begin(begin));
     let from = Address { node: NodeId(1), core: CoreId(1) };
@@ -383,6 +384,7 @@ fn piece(seq: u64) -> Piece {
         details: Details::default(),
         accepted_ms: 0,
         is_damaged: false,
+        work: None,
     };
     Piece { offset: 0, entry, placed: PlacedImage { inbox: InboxId(1), image }, next: None }
 }

@@ -10,6 +10,7 @@
 //!
 //! To the client: a `Begin` that resumes is answered by one `BeginAnswer`. Any other one means "go back to there".
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use proto::client::{Begin, ChunkHead, ClientReply};
@@ -138,7 +139,9 @@ impl Ingest {
             cx.reply(conn, ClientReply::Refused { image, refusal: Refusal::Busy, text });
             return cx.out.push(Effect::ClientRest { conn });
         }
-        let (request, resumes) = (ask_leader(cx, &begin), begin.resumes);
+        // The leader must not hear of an input that this key may not touch.
+        let without_input = fault.as_ref().map(|_| Begin { input: None, ..begin.clone() });
+        let (request, resumes) = (ask_leader(cx, without_input.as_ref().unwrap_or(&begin)), begin.resumes);
         let mut passing = Passing {
             conn,
             displaced: Vec::new(),
@@ -380,7 +383,7 @@ impl Passing {
             if self.targets.len() >= copies {
                 return;
             }
-            let queue = links::queue_of(receiver, &self.begin.sender);
+            let queue = self.queue_of(cx, receiver);
             let Some(home) = ring.home(&queue).filter(|home| self.is_prompt(cx, rivals, home)) else { continue };
             let nodes = self.nodes();
             if !nodes.contains(&home.node) && ring.is_apart(home, &nodes) {
@@ -421,11 +424,19 @@ impl Passing {
 
     /// Another node beside `holders` that is not known to be slow. Speed is no reason to put two copies into one zone.
     fn next_prompt(&self, cx: &Context<'_>, rivals: &Rivals, holders: &[NodeId]) -> Option<Address> {
-        let (ring, queue) = (&cx.view.ring, links::queue_of(&self.begin.receivers[0], &self.begin.sender));
+        let (ring, queue) = (&cx.view.ring, self.queue_of(cx, &self.begin.receivers[0]));
         let is_new = |member: &Member| self.targets.iter().all(|target| target.address.node != member.node);
         let is_good = |member: &Member| member.weight > 0 && is_new(member) && self.is_prompt(cx, rivals, member);
         let member = ring.next_holder(&queue, holders, is_good).filter(|member| ring.is_apart(member, holders))?;
         Some(member.core_for(&queue))
+    }
+
+    /// The name by which the ring places the image for a receiver. A pool has no home, so its images use all nodes and cores.
+    fn queue_of<'a>(&self, cx: &Context<'_>, receiver: &'a str) -> Cow<'a, str> {
+        match cx.view.pools.contains(receiver) {
+            true => self.begin.image.to_string().into(),
+            false => links::queue_of(receiver, &self.begin.sender),
+        }
     }
 
     fn is_prompt(&self, cx: &Context<'_>, rivals: &Rivals, member: &Member) -> bool {
@@ -433,7 +444,7 @@ impl Passing {
     }
 
     fn next_holder_of(&self, cx: &Context<'_>, is_free: impl Fn(&Member) -> bool) -> Option<Address> {
-        let queue = links::queue_of(&self.begin.receivers[0], &self.begin.sender);
+        let queue = self.queue_of(cx, &self.begin.receivers[0]);
         let member = cx.view.ring.next_holder(&queue, &self.nodes(), is_free)?;
         Some(member.core_for(&queue))
     }
@@ -579,6 +590,7 @@ fn ask_leader(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
         origin,
         seals: begin.seals,
         after: begin.after,
+        input: begin.input.clone(),
     });
     cx.requests.ask(cx.me, cx.now, Purpose::Image(ObjectId { image, fingerprint }), intent, cx.out)
 }
@@ -608,6 +620,6 @@ fn check(cx: &Context<'_>, begin: &Begin) -> Option<(Refusal, String)> {
 }
 
 fn is_same(one: &Begin, other: &Begin) -> bool {
-    (one.image, one.fingerprint, &one.description, &one.receivers, one.origin)
-        == (other.image, other.fingerprint, &other.description, &other.receivers, other.origin)
+    (one.image, one.fingerprint, &one.description, &one.receivers, one.origin, &one.input)
+        == (other.image, other.fingerprint, &other.description, &other.receivers, other.origin, &other.input)
 }

@@ -57,6 +57,9 @@ pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
             (!grant.send_as.iter().any(is_named)).then(|| format!("the key {name:?} may not send as {sender:?}"))
         }
         Right::SendTo(names) => names.iter().find(|name| !may(&grant.send_to, name)).map(may_not_send_to),
+        Right::SendResult(names, pool) => {
+            fault(grant, Right::SendTo(names)).or_else(|| fault(grant, Right::Receive(pool)))
+        }
         Right::SendToOrReceive(names) => {
             names.iter().find(|name| !may(&grant.send_to, name) && !may(&grant.receive, name)).map(may_not_send_to)
         }

@@ -84,7 +84,7 @@ impl Shares {
     pub fn take(&mut self, payer: Payer, now_us: u64, kind: RequestKind) -> Option<String> {
         let refused = |what: &str, count: u64| format!("more than {count} {what} a second from one client; try again");
         match (kind, payer) {
-            (RequestKind::Transfer, _) | (RequestKind::Leader, Payer::Conn(_)) => None,
+            (RequestKind::Transfer | RequestKind::Work, _) | (RequestKind::Leader, Payer::Conn(_)) => None,
             (RequestKind::Question | RequestKind::Query(_), _) => {
                 let is_allowed = self.account(payer).questions.take(now_us, QUESTIONS_PER_SECOND);
                 (!is_allowed).then(|| refused("questions", QUESTIONS_PER_SECOND))

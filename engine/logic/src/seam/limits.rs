@@ -279,3 +279,17 @@ pub const SMALL_WRITES_MAX: usize = 2;
 /// `PeerMessage::Request::hops` of a new request: from the core of its origin to that node's core 0, from there to the
 /// leader it knows, and from there once more if the leader has changed meanwhile.
 pub const REQUEST_HOPS: u8 = 2;
+/// Workers that wait at the leader for an image; more are told to try again.
+pub const IDLE_WORKERS_MAX: usize = 16_384;
+/// The leader forgets one after this long without a repetition of its request.
+pub const IDLE_LAPSE_US: u64 = 2 * REQUEST_RETRY_US;
+/// Inboxes with limits that the leader looks at per tick.
+pub const TIDY_LOOKS_MAX: usize = 256;
+/// For so long the leader believes that a receiver is connected.
+pub const RECEIVING_KNOWN_US: u64 = 4 * REPORT_US;
+/// While a deadline is pending, the log gets a record this often.
+pub const LOG_TIME_STEP_MS: u64 = 60_000;
+/// Deleted images that a node remembers for their senders.
+pub const DELETED_KNOWN_MAX: usize = 65_536;
+
+const _: () = assert!(proto::pools::LEASE_WAIT_MS_MAX as u64 * 1000 + TICK_US < REQUEST_DEADLINE_US);

@@ -122,6 +122,22 @@ mutants! {
     DropIdleCopy = "drop-idle-copy",
     /// A chunk that was fetched keeps the credit of its lane while it is in the cache (P5).
     CacheKeepsCredit = "cache-keeps-credit",
+    /// A lease that has ended gives back the image of another one.
+    StaleLease = "stale-lease",
+    /// A lease is ended before its time, as if its last renewal had not been applied.
+    EndOvertakesRenewal = "end-overtakes-renewal",
+    /// A result is accepted although its input is gone.
+    SecondResult = "second-result",
+    /// An input is gone although its result was not accepted.
+    InputWithoutResult = "input-without-result",
+    /// A repeated request gives a spent lease a second image.
+    LeaseAgain = "lease-again",
+    /// A repeated `Done` takes a fresh image.
+    DoneTakesFresh = "done-takes-fresh",
+    /// A snapshot has no attempts.
+    SnapshotForgetsAttempts = "snapshot-forgets-attempts",
+    /// Images expire by the leader's wall clock.
+    AgeByWallClock = "age-by-wall-clock",
     /// Raft messages that arrive over a replaced link are accepted.
     OldLink = "old-link",
     /// A request is answered with the outcome of any record applied at its index, even one of another leader (P1).

@@ -54,6 +54,7 @@ fn ready(sequence: u64, receivers: &[InboxId]) -> RecordBody {
         holders: vec![holder(1), holder(2)],
         origin: None,
         after: None,
+        input: None,
     })
 }
 
@@ -79,6 +80,7 @@ fn intent(key: u128) -> Intent {
         origin: None,
         seals: 0,
         after: None,
+        input: None,
     }
 }
 

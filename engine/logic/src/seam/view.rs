@@ -38,6 +38,8 @@ pub struct View {
     pub links: Arc<Vec<Link>>,
     /// What keys allow.
     pub grants: Arc<Grants>,
+    /// The names of the pools.
+    pub pools: Arc<BTreeSet<Arc<str>>>,
     /// Keys that the log revoked when this node started, in entries that it has not applied since. They may be committed.
     pub revoking: Arc<BTreeSet<KeyId>>,
     /// Why this node does not belong to the cluster and cannot join it, with the remedy; `None` if it can.

@@ -7,6 +7,7 @@ use crate::session::{LinkInput, SessionFailure};
 
 /// An input of a receiver session.
 #[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::large_enum_variant, reason = "nearly all inputs are replies")]
 pub enum InboxInput {
     /// Begin: connect to the home and open the inbox.
     Start,

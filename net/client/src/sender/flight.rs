@@ -12,6 +12,7 @@
 use proto::description::Description;
 use proto::ids::ImageId;
 use proto::limits::CHUNK_BYTES_MAX;
+use proto::pools::PoolPlace;
 
 use crate::sender::{ImageJob, Keyed};
 use crate::session::Trouble;
@@ -53,6 +54,7 @@ pub(super) struct Flight {
     pub(super) description: Description,
     pub(super) image: ImageId,
     pub(super) keyed: Option<Keyed>,
+    pub(super) input: Option<Box<PoolPlace>>,
     pub(super) is_decided: bool, // before it was begun here, so it gets its answer without its bytes
     stage: Stage,
     sent_end: u64,     // <= length; end of the bytes sent on this link
@@ -81,6 +83,7 @@ impl Flight {
             description,
             image,
             keyed: None,
+            input: None,
             is_decided: false,
             stage: Stage::Sending,
             sent_end: 0,

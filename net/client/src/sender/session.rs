@@ -24,6 +24,7 @@ use proto::ids::{ImageId, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, RECEIVERS_MAX, SESSION_WINDOW};
 use proto::links::queue_of;
 use proto::name::{NameError, check_file_name, check_name, check_receiver};
+use proto::pools::PoolPlace;
 use proto::versions::Version;
 
 use crate::limits::{
@@ -80,6 +81,7 @@ struct Waiting {
     job: ImageJob,
     description: Description,
     keyed: Option<Keyed>,
+    input: Option<Box<PoolPlace>>,
     since: u64,
     is_worth_moving: bool, // to the home of its receiver
 }
@@ -147,10 +149,13 @@ impl SenderSession {
             }
             SenderInput::Start => {}
             SenderInput::Tick => self.tick_at = now_us,
-            SenderInput::Submit(job) => self.on_submit(now_us, (job, Details::default(), None), actions),
-            SenderInput::SubmitWith(job, details) => self.on_submit(now_us, (job, details, None), actions),
+            SenderInput::Submit(job) => self.on_submit(now_us, (job, Details::default(), None), None, actions),
+            SenderInput::SubmitWith(job, details) => self.on_submit(now_us, (job, details, None), None, actions),
+            SenderInput::SubmitResult(job, details, input) => {
+                self.on_submit(now_us, (job, details, None), Some(input), actions)
+            }
             SenderInput::SubmitKeyed(job, details, keyed) => {
-                self.on_submit(now_us, (job, details, Some(keyed)), actions)
+                self.on_submit(now_us, (job, details, Some(keyed)), None, actions)
             }
             SenderInput::OpenKey { key, secret } => match self.fault_of_more() {
                 Some((refusal, text)) => actions.push(Action::Event(SenderEvent::Refused { key, refusal, text })),
@@ -259,6 +264,7 @@ impl SenderSession {
         &mut self,
         now_us: u64,
         (job, details, keyed): (ImageJob, Details, Option<Keyed>),
+        input: Option<Box<PoolPlace>>,
         actions: &mut Actions,
     ) {
         if self.keys.contains_key(&job.key) {
@@ -273,7 +279,7 @@ impl SenderSession {
                 let is_usual = self.receiver_last.is_empty() || self.receiver_last == job.receivers[0];
                 self.receiver_last.clone_from(&job.receivers[0]);
                 let is_worth_moving = is_usual || job.fingerprint.length >= MOVE_FOR_BYTES;
-                self.waiting.push_back(Waiting { job, description, keyed, since: now_us, is_worth_moving });
+                self.waiting.push_back(Waiting { job, description, keyed, input, since: now_us, is_worth_moving });
             }
             Err((refusal, text)) => actions.push(Action::Event(SenderEvent::Refused { key: job.key, refusal, text })),
         }
@@ -423,11 +429,18 @@ impl SenderSession {
             return;
         }
         if !refusal.is_transient() {
-            let Flight { job, description, keyed, is_decided, .. } = self.abandon(now_us, turn);
+            let Flight { job, description, keyed, input, is_decided, .. } = self.abandon(now_us, turn);
             if is_decided && keyed.is_none() && refusal != Refusal::DifferentBytes {
                 // An earlier attempt was refused. This one gets an answer of its own.
                 self.keys.insert(job.key, None);
-                self.waiting.push_front(Waiting { job, description, keyed, since: now_us, is_worth_moving: false });
+                self.waiting.push_front(Waiting {
+                    job,
+                    description,
+                    keyed,
+                    input,
+                    since: now_us,
+                    is_worth_moving: false,
+                });
                 return;
             }
             actions.push(Action::Event(SenderEvent::Refused { key: job.key, refusal, text }));
@@ -631,10 +644,11 @@ impl SenderSession {
         if !has_room || left < length.min(CHUNK_BYTES_MAX as u64) || self.turns.contains_key(&image) {
             return false;
         }
-        let Waiting { job, description, keyed, .. } = self.waiting.pop_front().expect("it was there a moment ago");
+        let Waiting { job, description, keyed, input, .. } =
+            self.waiting.pop_front().expect("it was there a moment ago");
         let is_decided = keyed.map_or(self.repeated == Some(own.sequence), |keyed| keyed.is_recall);
         let mut flight = Flight::new(job, description, image, now_us);
-        (flight.keyed, flight.is_decided) = (keyed, is_decided);
+        (flight.keyed, flight.input, flight.is_decided) = (keyed, input, is_decided);
         let turn = self.next_turn;
         self.next_turn.0 += 1;
         self.next_sequence.0 += u64::from(keyed.is_none());
@@ -667,7 +681,7 @@ impl SenderSession {
 
     fn send_begin(&self, turn: Turn, resumes: bool, actions: &mut Actions) {
         let Some(up) = self.line.up() else { return };
-        let flight @ Flight { job, description, image, keyed, .. } = &self.flights[&turn];
+        let flight @ Flight { job, description, image, keyed, input, .. } = &self.flights[&turn];
         let before = || self.flights.range(..turn).rev().find(|(_, earlier)| earlier.is_chained());
         let begin = Begin {
             key: keyed.map_or(self.key, |keyed| keyed.secret),
@@ -682,6 +696,7 @@ impl SenderSession {
             origin: None,
             seals: job.seals,
             after: flight.is_chained().then(before).flatten().map(|(_, earlier)| earlier.image),
+            input: input.clone(),
         };
         actions.push(Action::Send { link: up.link, request: ClientRequest::Begin(begin) });
     }

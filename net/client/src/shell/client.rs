@@ -28,6 +28,15 @@ pub struct Look {
     pub certificate: Option<Vec<u8>>,
 }
 
+/// What has become of an accepted image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settled {
+    /// For so many receivers it still waits.
+    pub missing: u32,
+    /// For so many it was deleted, by a limit or from a pool. A node remembers that for the newest images, until it restarts.
+    pub deleted: u32,
+}
+
 /// Asks the node at `address` for its status, without trying again. See `look_at`.
 pub fn status_of(
     address: &str,
@@ -79,6 +88,7 @@ pub struct Client {
     actions: Vec<Action<RequestEvent>>,
     body: Vec<u8>,                    // of the last reply
     placed: Option<Box<PlacedImage>>, // whose bytes those are
+    pub(super) enabled: Version,      // as far as it knows
     must_poll: bool,                  // the last node that it reached does not wait for images
 }
 
@@ -94,6 +104,7 @@ impl Client {
             actions: Vec::new(),
             body: Vec::new(),
             placed: None,
+            enabled: Version::FIRST,
             must_poll: false,
         })
     }
@@ -254,20 +265,28 @@ impl Client {
     /// not. Receivers that were unregistered, or whose copy was dropped, do not count. `records` are those of the
     /// image's `Receipt`.
     pub fn wait_received(&mut self, records: &[LogIndex], timeout: Duration) -> Result<u32, ClientError> {
+        Ok(self.wait_settled(records, timeout)?.missing)
+    }
+
+    /// As `wait_received`, and also tells for how many receivers the image was deleted instead.
+    pub fn wait_settled(&mut self, records: &[LogIndex], timeout: Duration) -> Result<Settled, ClientError> {
         let until = Instant::now().checked_add(timeout);
         loop {
             let left = until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
             let wait_ms = self.wait_ms(left);
-            match self.ask("waiting for the receivers", Question::Received(records.to_vec(), wait_ms))? {
-                Answer::Received(missing) if missing == 0 || left.is_zero() => return Ok(missing),
-                Answer::Received(_) => {}
+            let settled = match self.ask("waiting for the receivers", Question::Received(records.to_vec(), wait_ms))? {
+                Answer::Received(missing) => Settled { missing, deleted: 0 },
+                Answer::Deleted(missing, deleted) => Settled { missing, deleted },
                 _ => unmatched(),
+            };
+            if settled.missing == 0 || left.is_zero() {
+                return Ok(settled);
             }
         }
     }
 
     /// How long a node may wait. It must answer before this client gives up.
-    fn wait_ms(&self, wanted: Duration) -> u32 {
+    pub(super) fn wait_ms(&self, wanted: Duration) -> u32 {
         let wait = wanted.min(self.deadline.map_or(wanted, |deadline| deadline / 2));
         u32::try_from(wait.as_millis()).unwrap_or(u32::MAX)
     }

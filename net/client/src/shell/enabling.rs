@@ -1,4 +1,4 @@
-//! Which version a cluster has enabled, for a sender that was welcomed before it had enabled all.
+//! Which version a cluster has enabled, for a client that was welcomed before it had enabled all.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
@@ -29,15 +29,23 @@ impl Enabling {
         if let Some((version, _)) = known.filter(|(_, at)| at.elapsed() < ENABLED_KNOWN) {
             return Ok(version);
         }
-        let (mut client, began) = (Client::new(self.options.clone())?, Instant::now());
+        let version = Client::new(self.options.clone())?.ask_enabled()?;
+        Ok(known.insert((version, Instant::now())).0)
+    }
+}
+
+impl Client {
+    /// See `Enabling::ask`.
+    pub(super) fn ask_enabled(&mut self) -> Result<Version, ClientError> {
+        let began = Instant::now();
         loop {
-            let status = client.status()?;
+            let status = self.status()?;
             if !status.is_enabling {
-                return Ok(known.insert((status.enabled, Instant::now())).0);
+                self.enabled = self.enabled.max(status.enabled);
+                return Ok(self.enabled);
             }
-            if self.options.deadline.is_some_and(|deadline| began.elapsed() >= deadline) {
-                let (what, seconds) =
-                    ("waiting for the cluster to enable its version", self.options.deadline_seconds());
+            if let Some(deadline) = self.deadline.filter(|deadline| began.elapsed() >= *deadline) {
+                let (what, seconds) = ("waiting for the cluster to enable its version", deadline.as_secs());
                 return Err(ClientError::TimedOut { what, seconds, troubles: Troubles::default() });
             }
             std::thread::sleep(ENABLING_PAUSE);

@@ -15,8 +15,12 @@ pub mod naming;
 #[allow(clippy::unwrap_used)]
 mod naming_test;
 pub mod options;
+pub mod pool_directory;
+mod pools;
 pub mod probe;
+mod reading;
 mod record;
+mod renewing;
 mod repeats;
 mod sealing;
 pub mod sender;
@@ -28,3 +32,4 @@ pub mod store;
 mod store_test;
 mod syncing;
 mod wire;
+pub mod worker;

@@ -97,6 +97,6 @@ impl Options {
     }
 }
 
-fn random_u64() -> u64 {
+pub(super) fn random_u64() -> u64 {
     getrandom::u64().unwrap_or(0)
 }

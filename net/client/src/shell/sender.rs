@@ -22,6 +22,7 @@ use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
+use proto::pools::PoolPlace;
 use proto::versions::Version;
 
 pub use self::keys::{OpenKey, PendingKey};
@@ -32,6 +33,7 @@ use crate::sender::{ImageJob, Keyed, SenderEvent, SenderInput, SenderSession, to
 use crate::session::{Action, Key, LinkId, LinkInput, SessionFailure};
 use crate::shell::enabling::Enabling;
 use crate::shell::options::Options;
+use crate::shell::pools::TEXT_OF_NO_POOLS;
 use crate::shell::repeats::Repeat;
 use crate::shell::sealing::{Outgoing, Sealing};
 use crate::shell::source::{FileSource, ImageSource, MemorySource, bytes_of};
@@ -295,6 +297,32 @@ impl Sender {
         self.hand_over(outgoing, receivers, keyed)
     }
 
+    /// As `submit_described`, for the result of an image of a pool.
+    pub(super) fn submit_result(
+        &self,
+        source: Arc<dyn ImageSource>,
+        description: &Description,
+        receivers: &[String],
+        input: PoolPlace,
+    ) -> Result<PendingImage, SendError> {
+        self.check_length(source.length())?;
+        let outgoing = self.sealing().prepare(source, description, receivers, None)?;
+        self.hand_over_as(outgoing, receivers, None, Some(Box::new(input)))
+    }
+
+    /// As `submit_known_described`, for the result of an image of a pool: see `Begin::input`. A `Worker` does that for a program.
+    pub fn submit_known_result(
+        &self,
+        (source, fingerprint): (Arc<dyn ImageSource>, Fingerprint),
+        description: &Description,
+        receivers: &[String],
+        input: PoolPlace,
+    ) -> Result<PendingImage, SendError> {
+        let (description, seals) = (description.clone(), self.sealing().number_for(&*source, receivers)?);
+        let outgoing = Outgoing { source, fingerprint, chunks: None, description, seals, repeat: None };
+        self.hand_over_as(outgoing, receivers, None, Some(Box::new(input)))
+    }
+
     fn next_key(&self) -> Key {
         Key(self.key_last.fetch_add(1, Ordering::Relaxed) + 1)
     }
@@ -348,8 +376,22 @@ impl Sender {
         receivers: &[String],
         keyed: Option<Keyed>,
     ) -> Result<PendingImage, SendError> {
+        self.hand_over_as(image, receivers, keyed, None)
+    }
+
+    fn hand_over_as(
+        &self,
+        image: Outgoing,
+        receivers: &[String],
+        keyed: Option<Keyed>,
+        input: Option<Box<PoolPlace>>,
+    ) -> Result<PendingImage, SendError> {
         let Outgoing { source, fingerprint, chunks, description, seals, repeat } = image;
         self.has_enabled(description.details().needs())?; // If not, the session refuses the image.
+        // An older node would accept the result, and leave its input.
+        if input.is_some() && !self.has_enabled(Version::POOLS)? {
+            return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text: TEXT_OF_NO_POOLS.to_owned() });
+        }
         self.shared.take_room()?;
         let key = self.next_key();
         let slot = Arc::new(Slot { state: Mutex::default(), changed: Condvar::new() });
@@ -364,6 +406,7 @@ impl Sender {
             slot: slot.clone(),
             repeat,
             keyed,
+            input,
         };
         if !self.commander.send(Command::Submit(job, image)) {
             return Err(self.shared.end_error().into());
@@ -419,6 +462,7 @@ struct Image {
     slot: Arc<Slot>,
     repeat: Option<Box<Repeat>>, // files to be tidied once the image is decided
     keyed: Option<Keyed>,
+    input: Option<Box<PoolPlace>>,
 }
 
 impl Image {
@@ -618,12 +662,13 @@ impl Driver {
                 self.step(SenderInput::Link(LinkInput::Reply { link, reply, body: facts }));
             }
             Told::Link(input) => self.step(SenderInput::Link(input)),
-            Told::Command(Command::Submit(job, image)) => {
-                let (details, keyed) = (image.description.details().clone(), image.keyed);
+            Told::Command(Command::Submit(job, mut image)) => {
+                let (details, keyed, input) = (image.description.details().clone(), image.keyed, image.input.take());
                 self.running.insert(job.key, image);
-                self.step(match keyed {
-                    Some(keyed) => SenderInput::SubmitKeyed(job, details, keyed),
-                    None => SenderInput::SubmitWith(job, details),
+                self.step(match (keyed, input) {
+                    (Some(keyed), _) => SenderInput::SubmitKeyed(job, details, keyed),
+                    (None, Some(input)) => SenderInput::SubmitResult(job, details, input),
+                    (None, None) => SenderInput::SubmitWith(job, details),
                 });
             }
             Told::Command(Command::OpenKey(key, secret, waiter)) => {

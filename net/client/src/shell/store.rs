@@ -306,7 +306,7 @@ fn partial_name(number: usize) -> String {
 }
 
 /// The private keys in a file, if there is one.
-fn load_keys(path: &Path) -> Result<Option<Keys>, ClientError> {
+pub(super) fn load_keys(path: &Path) -> Result<Option<Keys>, ClientError> {
     match crate::text_file::read(path) {
         Ok(text) => {
             warn_if_public(path);

@@ -404,6 +404,7 @@ impl Connection {
                 self.say(&ClientReply::Waiting { request, page: WaitingPage { inbox, images: Vec::new() } })
             }
             other @ (ClientRequest::ChangeLink { .. }
+            | ClientRequest::ChangeInbox { .. }
             | ClientRequest::ChangeCluster { .. }
             | ClientRequest::Links { .. }
             | ClientRequest::Peek { .. }
@@ -412,7 +413,7 @@ impl Connection {
             }
             ClientRequest::Received { request, records, .. } => {
                 let missing = missing(&self.world.lock(), &records);
-                self.say(&ClientReply::Received { request, missing })
+                self.say(&ClientReply::Received { request, missing, deleted: 0 })
             }
         }
     }
@@ -649,8 +650,7 @@ fn status_of(state: &State, name: &str) -> Option<InboxStatus> {
         acked: InboxSeq(inbox.acked),
         images: waiting.len() as u64,
         bytes: waiting.iter().map(|(head, _)| head.fingerprint.length).sum(),
-        oldest_ms: 0,
-        seal: String::new(),
+        ..InboxStatus::default()
     })
 }
 

@@ -8,6 +8,7 @@ use proto::error::Refusal;
 use proto::ids::ImageId;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_name, check_receiver};
+use proto::pools::PoolPlace;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -48,7 +49,8 @@ pub struct Way {
     receivers: Vec<String>,
     described: Described,
     key: Option<String>,
-    after: Option<ImageId>, // the last image under that key
+    after: Option<ImageId>,   // the last image under that key
+    input: Option<PoolPlace>, // whose result it is
     bytes_max: u64,
 }
 
@@ -61,7 +63,16 @@ impl Way {
         let receivers = receivers_of(&to)?;
         let name = described.description.name();
         check_file_name(name).map_err(|error| Problem::bad(format!("file name {}: {error}", quoted(name))))?;
-        Ok(Way { bytes_max: caller.image_bytes_max().await?, caller, from, receivers, described, key, after: None })
+        Ok(Way {
+            bytes_max: caller.image_bytes_max().await?,
+            caller,
+            from,
+            receivers,
+            described,
+            key,
+            after: None,
+            input: None,
+        })
     }
 
     /// The way of the file with that index in a form. Each file has a key of its own; the first one has that of the request.
@@ -74,6 +85,11 @@ impl Way {
     /// The way of an image that follows another one under its key.
     pub(super) fn after(self, after: Option<ImageId>) -> Way {
         Way { after, ..self }
+    }
+
+    /// The way of a result. It has no idempotency key: its input is one.
+    pub fn of_result(self, input: PoolPlace) -> Way {
+        Way { input: Some(input), key: None, ..self }
     }
 
     /// Whether the caller's key may send under this name. It takes a session to find out.
@@ -173,12 +189,13 @@ impl Way {
         let submit = move || {
             let sender = self.caller.sender(&self.from)?;
             let pending = self.fit_details(&sender, &notes).and_then(|()| {
-                sender.submit_known_described(
-                    image.source,
-                    image.fingerprint,
-                    &self.described.description,
-                    &self.receivers,
-                )
+                let (Spooled { source, fingerprint }, description) = (image, &self.described.description);
+                match self.input {
+                    Some(input) => {
+                        sender.submit_known_result((source, fingerprint), description, &self.receivers, input)
+                    }
+                    None => sender.submit_known_described(source, fingerprint, description, &self.receivers),
+                }
             });
             Ok::<_, Problem>((sender, pending))
         };

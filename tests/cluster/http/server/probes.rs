@@ -62,6 +62,7 @@ fn metrics_do_not_wait_for_a_leader() {
     let shows = |line: &str| String::from_utf8_lossy(&exchange(&mut connect(door), &request).body).contains(line);
     until("there are metrics", || shows("\nheliograph_has_leader 1\n"));
     assert!(shows("\nheliograph_stored_images{core=\"0\"} 0\n") && shows("\nheliograph_images_accepted_total 0\n"));
+    assert!(!shows("gallery"), "with keys, names are shown only on request");
     site.cluster.kill_together(&[2, 3]).unwrap();
     until("they tell that there is no leader", || shows("\nheliograph_has_leader 0\n"));
 
@@ -72,4 +73,19 @@ fn metrics_do_not_wait_for_a_leader() {
         exchange(&mut connect(door), unknown).fails(503, "leader");
     }
     assert!(start.elapsed() < PATIENCE / 2);
+}
+
+#[test]
+fn metrics_show_the_inboxes_with_the_oldest_images() {
+    let site = Site::start(1, |_| vec!["--metrics-inboxes=1".to_owned()]);
+    std::fs::write(site.file("a.png"), "cat").unwrap();
+    site.helio(&["register", "stuck", "--pool"]).ok();
+    site.helio(&["send", &site.file("a.png"), "--to", "stuck"]).ok();
+    let reject = ["work", "stuck", "--key", &site.file("camera.pem"), "--", "sh", "-c", "exit 65"];
+    crate::setup::helio(&site.cluster.address(1).client, &reject).ok();
+    let request = format!("GET /metrics HTTP/1.1\r\nHost: localhost\r\n{}\r\n", site.bearer());
+    let page = String::from_utf8(exchange(&mut connect(site.doors[0]), &request).body).unwrap();
+    for line in ["inbox_failed{inbox=\"stuck\"} 1\n", "inbox_bytes{inbox=\"stuck\"} 3\n", "inboxes_hidden 1\n"] {
+        assert!(page.contains(line), "{line} in {page}");
+    }
 }

@@ -12,6 +12,7 @@ use proto::record::{Copies, Record, RecordBody};
 use proto::versions::{Report, Span};
 use serde_json::{Value, json};
 
+use super::changes;
 use crate::command::cluster::settings::named;
 use crate::command::keys::{self, rights};
 use crate::details;
@@ -78,6 +79,8 @@ pub enum Kind {
     Enable,
     /// A node was found to be slow, or to have recovered.
     Slow,
+    /// The rules of an inbox changed, or images of a pool were leased, finished, given back or deleted.
+    Inbox,
     /// The first entry of a term: no record.
     #[value(name = "term", alias = "empty")]
     Empty,
@@ -118,6 +121,7 @@ impl<'a> Entry<'a> {
                 RecordBody::Probe { .. } => Kind::Probe,
                 RecordBody::Enable { .. } => Kind::Enable,
                 RecordBody::Slow { .. } => Kind::Slow,
+                RecordBody::ChangeInbox(_) => Kind::Inbox,
                 RecordBody::Lost(_) => Kind::Lost,
                 RecordBody::Dropped { .. } => Kind::Dropped,
                 RecordBody::Refused { .. } => Kind::Refused,
@@ -208,15 +212,20 @@ impl<'a> Entry<'a> {
             RecordBody::Ready(ready) => {
                 let receivers = list(&ready.receivers, InboxId::to_string);
                 let holders = list(&ready.holders, |holder| holder.address.to_string());
+                let input = ready
+                    .input
+                    .map(|(inbox, place)| format!(", result of place {place} in {inbox}"))
+                    .unwrap_or_default();
                 let (length, checksum) = (ready.fingerprint.length, ready.fingerprint.checksum);
                 format!(
-                    "ready {} {:?} {length} bytes {checksum:016x} for {receivers} on {holders}, low water {}{}",
+                    "ready {} {:?} {length} bytes {checksum:016x} for {receivers} on {holders}, low water {}{}{input}",
                     ready.image,
                     ready.description.shown(),
                     ready.low_water,
                     details::after_comma(ready.description.details())
                 )
             }
+            RecordBody::ChangeInbox(change) => changes::text_of(change),
             RecordBody::Acked { upto } => format!("acked {}", list(upto, acknowledged)),
             RecordBody::RingChange { node, incarnation, up, rejoin, .. } => {
                 let begins = if rejoin.is_some() { " begins with a new data directory" } else { "" };
@@ -301,11 +310,13 @@ impl<'a> Entry<'a> {
                     "image": ready.image.to_string(), "name": ready.description.name(), "low_water": ready.low_water.0,
                     "length": ready.fingerprint.length, "checksum": format!("{:016x}", ready.fingerprint.checksum),
                     "receivers": ready.receivers.iter().map(|inbox| inbox.0).collect::<Vec<_>>(),
+                    "input": ready.input.map(|(inbox, place)| json!({ "inbox": inbox.0, "place": place.0 })),
                     "holders": ready.holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>(),
                 }),
                 "path",
                 ready.description.details(),
             ),
+            RecordBody::ChangeInbox(change) => changes::json_of(change),
             RecordBody::Acked { upto } => json!({
                 "upto": upto.iter().map(|(inbox, seq)| json!({ "inbox": inbox.0, "seq": seq.0 })).collect::<Vec<_>>(),
             }),

@@ -113,5 +113,6 @@ pub fn ready(session: u64, sequence: u64, receivers: &[u64]) -> RecordBody {
         holders: vec![Holder { address, incarnation: Incarnation(1) }],
         origin: None,
         after: None,
+        input: None,
     })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proto::ids::{InboxId, LogIndex, SessionId};
+use proto::pools::{InboxAction, InboxChange};
 use proto::record::{Record, RecordBody};
 
 /// Learned entry by entry, in the order of the log: an entry replaces all from its index on.
@@ -23,7 +24,10 @@ impl Names {
         match record.map(|record| &record.body) {
             // If the name was registered before, it keeps its old id, and this index is never the id of an inbox:
             // storing it does no harm.
-            Some(RecordBody::Register { name, .. }) => drop(self.inboxes.insert(index.0, name.clone())),
+            Some(
+                RecordBody::Register { name, .. }
+                | RecordBody::ChangeInbox(InboxChange { name, body: InboxAction::Configure { .. }, .. }),
+            ) => drop(self.inboxes.insert(index.0, name.clone())),
             Some(RecordBody::OpenSession { sender, .. }) => drop(self.sessions.insert(index.0, sender.clone())),
             _ => {}
         }

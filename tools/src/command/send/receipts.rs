@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use client::Receipt;
+use client::{Receipt, Settled};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::json;
 
@@ -21,31 +21,38 @@ pub fn wait(arguments: &SendArguments, receipts: &[(Subject, Receipt)]) -> Resul
     let mut client = connect::client(&arguments.nodes)?;
     let until = Instant::now() + Duration::from_secs(arguments.nodes.timeout);
     let bar = bar(arguments, receipts.len() as u64);
-    let mut late = 0;
+    let (mut late, mut lost) = (0, 0);
     for (subject, receipt) in receipts {
         let left = until.saturating_duration_since(Instant::now());
-        let missing = client.wait_received(&receipt.records, left).map_err(|error| {
+        let Settled { missing, deleted } = client.wait_settled(&receipt.records, left).map_err(|error| {
             let text = format!("{subject}: accepted, but it is not known whether it was received: {error}");
             Failure::new(Cause::Unreceived, text)
         })?;
         bar.inc(u64::from(missing == 0));
         if arguments.json {
             let image = receipt.image.to_string();
-            say!("{}", subject.added_to(json!({ "image": image, "received": missing == 0, "missing": missing })));
+            say!("{}", subject.added_to(json!({ "image": image, "received": missing == 0 && deleted == 0, "missing": missing, "deleted": deleted })));
         }
         bar.suspend(|| match missing {
+            _ if deleted > 0 => {
+                note!("helio: {subject}: accepted, and deleted before {} got it", counted(deleted.into(), "receiver"))
+            }
             0 if arguments.json => {}
             0 => say!("{}: received", subject.brief()),
             _ => {
                 note!("helio: {subject}: accepted, and {} did not receive it yet", counted(missing.into(), "receiver"))
             }
         });
-        late += u64::from(missing > 0);
+        (late, lost) = (late + u64::from(missing > 0), lost + u64::from(deleted > 0));
     }
     bar.finish_and_clear();
     match late {
-        0 => Ok(()),
+        0 if lost == 0 => Ok(()),
         _ if receipts.len() == 1 => Err(Failure::said(Cause::Unreceived)),
+        0 => Err(Failure::new(
+            Cause::Unreceived,
+            format!("{} accepted, and deleted before being received", counted(lost, "image")),
+        )),
         _ => {
             let text =
                 format!("{} accepted and not yet received: they still go to their receivers", counted(late, "image"));

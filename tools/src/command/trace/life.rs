@@ -4,10 +4,13 @@
 //! is missing, the records are applied to the replicated state itself, which knows the places. After a gap, a snapshot
 //! gives the state again. Everything else comes from each record alone, so it is known without places, too.
 
+mod pools;
+
 use logic::group::state::{Outcome, Remembered, State};
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex, NodeId};
+use proto::pools::Work;
 use proto::record::{Copies, Ready, Record, RecordBody};
 
 use crate::command::log::names::Names;
@@ -70,6 +73,20 @@ pub enum What {
     PerhapsAcked {
         receiver: Receiver,
         upto: InboxSeq,
+    },
+    /// It has another stage in a pool.
+    Worked {
+        receiver: Receiver,
+        work: Work,
+    },
+    /// A worker has finished it.
+    Done {
+        receiver: Receiver,
+        result: Option<ImageId>,
+    },
+    /// By a limit of the inbox, or from a pool.
+    Deleted {
+        receiver: Receiver,
     },
     Freed {
         ready: u64,
@@ -171,6 +188,7 @@ impl Life {
         let index = LogIndex(at.index);
         self.names.learn(index, record);
         let was_open = self.is_session_open();
+        let before = self.standings(record);
         let outcome = match (&mut self.state, record) {
             (Some(state), Some(record)) => Some(state.apply(index, record)),
             (Some(state), None) => {
@@ -181,6 +199,7 @@ impl Life {
         };
         let Some(record) = record else { return };
         at.time_ms = record.wall_ms();
+        self.tell_changes(&at, &record.body, before);
         match &record.body {
             RecordBody::OpenSession { sender, .. } if at.index == self.image.session.0 => {
                 self.sender = Some(sender.clone());
@@ -304,6 +323,9 @@ impl Life {
 
     fn on_ready(&mut self, at: &At, ready: &Ready, outcome: Option<Outcome>) {
         let receivers: Vec<Receiver> = ready.receivers.iter().map(|&inbox| self.receiver(inbox, at.index)).collect();
+        if outcome == Some(Outcome::Refused) {
+            return self.tell(at, What::Refused { why: Refusal::NotWaiting });
+        }
         // Without the state: an earlier record made it ready.
         let is_known = self.events.iter().any(|event| matches!(event.what, What::Ready { .. }));
         if outcome == Some(Outcome::Ignored) || (outcome.is_none() && is_known) {

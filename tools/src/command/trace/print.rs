@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use proto::description::{Description, Details};
 use proto::error::Refusal;
 use proto::ids::{Address, Holder, NodeId};
+use proto::pools::Stage;
 use serde_json::{Value, json};
 
 use super::arguments::TraceArguments;
@@ -197,6 +198,19 @@ pub fn told(what: &What) -> String {
         What::Ready { receivers, holders: on } => format!("ready for {} on {}", list(receivers, placed), holders(on)),
         What::Ignored { receivers } => format!("proposed as ready for {}: changed nothing", list(receivers, name)),
         What::Refused { why } => format!("refused: {}", reason(*why)),
+        What::Worked { receiver, work } => {
+            let why = if work.stage == Stage::Leased || work.reason.is_empty() {
+                String::new()
+            } else {
+                format!(": {:?}", work.reason)
+            };
+            format!("{} in {}, attempt {}{why}", work.stage, name(receiver), work.attempts)
+        }
+        What::Done { receiver, result: Some(result) } => {
+            format!("done in {}, with the result {result}", name(receiver))
+        }
+        What::Done { receiver, result: None } => format!("done in {}", name(receiver)),
+        What::Deleted { receiver } => format!("deleted from {} without being received", name(receiver)),
         What::Acked { receiver, upto } => format!("acked by {}, up to place {upto}", name(receiver)),
         What::Dropped { receiver, upto } => {
             format!("dropped for {}, up to place {upto}: deleted without being received", name(receiver))
@@ -285,6 +299,14 @@ fn event_json(Event { at, what }: &Event) -> Value {
         }
         What::Ignored { receivers } => ("ignored", json!({ "receivers": receivers_json(receivers) })),
         What::Refused { why } => ("refused", json!({ "why": reason(*why) })),
+        What::Worked { receiver, work } => (
+            ["leased", "waiting", "failed"][work.stage as usize],
+            json!({ "receiver": receiver_json(receiver), "attempts": work.attempts, "reason": work.reason }),
+        ),
+        What::Done { receiver, result } => {
+            ("done", json!({ "receiver": receiver_json(receiver), "result": result.map(|image| image.to_string()) }))
+        }
+        What::Deleted { receiver } => ("deleted", json!({ "receiver": receiver_json(receiver) })),
         What::Acked { receiver, upto } => ("acked", json!({ "receiver": receiver_json(receiver), "upto": upto.0 })),
         What::Dropped { receiver, upto } => ("dropped", json!({ "receiver": receiver_json(receiver), "upto": upto.0 })),
         What::PerhapsAcked { receiver, upto } => {

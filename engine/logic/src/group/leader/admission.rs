@@ -12,15 +12,18 @@ use proto::inboxes::{InboxDrop, InboxDropped, InboxRequest};
 use proto::links::{self, LinkAction, LinkChange, OUTBOXES, link_of};
 use proto::members::ClusterChange;
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
-use proto::record::RecordBody;
+use proto::pools::InboxAction;
+use proto::record::{Ready, RecordBody};
 use proto::ring::Member;
 use proto::versions::Version;
 
 use crate::group::consensus::{Desk, LogRoom, ProposeError, Request, group_address};
 use crate::group::leader::full_there::FullThere;
-use crate::group::leader::undecided::{Asker, Undecided, answer_to};
+use crate::group::leader::tidying::Tidying;
+use crate::group::leader::undecided::{Asker, Undecided, answer_to, input_of};
+use crate::group::leader::workers::Workers;
 use crate::group::membership::revoking::revoked_by;
-use crate::group::state::{Outcome, State, text_of_unknown};
+use crate::group::state::{Outcome, State, text_of_pool, text_of_unknown};
 use crate::seam::io::{Effect, Now};
 use crate::seam::limits::{PENDING_MAX, PENDING_RESERVED, REQUEST_RETRY_US, RETURN_LAG_MAX, RING_PATIENCE_US};
 use crate::seam::load::Load;
@@ -33,8 +36,11 @@ pub(crate) struct Admission {
     pending: BTreeMap<LogIndex, Waiter>, // proposed, not yet applied
     undecided: Undecided,
     full_there: FullThere,
-    ring_asked: BTreeMap<NodeId, u64>, // until when no further ring change is proposed for a node
-    look_us: u64,                      // when undecided images are looked through next
+    pub(super) workers: Workers,
+    pub(super) tidying: Tidying,
+    pub log_ms: u64,                      // log time, as of the last turn or tick
+    ring_asked: BTreeMap<NodeId, u64>,    // until when no further ring change is proposed for a node
+    look_us: u64,                         // when undecided images are looked through next
     lives: BTreeMap<NodeId, Incarnation>, // incarnations that this node proposed as leader
 }
 
@@ -136,6 +142,7 @@ impl Desk for LeaderDesk<'_> {
                     origin: None,
                     seals: 0,
                     after: None,
+                    input: None,
                 };
                 if key.is_none() && (self.admission.undecided.is_wanted(image) || self.is_of_link(image)) {
                     return answer(self.out, asker, LeaderAnswer::Noted);
@@ -152,6 +159,7 @@ impl Desk for LeaderDesk<'_> {
             }
             LeaderRequest::Probe { payload } => self.admission.propose(Some(asker), RecordBody::Probe { payload }),
             LeaderRequest::Drop(drop) => self.on_inbox_request(asker, &drop),
+            LeaderRequest::ChangeInbox(change) => self.change_inbox(asker, change),
             LeaderRequest::ChangeLink(change) => self.change_link(asker, change),
             LeaderRequest::Return { node, incarnation, cores, client_address, peer_address, applied, heals } => {
                 answer(self.out, asker, LeaderAnswer::Noted);
@@ -209,7 +217,8 @@ impl LeaderDesk<'_> {
             return self.refuse_image(asker, intent, Refusal::ImageTooLarge, text);
         }
         let Intent { ref receivers, fingerprint, seals, .. } = intent;
-        if let Err((refusal, text)) = state.inboxes_for(image.session, receivers, fingerprint.length, seals) {
+        let inboxes = state.inboxes_for(image.session, receivers, (fingerprint.length, input_of(&intent)), seals);
+        if let Some((refusal, text)) = inboxes.map_or_else(Some, |inboxes| self.fault_of_inboxes(&intent, &inboxes)) {
             return self.refuse_image(asker, intent, refusal, text);
         }
         if !self.admission.undecided.is_wanted(image)
@@ -309,9 +318,20 @@ impl LeaderDesk<'_> {
         let &InboxDrop { ref name, inbox, upto, unregister } = sent;
         let found = self.state.inbox_of(name).and_then(|(found, _)| self.state.inbox_status(found));
         let (left, is_news) = match (InboxRequest::from(sent), found) {
-            (InboxRequest::LookUp(_), Some(left)) => (left, false),
+            (InboxRequest::LookUp(_), Some(mut left)) => {
+                let idle = || self.admission.workers.counts().get(&left.inbox).copied().unwrap_or(0);
+                left.receivers = left.pool.map_or(0, |pool| pool.leased + idle());
+                (left, false)
+            }
             (InboxRequest::LookUp(_), None) => {
                 return refuse(self.out, asker, Refusal::UnknownReceiver, &text_of_unknown(name));
+            }
+            (InboxRequest::Drop(_), Some(left)) if left.inbox == inbox && left.pool.is_some() => {
+                if !unregister {
+                    return refuse(self.out, asker, Refusal::BadRequest, &text_of_pool(name));
+                }
+                let is_news = left.images == 0 || upto.0 == u64::MAX;
+                (left, is_news)
             }
             (InboxRequest::Drop(_), Some(left)) if left.inbox == inbox => {
                 let is_news = if left.images == 0 { unregister } else { upto > left.acked };
@@ -457,6 +477,8 @@ impl Admission {
             Outcome::Acked(upto, _) => LeaderAnswer::Acked { upto: upto.clone() },
             Outcome::Nothing | Outcome::Changed => LeaderAnswer::Applied { index },
             Outcome::Ignored => return refuse(out, asker, Refusal::Busy, "the cluster changed meanwhile; try again"),
+            Outcome::Inbox(Ok(changed), _) => LeaderAnswer::InboxChanged(changed.clone()),
+            Outcome::Inbox(Err((refusal, text)), _) => return refuse(out, asker, *refusal, text),
             Outcome::Dropped(Some(dropped), _) => LeaderAnswer::Dropped(dropped.clone()),
             Outcome::Dropped(None, _) => {
                 return refuse(out, asker, Refusal::UnknownReceiver, "the inbox was unregistered meanwhile");
@@ -468,6 +490,7 @@ impl Admission {
             | Outcome::Removed(_)
             | Outcome::Lost(..)
             | Outcome::Ready(_)
+            | Outcome::Result(..)
             | Outcome::Refused => LeaderAnswer::Noted,
         };
         answer(out, asker, body);
@@ -563,6 +586,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
     match body {
         RecordBody::Acked { .. }
         | RecordBody::Dropped { .. }
+        | RecordBody::Ready(Ready { input: Some(_), .. })
         | RecordBody::Lost(_)
         | RecordBody::Copied(_)
         | RecordBody::Gone { .. }
@@ -580,16 +604,17 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::RingChange { .. }
         | RecordBody::Enable { .. }
         | RecordBody::Genesis { .. } => true,
+        RecordBody::ChangeInbox(change) => !matches!(change.body, InboxAction::Configure { is_pool: true, .. }),
         RecordBody::Grant(grant) => grant.is_revoked(),
         _ => body.is_mark(),
     }
 }
 
-fn answer(out: &mut Vec<Effect>, (to, request): Asker, body: LeaderAnswer) {
+pub(super) fn answer(out: &mut Vec<Effect>, (to, request): Asker, body: LeaderAnswer) {
     out.push(Effect::Send { to, lane: Lane::Control, message: PeerMessage::Answer { request, body }, body: None });
 }
 
-fn refuse(out: &mut Vec<Effect>, asker: Asker, refusal: Refusal, text: &str) {
+pub(super) fn refuse(out: &mut Vec<Effect>, asker: Asker, refusal: Refusal, text: &str) {
     answer(out, asker, LeaderAnswer::Refused { refusal, text: text.to_owned() });
 }
 

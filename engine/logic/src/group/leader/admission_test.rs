@@ -40,6 +40,7 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
         origin: None,
         seals: 0,
         after: None,
+        input: None,
     };
     let withdraw = |if_abandoned: bool| LeaderRequest::Withdraw {
         image,
@@ -101,6 +102,7 @@ fn image_in_the_session_of_somebody_else_is_refused() {
         origin: None,
         seals: 0,
         after: None,
+        input: None,
     };
     let is_refused = |key: u128| admit(LeaderRequest::Intent(intent(key))) == (Vec::new(), 1);
     assert!(!is_refused(1) && is_refused(2));

@@ -6,9 +6,12 @@
 pub mod admission;
 mod copying;
 mod full_there;
+mod inboxes;
 mod slowness;
+mod tidying;
 mod undecided;
 mod voting;
+mod workers;
 
 use proto::codec::encode_record;
 use proto::ids::{Address, Incarnation, LogIndex, NodeId};
@@ -78,6 +81,7 @@ impl Duties {
     /// Passes the records of this turn to raft. Returns them only for `Mutant::DeliverBeforeReady`.
     pub fn propose(&mut self, cx: &mut Context<'_>, state: &State, manager: &mut RaftManager) -> Vec<Record> {
         let (time_ms, wall_ms) = (self.log_time_ms(state, cx.now), cx.now.wall_ms);
+        self.admission.log_ms = time_ms;
         let (room, enabled, mut shown) = (manager.log_room(), state.enabled(), Vec::new());
         self.admission.turn(cx.out, room, |bodies| {
             for body in bodies.iter().filter(|body| !matches!(body, RecordBody::Enable { .. })) {
@@ -102,6 +106,7 @@ impl Duties {
             self.parting.push((node, cx.now.mono_us + PARTING_US));
         }
         let Some(leading) = &mut self.leading else { return };
+        self.admission.on_inboxes_changed(state, (record, outcome), cx.now);
         if let RecordBody::Lost(lost) = record
             && state.is_living(&lost.holder)
         {
@@ -115,7 +120,7 @@ impl Duties {
     /// Time passes.
     pub fn on_tick(
         &mut self,
-        cx: &Context<'_>,
+        cx: &mut Context<'_>,
         (state, manager): (&State, &mut RaftManager),
         gate: &Gate,
         heard: &Heard,
@@ -129,6 +134,8 @@ impl Duties {
                 }
             }
             admission.look_after(state, now);
+            admission.log_ms = log_time_ms;
+            admission.look_after_inboxes(cx.out, state, now);
             leading.release_holders(state, admission);
             leading.look_at_members(cx, (state, manager), admission, log_time_ms);
             let has_parted =

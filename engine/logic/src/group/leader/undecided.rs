@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::description::Description;
 use proto::error::Refusal;
-use proto::ids::{Address, Fingerprint, Holder, ImageId, RequestId, Sequence, SessionId};
+use proto::ids::{Address, Fingerprint, Holder, ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::peer::{Intent, LeaderAnswer};
 use proto::record::{Ready, RecordBody};
 
-use crate::group::state::{Standing, State, content_of, earlier_content_of};
+use crate::group::state::{Standing, State, content_of, earlier_content_of, with_input};
 use crate::seam::limits::{INTENT_GONE_US, INTENTS_AN_IMAGE, UNDECIDED_MAX, WITHDRAW_AFTER_US};
 use crate::seam::mutant::Mutant;
 
@@ -78,10 +78,27 @@ impl Undecided {
         let open = self.images.entry(image).or_default();
         open.heard_us = now_us;
         let is_same = |wanted: &&mut Wanted| {
-            let Intent { key: _, image: _, low_water: _, after: _, fingerprint, description, receivers, origin, seals } =
-                &wanted.intent;
-            (fingerprint, description, receivers, origin, seals)
-                == (&intent.fingerprint, &intent.description, &intent.receivers, &intent.origin, &intent.seals)
+            let Intent {
+                key: _,
+                image: _,
+                low_water: _,
+                after: _,
+                fingerprint,
+                description,
+                receivers,
+                origin,
+                seals,
+                input,
+            } = &wanted.intent;
+            (fingerprint, description, receivers, origin, seals, input)
+                == (
+                    &intent.fingerprint,
+                    &intent.description,
+                    &intent.receivers,
+                    &intent.origin,
+                    &intent.seals,
+                    &intent.input,
+                )
         };
         let count = open.wanted.len();
         self.followers.extend(intent.after.map(|after| (after, image.session)));
@@ -251,14 +268,16 @@ impl Open {
                 return None;
             }
             holders.truncate(state.copies_needed()); // The others free theirs.
-            match state.inboxes_for(image.session, receivers, fingerprint.length, seals) {
+            let input = input_of(&wanted.intent);
+            match state.inboxes_for(image.session, receivers, (fingerprint.length, input), seals) {
                 Ok(receivers) => {
                     // Only an image from another cluster gets here with details that this one cannot keep yet.
                     let is_kept = description.details().needs() <= state.enabled();
                     let description =
                         if is_kept { description.clone() } else { Description::named(description.name()) };
                     let origin = origin.clone();
-                    let ready = Ready { image, low_water, fingerprint, description, receivers, holders, origin, after };
+                    let ready =
+                        Ready { image, low_water, fingerprint, description, receivers, holders, origin, after, input };
                     Some(RecordBody::Ready(ready))
                 }
                 Err(_) if state.is_of_link(image.session) => None, // Its ingest is told when it asks again.
@@ -273,10 +292,12 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
     let Intent { image, low_water, fingerprint, ref description, ref receivers, ref origin, .. } = *intent;
     // Who only wants it refused does not name them.
     let names = || receivers.iter().map(String::as_str);
-    let content = (!receivers.is_empty()).then(|| content_of(description, names(), origin.as_ref()));
+    let content = (!receivers.is_empty())
+        .then(|| with_input(content_of(description, names(), origin.as_ref()), input_of(intent)));
     let mut standing = state.standing(image, low_water, fingerprint, content);
     if standing == Standing::Refused(Refusal::DifferentBytes)
         && origin.is_none()
+        && intent.input.is_none()
         && let Some(earlier) = earlier_content_of(description, names())
     {
         standing = state.standing(image, low_water, fingerprint, Some(earlier));
@@ -297,6 +318,11 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
             Some(LeaderAnswer::Refused { refusal, text })
         }
     }
+}
+
+/// The image of a pool whose result is wanted.
+pub(super) fn input_of(intent: &Intent) -> Option<(InboxId, InboxSeq)> {
+    intent.input.as_ref().map(|input| (input.inbox, input.place))
 }
 
 fn text_of(refusal: Refusal, image: ImageId) -> String {
@@ -321,6 +347,7 @@ fn text_of(refusal: Refusal, image: ImageId) -> String {
                 "image {image} was accepted, but no node has its bytes any more; send it again under a new image id"
             )
         }
+        Refusal::NotWaiting => format!("the input of image {image} has another result already, or was deleted"),
         Refusal::WrongSeal => format!("image {image} was not sealed for the keys of its receivers"),
         Refusal::ImageTooLarge => format!("image {image} is larger than this cluster accepts (image_bytes_max)"),
         other => format!("image {image} was refused: {other:?}"),

@@ -55,6 +55,7 @@ fn intent(session: SessionId, sequence: u64, low_water: u64, receivers: &[&str])
         origin: None,
         seals: 0,
         after: None,
+        input: None,
     }
 }
 

@@ -7,6 +7,7 @@ pub mod status;
 mod subscriptions;
 mod watches;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::class::Freshness;
@@ -35,6 +36,7 @@ pub(super) struct Queries {
     receipts: Receipts,
     subscriptions: Subscriptions,
     watches: Watches,
+    pub idle_workers: Option<BTreeMap<InboxId, u64>>, // of each pool, while this node leads
 }
 
 impl Queries {
@@ -68,7 +70,7 @@ impl Queries {
 
     /// A record was applied.
     pub fn on_applied(&mut self, cx: &mut Context<'_>, state: &State, outcome: &Outcome) {
-        if let Outcome::Ready(fresh) = outcome {
+        if let Some(fresh) = outcome.accepted() {
             self.subscriptions.on_fresh(state, fresh, cx.out);
             self.wake(cx, state, fresh.iter().copied());
         } else if let Outcome::Lost(_, Some(inbox)) = outcome {
@@ -77,6 +79,13 @@ impl Queries {
         } else if let Outcome::Dropped(Some(dropped), _) = outcome {
             self.subscriptions.on_dropped(state, &dropped.left, cx.out);
             self.wake(cx, state, [dropped.left.inbox]);
+        } else if let Outcome::Inbox(Ok(changed), _) = outcome
+            && changed.images > 0
+        {
+            if let Some(left) = (!state.is_pool(changed.inbox)).then(|| state.inbox_status(changed.inbox)).flatten() {
+                self.subscriptions.on_dropped(state, &left, cx.out);
+            }
+            self.wake(cx, state, [changed.inbox]);
         } else if let Outcome::Acked(acked, _) = outcome {
             self.wake(cx, state, acked.iter().map(|(inbox, _)| *inbox));
         }
@@ -91,6 +100,7 @@ impl Queries {
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         self.receipts.on_tick(cx, state);
+        self.subscriptions.tell_leader(cx, state);
         for watch in self.watches.take_due(cx.now.mono_us) {
             end_watch(cx, state, &watch, false);
         }
@@ -158,10 +168,16 @@ impl Queries {
                     Some(grant) => state.readable_after(grant, &prefix, &after),
                     None => Some(state.inboxes_after(&prefix, &after)),
                 };
-                let Some((inboxes, more)) = found else {
+                let Some((mut inboxes, more)) = found else {
                     let text = "too many names must be searched for those that this key may read: give a longer prefix";
                     return asker.refuse(cx, request, Refusal::BadRequest, text);
                 };
+                for inbox in &mut inboxes {
+                    let workers = self.idle_workers.as_ref().zip(inbox.pool);
+                    let workers =
+                        workers.map(|(idle, pool)| pool.leased + idle.get(&inbox.inbox).copied().unwrap_or(0));
+                    inbox.receivers = workers.unwrap_or_else(|| self.subscriptions.count_of(inbox.inbox));
+                }
                 let page = InboxPage { applied: state.applied(), contact: cx.view.contact, inboxes, more };
                 asker.tell(cx, ClientReply::Inboxes { request, page });
             }

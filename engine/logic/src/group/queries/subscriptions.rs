@@ -3,18 +3,23 @@
 use std::collections::BTreeMap;
 
 use proto::error::Refusal;
-use proto::ids::{CoreId, InboxId, InboxSeq};
+use proto::ids::{CoreId, InboxId, InboxSeq, NodeId};
 use proto::inboxes::InboxStatus;
+use proto::limits::ACKS_MAX;
+use proto::peer::PeerMessage;
 
+use crate::group::consensus::group_address;
 use crate::group::state::State;
+use crate::seam::context::Context;
 use crate::seam::io::{ConnId, CoreNote, Effect};
-use crate::seam::limits::INBOX_PULL_ENTRIES;
+use crate::seam::limits::{INBOX_PULL_ENTRIES, REPORT_US};
 
 /// The receivers connected to this node. At most one subscription per client connection.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     by_conn: BTreeMap<ConnId, Subscription>,
     by_inbox: BTreeMap<InboxId, Vec<ConnId>>,
+    tell_us: u64, // when the leader is told next
 }
 
 #[derive(Debug)]
@@ -27,7 +32,11 @@ struct Subscription {
 impl Subscriptions {
     pub fn on_subscribe(&mut self, state: &State, core: CoreId, name: &str, conn: ConnId, out: &mut Vec<Effect>) {
         let result = state.inbox_of(name).ok_or(Refusal::UnknownReceiver);
+        let result = result.and_then(|found| if state.is_pool(found.0) { Err(Refusal::BadRequest) } else { Ok(found) });
         if let Ok((inbox, _)) = result {
+            if state.rules_of(inbox).is_dropping() {
+                self.tell_us = 0;
+            }
             self.by_conn.insert(conn, Subscription { core, inbox, waits_after: None });
             self.by_inbox.entry(inbox).or_default().push(conn);
         }
@@ -37,6 +46,27 @@ impl Subscriptions {
     /// The last place that was given to an image in the inbox of that connection, if it has one.
     pub fn end_of(&self, state: &State, conn: ConnId) -> Option<InboxSeq> {
         state.last_of(self.by_conn.get(&conn)?.inbox)
+    }
+
+    /// The receivers of an inbox that are connected to this node.
+    pub fn count_of(&self, inbox: InboxId) -> u64 {
+        self.by_inbox.get(&inbox).map_or(0, |conns| conns.len() as u64)
+    }
+
+    /// Tells the leader regularly from which full inboxes it must not drop the oldest image, since that is being delivered.
+    pub fn tell_leader(&mut self, cx: &mut Context<'_>, state: &State) {
+        if cx.now.mono_us < self.tell_us || cx.view.leader == NodeId(0) {
+            return;
+        }
+        self.tell_us = cx.now.mono_us + REPORT_US;
+        let mut inboxes: Vec<InboxId> = match state.deleting() {
+            all if all.len() < self.by_inbox.len() => all.iter().copied().collect(),
+            _ => self.by_inbox.keys().copied().collect(),
+        };
+        inboxes.retain(|inbox| self.by_inbox.contains_key(inbox) && state.rules_of(*inbox).is_dropping());
+        for inboxes in inboxes.chunks(ACKS_MAX) {
+            cx.send(group_address(cx.view.leader), PeerMessage::Receiving { inboxes: inboxes.to_vec() });
+        }
     }
 
     pub fn on_unsubscribe(&mut self, conn: ConnId) {

@@ -103,6 +103,7 @@ impl State {
             let Some(receiver) = inboxes.filter(|inbox| inbox.is_queue()).map(|inbox| inbox.name.clone()).next() else {
                 continue;
             };
+            let receiver = if self.pools.contains(&receiver) { ready.image.to_string().into() } else { receiver };
             let served = ready.holders.all().filter(|holder| self.is_staying(holder)).map(|holder| holder.address.node);
             found.push(Wanting { index, length: ready.fingerprint.length, receiver, served: served.collect() });
         }

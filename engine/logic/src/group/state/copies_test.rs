@@ -32,6 +32,7 @@ fn with_image() -> State {
             holders: vec![holder(1), holder(2)],
             origin: None,
             after: None,
+            input: None,
         }),
     );
     state

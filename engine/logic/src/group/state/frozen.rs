@@ -14,9 +14,10 @@ use std::sync::Arc;
 
 use proto::grants::KeyId;
 use proto::ids::{ImageId, InboxId, LogIndex, Sequence, SessionId};
-use proto::snapshot::{Head, ImageItem, InboxItem, SessionItem};
+use proto::snapshot::{ExtraItem, Head, ImageItem, InboxItem, OutItem, SessionItem, SpentItem};
 
-use super::items::{Decided, Inbox, ReadyState, Session};
+use super::items::{Decided, Extra, Inbox, ReadyState, Session};
+use super::pool_items::{LeaseId, Place};
 use crate::seam::view::Grants;
 
 /// What was handed out last. The variants are in the order of the pieces.
@@ -27,6 +28,8 @@ pub(super) enum Cursor {
     Inboxes(InboxId),
     Sessions(SessionId),
     Images(ImageId),
+    Outs(Place),
+    Spent(LeaseId),
     Undelivered(LogIndex),
 }
 
@@ -45,6 +48,9 @@ pub(super) struct Frozen {
     pub readies: BTreeMap<LogIndex, ReadyState>,
     // Images that were removed since, and were not handed out yet.
     pub images: BTreeMap<ImageId, Decided>,
+    // Their keys do not tell when these were created. `None` stands for one that did not exist.
+    pub outs: BTreeMap<Place, Option<OutItem>>,
+    pub spent: BTreeMap<LeaseId, Option<SpentItem>>,
 }
 
 impl Frozen {
@@ -84,6 +90,20 @@ impl Frozen {
         }
     }
 
+    /// An image of a pool is about to change, to come, or to go.
+    pub fn keep_out(&mut self, place: Place, out: Option<&OutItem>) {
+        if self.keeps(0, Cursor::Outs(place)) {
+            self.outs.entry(place).or_insert_with(|| out.cloned());
+        }
+    }
+
+    /// The same for a spent lease.
+    pub fn keep_spent(&mut self, lease: LeaseId, spent: Option<SpentItem>) {
+        if self.keeps(0, Cursor::Spent(lease)) {
+            self.spent.entry(lease).or_insert(spent);
+        }
+    }
+
     /// An image as it was, if it was decided then.
     pub fn image_item(&self, image: ImageId, known: &Decided) -> Option<ImageItem> {
         let Decided { fingerprint, content, index, refusal } = *known;
@@ -98,9 +118,16 @@ pub(super) fn session_item(session: SessionId, state: &Session) -> SessionItem {
 }
 
 pub(super) fn inbox_item(inbox: InboxId, state: &Inbox) -> InboxItem {
-    let Inbox { name, acked, acked_record, seal, .. } = state;
+    let Inbox { name, acked, acked_record, seal, extra, .. } = state;
+    let extra = extra.as_deref().map(|&Extra { rules, since_ms, expired, dropped, ref pool }| ExtraItem {
+        is_pool: pool.is_some(),
+        rules,
+        since_ms,
+        expired,
+        dropped,
+    });
     let seal = seal.as_deref().unwrap_or_default().to_owned();
-    InboxItem { inbox, name: name.clone(), acked: *acked, acked_record: *acked_record, seal }
+    InboxItem { inbox, name: name.clone(), acked: *acked, acked_record: *acked_record, seal, extra }
 }
 
 #[cfg(test)]

@@ -142,6 +142,7 @@ impl Life {
             holders,
             origin: None,
             after: None,
+            input: None,
         }));
         if self.noise.below(30) == 0 {
             let (image, fingerprint) =

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
 
 use proto::error::Refusal;
 use proto::grants::{Grant, matches};
@@ -10,7 +11,7 @@ use proto::inboxes::{InboxDropped, InboxStatus, PlacedImage, WaitingImage, Waiti
 use proto::limits::{DROP_IMAGES_MAX, INBOXES_MAX, WAITING_PAGE};
 
 use super::{Outcome, State};
-use crate::seam::io::{InboxEntry, Piece};
+use crate::seam::io::Piece;
 use crate::seam::limits::LIST_LOOKS_MAX;
 
 impl State {
@@ -73,24 +74,35 @@ impl State {
     /// The status of an inbox, if it exists.
     pub fn inbox_status(&self, inbox: InboxId) -> Option<InboxStatus> {
         let state = self.inboxes.get(&inbox)?;
-        let oldest = state.waiting.front().map(|index| u64::from(self.readies[index].accepted_s) * 1000);
+        let oldest = self.places_after(inbox, InboxSeq(0)).next().map(|(_, index)| self.readies[&index].accepted_s);
+        let (expired, dropped) = state.extra.as_ref().map_or((0, 0), |extra| (extra.expired, extra.dropped));
         Some(InboxStatus {
             name: state.name.to_string(),
             inbox,
-            acked: state.acked,
-            images: state.waiting.len() as u64,
+            acked: InboxSeq(state.last().0 - state.images()),
+            images: state.images(),
             bytes: state.bytes,
-            oldest_ms: oldest.unwrap_or(0),
+            oldest_ms: u64::from(oldest.unwrap_or(0)) * 1000,
             seal: state.seal.as_deref().unwrap_or_default().to_owned(),
+            rules: Box::new(self.rules_of(inbox)),
+            expired,
+            dropped,
+            receivers: 0,
+            pool: state.pool().map(|pool| pool.counts),
         })
     }
 
     /// The images that wait in the inbox of `name` after `after`, at most `WAITING_PAGE`; `None` if nobody has that name.
     pub fn waiting_after(&self, name: &str, after: InboxSeq) -> Option<WaitingPage> {
         let (inbox, _) = self.inbox_of(name)?;
-        let entries = self.entries_after(inbox, after, WAITING_PAGE);
-        let images = entries.iter().map(|entry| self.waiting_image(entry)).collect();
+        let places = self.places_after(inbox, after).take(WAITING_PAGE);
+        let images = places.map(|(seq, index)| self.waiting_image(inbox, seq, index)).collect();
         Some(WaitingPage { inbox: self.inbox_status(inbox)?, images })
+    }
+
+    /// Whether an inbox has an image at this place.
+    pub fn is_waiting(&self, inbox: InboxId, seq: InboxSeq) -> bool {
+        self.places_after(inbox, InboxSeq(seq.0.saturating_sub(1))).next().is_some_and(|(found, _)| found == seq)
     }
 
     /// A chunk of the image that waits at a place of an inbox.
@@ -98,20 +110,23 @@ impl State {
         let (inbox, _) = self.inbox_of(name).ok_or(Refusal::UnknownReceiver)?;
         let mut entries = self.entries_after(inbox, InboxSeq(seq.0.saturating_sub(1)), 2).into_iter();
         let entry = entries.next().filter(|entry| entry.seq == seq).ok_or(Refusal::NotWaiting)?;
-        let placed = PlacedImage { inbox, image: self.waiting_image(&entry) };
-        Ok(Piece { offset, entry, placed, next: entries.next() })
+        let placed = PlacedImage { inbox, image: self.waiting_image(inbox, seq, entry.index) };
+        // The next image of a pool is probably another worker's.
+        Ok(Piece { offset, entry, placed, next: entries.next().filter(|_| !self.is_pool(inbox)) })
     }
 
-    fn waiting_image(&self, entry: &InboxEntry) -> WaitingImage {
+    pub(super) fn waiting_image(&self, inbox: InboxId, seq: InboxSeq, index: LogIndex) -> WaitingImage {
+        let ready = &self.readies[&index];
         WaitingImage {
-            seq: entry.seq,
-            image: entry.image,
-            fingerprint: entry.fingerprint,
-            sender: entry.sender.to_string(),
-            name: entry.description.name().to_owned(),
-            details: entry.description.details().clone(),
-            accepted_ms: u64::from(self.readies[&entry.index].accepted_s) * 1000,
-            is_damaged: entry.holders.is_empty(),
+            seq,
+            image: ready.image,
+            fingerprint: ready.fingerprint,
+            sender: self.shown_sender(&ready.sender).to_string(),
+            name: ready.description.name().to_owned(),
+            details: ready.description.details().clone(),
+            accepted_ms: u64::from(ready.accepted_s) * 1000,
+            is_damaged: ready.holders.whole.is_empty(),
+            work: self.work_at((inbox, seq)),
         }
     }
 
@@ -130,6 +145,9 @@ impl State {
         let mut freed = Vec::new();
         let most = InboxSeq(before.acked.0.saturating_add(DROP_IMAGES_MAX));
         self.take_upto(inbox, upto.min(most), &mut freed);
+        if before.pool.is_some() && unregister && upto.0 == u64::MAX {
+            self.empty_pool(inbox, &mut freed);
+        }
         let left = self.inbox_status(inbox).expect("it was there above");
         if unregister && left.images == 0 {
             self.unregister(inbox);
@@ -146,5 +164,9 @@ impl State {
             frozen.keep_inbox(id, &inbox);
         }
         self.clients.remove(&inbox.name);
+        self.deleting.remove(&id);
+        if inbox.pool().is_some() {
+            Arc::make_mut(&mut self.pools).remove(&inbox.name);
+        }
     }
 }

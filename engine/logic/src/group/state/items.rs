@@ -1,12 +1,14 @@
 //! The items of which the state has many: inboxes, undelivered images, and sessions.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence};
 use proto::links::{is_link, is_remote};
+use proto::pools::{PoolStatus, Stage};
+use proto::rules::Rules;
 
 use super::holders::Holders;
 use crate::seam::mutant::Mutant;
@@ -15,17 +17,54 @@ use crate::seam::mutant::Mutant;
 #[derive(Clone, Debug)]
 pub(super) struct Inbox {
     pub name: Arc<str>,
-    pub acked: InboxSeq,             // everything up to here is acknowledged
+    pub acked: InboxSeq,             // everything up to here is acknowledged; in a pool, not fresh
     pub acked_record: LogIndex,      // the `Ready` record of the last acknowledged image; 0 if none
     pub waiting: VecDeque<LogIndex>, // the `Ready` records of acked + 1, acked + 2, ...
     pub bytes: u64,                  // of the images that wait
     pub seal: Option<Box<str>>,      // the public key for which its images are sealed
+    pub extra: Option<Box<Extra>>,
+}
+
+/// What only a pool has, or an inbox that ever had rules. See `ExtraItem`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Extra {
+    pub rules: Rules,
+    pub since_ms: u64,
+    pub expired: u64,
+    pub dropped: u64,
+    pub pool: Option<Pool>,
+}
+
+/// What follows from the `Outs` of one pool.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Pool {
+    pub counts: PoolStatus,
+    pub waits: BTreeSet<(u64, InboxSeq)>, // by their end
+}
+
+impl Pool {
+    pub fn count_of(&mut self, stage: Stage) -> &mut u64 {
+        match stage {
+            Stage::Leased => &mut self.counts.leased,
+            Stage::Waiting => &mut self.counts.waiting,
+            Stage::Failed => &mut self.counts.failed,
+        }
+    }
 }
 
 impl Inbox {
     /// Whether images wait in it. Those for a client of another cluster wait in an outbox.
     pub fn is_queue(&self) -> bool {
         !is_remote(&self.name)
+    }
+
+    pub fn pool(&self) -> Option<&Pool> {
+        self.extra.as_ref()?.pool.as_ref()
+    }
+
+    /// Those that are not gone.
+    pub fn images(&self) -> u64 {
+        self.waiting.len() as u64 + self.pool().map_or(0, |pool| pool.counts.out())
     }
 
     /// The last place that was given to an image.
@@ -45,6 +84,7 @@ pub(super) struct ReadyState {
     pub receivers: Receivers, // those that the record names
     pub left: u32,            // of them, those that have not acknowledged; at least 1
     pub accepted_s: u32,      // by the leader's wall clock
+    pub log_ms: u64,          // the same by log time; 0 before `Version::POOLS`
 }
 
 /// A single receiver needs no allocation.

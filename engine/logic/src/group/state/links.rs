@@ -12,6 +12,7 @@ use proto::limits::{LINKS_MAX, OUTBOX_IMAGES_MAX};
 use proto::links::{self, Link, LinkAction, LinkChange, OUTBOXES, Origin, link_of, queue_of};
 use proto::seals::number_of;
 
+use super::pool_items::Place;
 use super::{Outcome, ReadyState, State};
 use crate::seam::mutant::Mutant;
 
@@ -37,7 +38,7 @@ impl State {
         &self,
         session: SessionId,
         receivers: &[String],
-        length: u64,
+        (length, input): (u64, Option<Place>),
         seals: u64,
     ) -> Result<Vec<InboxId>, (Refusal, String)> {
         let mut inboxes = Vec::with_capacity(receivers.len());
@@ -50,7 +51,7 @@ impl State {
             let unknown = || (Refusal::UnknownReceiver, text_of_unknown(receiver));
             let inbox = *self.clients.get(receiver.as_str()).ok_or_else(unknown)?;
             if !self.is_of_link(session) {
-                self.check_room(receiver, inbox, length)?;
+                self.check_room(inbox, length, input)?;
             }
             inboxes.push(inbox);
             if link.is_some() {
@@ -88,24 +89,14 @@ impl State {
             return Vec::new();
         }
         let is_full = |name: &&String| {
-            self.clients.get(name.as_str()).is_some_and(|&inbox| self.check_room(name, inbox, 0).is_err())
+            self.clients.get(name.as_str()).is_some_and(|&inbox| self.check_room(inbox, 0, None).is_err())
         };
         receivers.iter().filter(is_full).cloned().collect()
     }
 
     /// Images that came over a link are always accepted: they are accepted in their own cluster already.
-    fn check_room(&self, receiver: &str, inbox: InboxId, length: u64) -> Result<(), (Refusal, String)> {
-        let state = &self.inboxes[&inbox];
-        let (images, bytes) = (state.waiting.len() as u64, state.bytes.saturating_add(length));
-        let (limit, most) = match () {
-            () if images >= self.inbox_images_max => ("inbox-images-max", self.inbox_images_max),
-            () if bytes > self.inbox_bytes_max && images > 0 => ("inbox-bytes-max", self.inbox_bytes_max),
-            () => return Ok(()),
-        };
-        let text = format!(
-            "too much waits for {receiver:?} ({limit} {most}): it must receive some, or `helio cluster set --{limit}` allows more"
-        );
-        Err((Refusal::NoSpace, text))
+    fn check_room(&self, inbox: InboxId, length: u64, input: Option<Place>) -> Result<(), (Refusal, String)> {
+        self.why_full(inbox, length, input).filter(|_| !self.makes_room(inbox)).map_or(Ok(()), Err)
     }
 
     /// An image must be sealed for the keys that its receivers have now. Those that come over a link were accepted before.

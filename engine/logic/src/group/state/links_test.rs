@@ -56,7 +56,7 @@ impl Feed {
     /// As the leader would record it.
     fn send(&mut self, session: SessionId, sequence: u64, names: &[&str], origin: Option<Origin>) -> Outcome {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
-        let receivers = self.state.inboxes_for(session, &names, 10, 0).unwrap();
+        let receivers = self.state.inboxes_for(session, &names, (10, None), 0).unwrap();
         let address = proto::ids::Address { node: NodeId(1), core: proto::ids::CoreId(0) };
         self.apply(RecordBody::Ready(Ready {
             image: ImageId { session, sequence: Sequence(sequence) },
@@ -67,6 +67,7 @@ impl Feed {
             holders: vec![Holder { address, incarnation: Incarnation(1) }],
             origin,
             after: None,
+            input: None,
         }))
     }
 }
@@ -103,7 +104,7 @@ fn what_the_other_cluster_can_never_accept_is_refused_with_the_remedy() {
     let mut feed = Feed::new();
     let session = feed.session("camera");
     let refusal = |feed: &Feed, name: &str, length| {
-        feed.state.inboxes_for(session, &[name.to_owned()], length, 0).map_err(|(refusal, text)| {
+        feed.state.inboxes_for(session, &[name.to_owned()], (length, None), 0).map_err(|(refusal, text)| {
             assert!(!text.is_empty());
             refusal
         })
@@ -169,7 +170,7 @@ fn image_is_accepted_only_if_it_is_sealed_for_the_keys_that_its_receivers_have_n
     register(&mut feed, "archive", "");
     let check = |feed: &Feed, session, names: &[&str], seals: &[&str], expected: &str| {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
-        let judged = feed.state.inboxes_for(session, &names, 1, number_of(seals.iter().copied()));
+        let judged = feed.state.inboxes_for(session, &names, (1, None), number_of(seals.iter().copied()));
         let told = judged.map_or_else(|(refusal, text)| format!("{refusal:?}: {text}"), |_| "accepted".to_owned());
         assert!(told.starts_with(expected), "{told}");
     };

@@ -177,6 +177,7 @@ mod tests {
                     holders,
                     origin: None,
                     after: None,
+                    input: None,
                 }),
             );
         }

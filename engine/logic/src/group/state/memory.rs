@@ -74,6 +74,9 @@ impl State {
 
     /// The place of a record in an inbox, if it is not acknowledged.
     fn place_of(&self, inbox: InboxId, index: LogIndex) -> Option<InboxSeq> {
+        if let Some(out) = self.outs.after(inbox, InboxSeq(0)).find(|out| out.record == index) {
+            return Some(out.place);
+        }
         let inbox = self.inboxes.get(&inbox)?;
         let place = inbox.waiting.binary_search(&index).ok()?;
         Some(InboxSeq(inbox.acked.0 + 1 + place as u64))

@@ -48,6 +48,8 @@ impl State {
             sessions: BTreeMap::new(),
             images: BTreeMap::new(),
             readies: BTreeMap::new(),
+            outs: BTreeMap::new(),
+            spent: BTreeMap::new(),
         }));
     }
 
@@ -85,6 +87,17 @@ impl State {
             Cursor::Inboxes(after) => self.take_inboxes(frozen, after, &mut piece),
             Cursor::Sessions(after) => self.take_sessions(frozen, after, &mut piece),
             Cursor::Images(after) => self.take_images(frozen, after, &mut piece),
+            Cursor::Outs(after) => {
+                let last = take_changing(&self.outs.images, &mut frozen.outs, after, &mut piece.outs);
+                frozen.cursor = last.map_or(Cursor::Spent(Default::default()), Cursor::Outs);
+                if Mutant::SnapshotForgetsAttempts.is_planted() {
+                    piece.outs.iter_mut().for_each(|out| out.work.attempts = 0);
+                }
+            }
+            Cursor::Spent(after) => {
+                let last = take_changing(&self.outs.spent, &mut frozen.spent, after, &mut piece.spent);
+                frozen.cursor = last.map_or(Cursor::Undelivered(LogIndex(0)), Cursor::Spent);
+            }
             Cursor::Undelivered(after) => {
                 self.take_undelivered(frozen, after, &mut piece);
                 if piece.items() == 0 {
@@ -125,7 +138,7 @@ impl State {
         piece.images = merged.iter().filter_map(|(image, known)| frozen.image_item(*image, known)).collect();
         let last = merged.last().map(|(image, _)| *image);
         let Some(last) = last else {
-            frozen.cursor = Cursor::Undelivered(LogIndex(0));
+            frozen.cursor = Cursor::Outs(Default::default());
             return;
         };
         cut_upto(&mut frozen.images, &last);
@@ -147,6 +160,7 @@ impl State {
             holders: ready.holders.whole.clone(),
             coming: ready.holders.coming.clone(),
             accepted_s: ready.accepted_s,
+            log_ms: ready.log_ms,
         };
         piece.undelivered = merged.into_iter().take(PIECE_ITEMS_MAX).map(item).collect();
         if let Some(last) = piece.undelivered.last() {
@@ -168,6 +182,23 @@ fn take_next<K: Ord + Copy, V: Clone>(
         cut_upto(kept, last);
     }
     merged.into_values().take(PIECE_ITEMS_MAX).collect()
+}
+
+/// As `take_next`, of items that may have been created since. Returns the last key that it looked at.
+fn take_changing<K: Ord + Copy, V: Clone>(
+    live: &BTreeMap<K, V>,
+    kept: &mut BTreeMap<K, Option<V>>,
+    after: K,
+    items: &mut Vec<V>,
+) -> Option<K> {
+    let live = live.range((Excluded(after), Unbounded)).take(PIECE_ITEMS_MAX).map(|(&key, item)| (key, Some(item)));
+    let copies =
+        kept.range((Excluded(after), Unbounded)).take(PIECE_ITEMS_MAX).map(|(&key, item)| (key, item.as_ref()));
+    let merged: BTreeMap<K, Option<&V>> = live.chain(copies).collect();
+    items.extend(merged.values().take(PIECE_ITEMS_MAX).flatten().map(|&item| item.clone()));
+    let last = *merged.keys().take(PIECE_ITEMS_MAX).next_back()?;
+    cut_upto(kept, &last);
+    Some(last)
 }
 
 fn take_grants(frozen: &mut Frozen, after: Option<KeyId>, piece: &mut Piece) {

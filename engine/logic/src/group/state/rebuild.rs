@@ -1,15 +1,18 @@
 //! Rebuilds the state from the pieces of a snapshot. They come from a disk or from another node and may be wrong: the
 //! result is a possible state or an error.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto::grants::Grant;
-use proto::ids::{LogIndex, SessionId};
+use proto::ids::{InboxId, LogIndex, SessionId};
 use proto::limits::SESSION_WINDOW;
-use proto::snapshot::{Down, Head, ImageItem, InboxItem, Piece, SessionItem, UndeliveredItem};
+use proto::pools::Stage;
+use proto::snapshot::{
+    Down, ExtraItem, Head, ImageItem, InboxItem, OutItem, Piece, SessionItem, SpentItem, UndeliveredItem,
+};
 
-use super::items::{Decided, Session};
+use super::items::{Decided, Extra, Pool, Session};
 use super::{Holders, Inbox, ReadyState, Receivers, State};
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 
@@ -51,12 +54,13 @@ pub struct Rebuild {
     upto: LogIndex,
     state: State,
     has_head: bool,
+    outs: BTreeSet<(LogIndex, InboxId)>, // images of pools whose records are still to come
 }
 
 impl Rebuild {
     /// Begins to rebuild the state after the record at `upto`.
     pub(crate) fn new(upto: LogIndex) -> Rebuild {
-        Rebuild { upto, state: State::default(), has_head: false }
+        Rebuild { upto, state: State::default(), has_head: false, outs: BTreeSet::new() }
     }
 
     /// Takes the next piece.
@@ -71,6 +75,8 @@ impl Rebuild {
         piece.inboxes.into_iter().try_for_each(|item| self.add_inbox(item))?;
         piece.sessions.into_iter().try_for_each(|item| self.add_session(item))?;
         piece.images.into_iter().try_for_each(|item| self.add_image(item))?;
+        piece.outs.into_iter().try_for_each(|item| self.add_out(item))?;
+        piece.spent.into_iter().try_for_each(|item| self.add_spent(item))?;
         piece.undelivered.into_iter().try_for_each(|item| self.add_undelivered(item))
     }
 
@@ -78,6 +84,9 @@ impl Rebuild {
     pub fn finish(self) -> Result<State, BadSnapshot> {
         if !self.has_head {
             return Err(BadSnapshot::Head);
+        }
+        if let Some((record, _)) = self.outs.first() {
+            return Err(BadSnapshot::Missing { list: "record", found: record.0 });
         }
         Ok(State { applied: self.upto, ..self.state })
     }
@@ -149,9 +158,39 @@ impl Rebuild {
         if !is_sane || self.state.clients.insert(item.name.clone(), item.inbox).is_some() {
             return Err(BadSnapshot::Value { list, found });
         }
-        let InboxItem { inbox, name, acked, acked_record, seal } = item;
+        let InboxItem { inbox, name, acked, acked_record, seal, extra } = item;
+        let extra = extra.map(|ExtraItem { is_pool, rules, since_ms, expired, dropped }| {
+            Box::new(Extra { rules, since_ms, expired, dropped, pool: is_pool.then(Pool::default) })
+        });
         let (waiting, seal) = (VecDeque::new(), (!seal.is_empty()).then(|| seal.into()));
-        self.state.inboxes.insert(inbox, Inbox { name, acked, acked_record, waiting, bytes: 0, seal });
+        self.state.inboxes.insert(inbox, Inbox { name, acked, acked_record, waiting, bytes: 0, seal, extra });
+        self.state.index_rules(inbox);
+        Ok(())
+    }
+
+    fn add_out(&mut self, item: OutItem) -> Result<(), BadSnapshot> {
+        let (list, found, place) = ("place", item.place.0, (item.inbox, item.place));
+        if self.state.outs.images.last_key_value().is_some_and(|(last, _)| *last >= place) {
+            return Err(BadSnapshot::Order { list, found });
+        }
+        let pool = self.state.inboxes.get(&item.inbox).filter(|inbox| inbox.pool().is_some());
+        let pool = pool.ok_or(BadSnapshot::Missing { list: "pool", found: item.inbox.0 })?;
+        let is_sane = (1..=pool.acked.0).contains(&found)
+            && item.record <= pool.acked_record
+            && (item.work.stage == Stage::Leased) == (item.lease != 0)
+            && !self.state.knows_lease(item.inbox, item.lease);
+        if !is_sane || !self.outs.insert((item.record, item.inbox)) {
+            return Err(BadSnapshot::Value { list, found });
+        }
+        self.state.set_out(place, Some(item));
+        Ok(())
+    }
+
+    fn add_spent(&mut self, item: SpentItem) -> Result<(), BadSnapshot> {
+        if item.lease == 0 || self.state.knows_lease(item.inbox, item.lease) {
+            return Err(BadSnapshot::Value { list: "lease", found: item.lease });
+        }
+        self.state.set_spent((item.inbox, item.lease), Some(item));
         Ok(())
     }
 
@@ -191,8 +230,9 @@ impl Rebuild {
         for id in &item.receivers {
             // A missing inbox was unregistered.
             let inbox = self.state.inboxes.get_mut(id).filter(|inbox| inbox.is_queue());
-            if let Some(inbox) = inbox.filter(|inbox| index > inbox.acked_record) {
-                inbox.waiting.push_back(index);
+            let is_out = self.outs.remove(&(index, *id));
+            if let Some(inbox) = inbox.filter(|inbox| is_out || index > inbox.acked_record) {
+                inbox.waiting.extend((!is_out).then_some(index));
                 inbox.bytes += item.fingerprint.length;
                 left += 1;
             }
@@ -209,6 +249,7 @@ impl Rebuild {
             receivers: Receivers::new(&item.receivers),
             left,
             accepted_s: item.accepted_s,
+            log_ms: item.log_ms,
         };
         self.state.readies.insert(index, ready);
         Ok(())
@@ -251,10 +292,13 @@ pub(super) fn picture(state: &State) -> String {
         enabled,
         reports,
         applied,
+        outs,
+        pools,
+        deleting,
         ..
     } = state;
     format!(
         "{cluster:?} {copies} {image_bytes_max} {ring:?} {rejoined:?} {links:?} {grants:?} {down:?} {gone_s} {voters} {removed:?} {inbox_images_max} {inbox_bytes_max} {clients:?} {inboxes:?} {sessions:?} {readies:?} \
-         {enabled} {reports:?} {log_time_ms} {applied:?}"
+         {enabled} {reports:?} {log_time_ms} {applied:?} {outs:?} {pools:?} {deleting:?}"
     )
 }

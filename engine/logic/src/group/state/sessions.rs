@@ -11,7 +11,7 @@ use std::sync::Arc;
 use proto::checksum::crc64;
 use proto::description::Description;
 use proto::error::Refusal;
-use proto::ids::{Fingerprint, Holder, ImageId, InboxId, LogIndex, Sequence, SessionId};
+use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
 use proto::limits::SESSION_WINDOW;
 use proto::links::{Origin, is_outbox};
 use proto::record::Ready;
@@ -52,6 +52,11 @@ pub fn content_of<'a>(
 pub fn earlier_content_of<'a>(description: &'a Description, receivers: impl Iterator<Item = &'a str>) -> Option<u64> {
     let details = description.details();
     details.may_be_implied().then(|| content_with(details.is_empty(), description, receivers, None))
+}
+
+/// The id of a result also stands for its input.
+pub fn with_input(content: u64, input: Option<(InboxId, InboxSeq)>) -> u64 {
+    input.map_or(content, |(inbox, place)| crc64([content, inbox.0, place.0].map(u64::to_le_bytes).as_flattened()))
 }
 
 fn content_with<'a>(
@@ -189,10 +194,21 @@ impl State {
         let inboxes = record.receivers.iter().map(|inbox| self.inboxes.get(inbox)).collect::<Option<Vec<&Inbox>>>();
         let has_copies = self.living(record.holders.iter()).len() >= self.copies_needed();
         let (Some(inboxes), true, true, true) = (inboxes, is_next, has_copies, is_open) else {
+            if let Some(input) =
+                record.input.filter(|input| Mutant::InputWithoutResult.is_planted() && self.is_out(*input))
+            {
+                self.finish(input, &mut Vec::new());
+            }
             return Outcome::Ignored;
         };
+        let is_input_gone = record.input.is_some_and(|input| !self.is_out(input));
+        if is_input_gone && !Mutant::SecondResult.is_planted() {
+            let refusal = Some(Refusal::NotWaiting);
+            self.decide(record.image, Decided { fingerprint: record.fingerprint, content: 0, index, refusal });
+            return Outcome::Refused;
+        }
         let named = inboxes.iter().map(|inbox| &*inbox.name).filter(|name| !is_outbox(name));
-        let content = content_of(&record.description, named, record.origin.as_ref());
+        let content = with_input(content_of(&record.description, named, record.origin.as_ref()), record.input);
         let queues = record.receivers.iter().zip(&inboxes).filter(|(_, inbox)| inbox.is_queue());
         let queues: Vec<InboxId> = queues.map(|(id, _)| *id).collect();
         let session =
@@ -206,6 +222,7 @@ impl State {
             receivers: Receivers::new(&record.receivers),
             left: queues.len() as u32,
             accepted_s: u32::try_from(wall_ms / 1000).unwrap_or(u32::MAX),
+            log_ms: self.acceptance_ms(),
         };
         self.readies.insert(index, state);
         for inbox in &queues {
@@ -213,7 +230,12 @@ impl State {
             inbox.waiting.push_back(index);
             inbox.bytes += record.fingerprint.length;
         }
-        Outcome::Ready(queues)
+        let Some(input) = record.input else { return Outcome::Ready(queues) };
+        let mut freed = Vec::new();
+        if !is_input_gone {
+            self.finish(input, &mut freed);
+        }
+        Outcome::Result(queues, freed)
     }
 
     /// Applies `RecordBody::Refused`.

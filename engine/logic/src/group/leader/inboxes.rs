@@ -1,0 +1,136 @@
+//! The part of the leader's desk for pools and for the rules of inboxes.
+
+use std::collections::BTreeMap;
+
+use proto::error::Refusal;
+use proto::ids::InboxId;
+use proto::peer::{Intent, LeaderAnswer};
+use proto::pools::{InboxAction, InboxChange, InboxChanged};
+use proto::record::RecordBody;
+use proto::rules::LEASE_MS_MIN;
+
+use super::admission::{Admission, LeaderDesk, answer, refuse};
+use crate::group::leader::undecided::Asker;
+use crate::group::leader::workers::Idle;
+use crate::group::state::{Outcome, State};
+use crate::seam::io::{Effect, Now};
+
+impl LeaderDesk<'_> {
+    /// Proposes a change unless it would change nothing. A worker waits until there is an image.
+    pub(super) fn change_inbox(&mut self, asker: Asker, change: InboxChange) {
+        let (state, inbox, log_ms) = (self.state, change.inbox, self.admission.log_ms);
+        if let Some((refusal, text)) = state.fault_of_inbox_change(&change) {
+            return refuse(self.out, asker, refusal, &text);
+        }
+        let nothing = InboxChanged { inbox, ..InboxChanged::default() };
+        let known = match change.body {
+            InboxAction::Tidy { .. } => return refuse(self.out, asker, Refusal::BadRequest, "only the leader tidies"),
+            InboxAction::Lease { lease, .. } if state.knows_lease(inbox, lease) => None,
+            InboxAction::Lease { done, .. } if state.is_out((inbox, done)) => None,
+            InboxAction::Lease { place, .. } if place.0 > 0 => (!state.is_waiting(inbox, place)).then_some(nothing),
+            InboxAction::Lease { lease, wait_ms: wait_ms @ 1.., .. } => {
+                let heard_us = self.now.mono_us;
+                let idle = Idle { asker, change, lease, until_us: heard_us + u64::from(wait_ms) * 1000, heard_us };
+                if !self.admission.workers.add(idle) {
+                    return refuse(self.out, asker, Refusal::Busy, "too many workers wait for images; try again");
+                }
+                return self.admission.serve(state, inbox);
+            }
+            InboxAction::Lease { .. } => (!self.admission.workers.has_image(state, inbox, log_ms)).then_some(nothing),
+            InboxAction::Renew { lease, lease_ms } => {
+                let wanted_ms = if lease_ms == 0 { state.rules_of(inbox).lease_ms() } else { lease_ms };
+                // One that was just renewed gains nothing. So a worker cannot fill the log with renewals.
+                let left_ms = state.end_of_lease(inbox, lease).map(|until_ms| until_ms.saturating_sub(log_ms));
+                match left_ms {
+                    Some(left_ms) if left_ms + LEASE_MS_MIN / 10 < wanted_ms => None,
+                    _ => Some(InboxChanged { lease_ms: left_ms.unwrap_or(0), is_over: left_ms.is_none(), ..nothing }),
+                }
+            }
+            // Not answered from the state: this leader may be deposed, and not know the lease yet.
+            InboxAction::Done { .. }
+            | InboxAction::GiveBack { .. }
+            | InboxAction::Configure { .. }
+            | InboxAction::Revive { .. }
+            | InboxAction::Discard { .. } => None,
+        };
+        match known {
+            Some(changed) => answer(self.out, asker, LeaderAnswer::InboxChanged(changed)),
+            None => self.admission.propose_change(asker, change),
+        }
+    }
+
+    /// Why an image cannot be accepted, beside what the state knows.
+    pub(super) fn fault_of_inboxes(&self, intent: &Intent, inboxes: &[InboxId]) -> Option<(Refusal, String)> {
+        let state = self.state;
+        if let Some(input) = intent.input.as_ref().filter(|input| state.name_of(input.inbox) != Some(&input.name)) {
+            return Some((
+                Refusal::NotWaiting,
+                format!("{:?} is not the pool that had the input any more", input.name),
+            ));
+        }
+        // The oldest image of an ordered inbox is not dropped while it is being delivered.
+        let is_kept =
+            |inbox: &&InboxId| self.admission.tidying.is_receiving(**inbox) && !state.is_of_link(intent.image.session);
+        inboxes.iter().filter(is_kept).find_map(|&inbox| state.why_full(inbox, intent.fingerprint.length, None))
+    }
+}
+
+impl Admission {
+    /// Time passes: serves and answers workers, ends leases, and keeps limits.
+    pub fn look_after_inboxes(&mut self, out: &mut Vec<Effect>, state: &State, now: Now) {
+        for Idle { asker, change, .. } in self.workers.take_due(now.mono_us) {
+            answer(
+                out,
+                asker,
+                LeaderAnswer::InboxChanged(InboxChanged { inbox: change.inbox, ..InboxChanged::default() }),
+            );
+        }
+        self.workers.forget_promises();
+        self.workers.counts().into_keys().for_each(|inbox| self.serve(state, inbox));
+        for record in self.tidying.on_tick(state, (now.mono_us, self.log_ms)) {
+            self.propose(None, record);
+        }
+    }
+
+    /// A record was applied while this node leads.
+    pub fn on_inboxes_changed(&mut self, state: &State, (record, outcome): (&RecordBody, &Outcome), now: Now) {
+        let mut inboxes = outcome.accepted().unwrap_or_default();
+        if let RecordBody::ChangeInbox(InboxChange { inbox, body, .. }) = record {
+            inboxes = std::slice::from_ref(inbox);
+            if matches!(body, InboxAction::Lease { .. }) {
+                self.workers.on_leased(*inbox);
+            } else if matches!(body, InboxAction::Tidy { .. }) {
+                self.tidying.on_tidied(*inbox);
+            }
+        }
+        for &inbox in inboxes {
+            self.serve(state, inbox);
+            if let Some(record) = self.tidying.look_at(state, inbox, (now.mono_us, self.log_ms)) {
+                self.propose(None, record);
+            }
+        }
+    }
+
+    /// A node says that receivers are connected to it.
+    pub fn on_receiving(&mut self, state: &State, inboxes: &[InboxId], now: Now) {
+        self.tidying.on_receiving(state, inboxes, now.mono_us);
+    }
+
+    /// How many workers wait for each pool.
+    pub fn idle_workers(&self) -> BTreeMap<InboxId, u64> {
+        self.workers.counts()
+    }
+
+    fn serve(&mut self, state: &State, inbox: InboxId) {
+        while let Some(Idle { asker, change, .. }) = self.workers.take_served(state, inbox, self.log_ms) {
+            self.propose_change(asker, change);
+        }
+    }
+
+    fn propose_change(&mut self, asker: Asker, change: InboxChange) {
+        if matches!(change.body, InboxAction::Lease { .. }) {
+            self.workers.promise(change.inbox);
+        }
+        self.propose(Some(asker), RecordBody::ChangeInbox(change));
+    }
+}

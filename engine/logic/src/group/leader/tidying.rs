@@ -1,0 +1,103 @@
+//! When the leader proposes to end leases and to delete images. The record judges again, by the log time that it carries.
+
+use std::collections::BTreeMap;
+
+use proto::ids::InboxId;
+use proto::pools::{InboxAction, InboxChange};
+use proto::record::RecordBody;
+
+use crate::group::state::State;
+use crate::seam::limits::{LOG_TIME_STEP_MS, RECEIVING_KNOWN_US, REQUEST_RETRY_US, TIDY_LOOKS_MAX};
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(super) struct Tidying {
+    receiving: BTreeMap<InboxId, u64>, // ordered inboxes with a connected receiver, and until when that is believed
+    proposed: BTreeMap<InboxId, u64>,  // records under way, and when they count as lost
+    since_us: Option<u64>,             // the first tick as leader
+    looked_at: InboxId,
+    stepped_ms: u64, // log time of the last record that only let the time pass
+}
+
+impl Tidying {
+    /// A node says that receivers are connected to it.
+    pub fn on_receiving(&mut self, state: &State, inboxes: &[InboxId], now_us: u64) {
+        let known = inboxes.iter().filter(|inbox| state.deleting().contains(inbox));
+        self.receiving.extend(known.map(|&inbox| (inbox, now_us + RECEIVING_KNOWN_US)));
+    }
+
+    /// Whether the oldest image of an inbox is being delivered.
+    pub fn is_receiving(&self, inbox: InboxId) -> bool {
+        self.receiving.contains_key(&inbox)
+    }
+
+    /// A record has tidied this inbox.
+    pub fn on_tidied(&mut self, inbox: InboxId) {
+        self.proposed.remove(&inbox);
+    }
+
+    /// The record that an inbox needs, if any.
+    pub fn look_at(&mut self, state: &State, inbox: InboxId, (now_us, log_ms): (u64, u64)) -> Option<RecordBody> {
+        // A new leader has not heard of the receivers yet.
+        let knows = self.since_us.is_some_and(|since_us| now_us >= since_us + RECEIVING_KNOWN_US);
+        let may_drop = || state.is_pool(inbox) || knows && !self.is_receiving(inbox);
+        let is_due = state.first_lease_end().is_some_and(|(pool, until_ms)| pool == inbox && until_ms <= log_ms)
+            || state.deleting().contains(&inbox)
+                && (state.expiry_of(inbox).is_some_and(|expiry_ms| expiry_ms <= log_ms)
+                    || may_drop() && state.overflows(inbox));
+        if !is_due || self.proposed.contains_key(&inbox) {
+            return None;
+        }
+        let body = InboxAction::Tidy { may_drop: may_drop() };
+        self.proposed.insert(inbox, now_us + REQUEST_RETRY_US);
+        Some(RecordBody::ChangeInbox(InboxChange { name: state.name_of(inbox)?.to_owned(), inbox, body }))
+    }
+
+    /// Looks at the next inboxes.
+    pub fn on_tick(&mut self, state: &State, now @ (now_us, log_ms): (u64, u64)) -> Vec<RecordBody> {
+        self.since_us.get_or_insert(now_us);
+        self.receiving.retain(|_, until_us| now_us < *until_us);
+        self.proposed.retain(|_, until_us| now_us < *until_us);
+        let next: Vec<InboxId> = state.deleting_after(self.looked_at).take(TIDY_LOOKS_MAX).collect();
+        self.looked_at = next.last().copied().filter(|_| next.len() == TIDY_LOOKS_MAX).unwrap_or_default();
+        let leasing = state.first_lease_end().map(|(pool, _)| pool);
+        let mut records: Vec<_> =
+            next.iter().chain(&leasing).filter_map(|&inbox| self.look_at(state, inbox, now)).collect();
+        // Log time that no record carries is lost with its leader.
+        if log_ms >= state.log_time_ms().max(self.stepped_ms) + LOG_TIME_STEP_MS
+            && (leasing.is_some() || next.iter().any(|&inbox| state.expiry_of(inbox).is_some()))
+        {
+            self.stepped_ms = log_ms;
+            records.push(RecordBody::Probe { payload: Vec::new() });
+        }
+        records
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::rules::Rules;
+
+    use super::*;
+    use crate::group::state::PoolFeed;
+
+    #[test]
+    fn log_time_gets_a_record_each_minute_only_while_a_deadline_is_pending() {
+        for (images, expected) in [(0, 0), (1, 10)] {
+            let feed = PoolFeed::of(false, Rules { keep_ms: Some(86_400_000), ..Rules::default() }).with(images);
+            let mut tidying = Tidying::default();
+            let records: usize = (1..=601).map(|s| tidying.on_tick(&feed.state, (s * 1_000_000, s * 1000)).len()).sum();
+            assert_eq!(records, expected);
+        }
+    }
+
+    #[test]
+    fn ordered_inbox_drops_nothing_while_it_is_received_or_the_leader_cannot_know_that() {
+        let rules = Rules { max_images: Some(1), drops_oldest: Some(true), ..Rules::default() };
+        let (feed, mut tidying) = (PoolFeed::of(false, rules).with(2), Tidying::default());
+        assert_eq!(tidying.on_tick(&feed.state, (0, 1000)), []);
+        tidying.on_receiving(&feed.state, &[feed.inbox], RECEIVING_KNOWN_US);
+        assert_eq!(tidying.on_tick(&feed.state, (RECEIVING_KNOWN_US, 1000)), []);
+        assert_eq!(tidying.on_tick(&feed.state, (2 * RECEIVING_KNOWN_US, 1000)).len(), 1);
+    }
+}

@@ -1,0 +1,125 @@
+//! Workers that wait at the leader for an image, in the order of their arrival. A lease becomes a record only when an image is
+//! available, so idle workers cost none.
+
+use std::collections::BTreeMap;
+
+use proto::ids::InboxId;
+use proto::pools::InboxChange;
+
+use super::undecided::Asker;
+use crate::group::state::State;
+use crate::seam::limits::{IDLE_LAPSE_US, IDLE_WORKERS_MAX};
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(super) struct Workers {
+    idle: BTreeMap<(InboxId, u64), Idle>,    // by their number of arrival
+    arrivals: BTreeMap<(InboxId, u64), u64>, // the same numbers by lease
+    arrived: u64,
+    promised: BTreeMap<InboxId, usize>, // leases in records that are not applied yet
+}
+
+/// A request for a lease.
+#[derive(Debug)]
+pub(super) struct Idle {
+    pub asker: Asker,
+    pub change: InboxChange,
+    pub lease: u64,
+    pub until_us: u64, // it is answered then
+    pub heard_us: u64,
+}
+
+impl Workers {
+    /// A worker asks, perhaps again. Returns false if too many wait.
+    pub fn add(&mut self, idle: Idle) -> bool {
+        let inbox = idle.change.inbox;
+        if let Some(known) = self.arrivals.get(&(inbox, idle.lease)).and_then(|&at| self.idle.get_mut(&(inbox, at))) {
+            // A node repeats its request each second, which must not prolong the wait.
+            let until_us = if known.asker == idle.asker { known.until_us } else { idle.until_us };
+            *known = Idle { until_us, ..idle };
+            return true;
+        }
+        if self.idle.len() >= IDLE_WORKERS_MAX {
+            return false;
+        }
+        self.arrived += 1;
+        self.arrivals.insert((inbox, idle.lease), self.arrived);
+        self.idle.insert((inbox, self.arrived), idle);
+        true
+    }
+
+    /// Whether the pool has an image that no proposed lease will take.
+    pub fn has_image(&self, state: &State, inbox: InboxId, log_ms: u64) -> bool {
+        let promised = self.promised.get(&inbox).copied().unwrap_or(0);
+        state.available(inbox, log_ms, promised + 1) > promised
+    }
+
+    /// The first worker of a pool, if there is an image for it.
+    pub fn take_served(&mut self, state: &State, inbox: InboxId, log_ms: u64) -> Option<Idle> {
+        let (&first, _) = self.idle.range((inbox, 0)..=(inbox, u64::MAX)).next()?;
+        let idle = self.has_image(state, inbox, log_ms).then(|| self.idle.remove(&first))??;
+        self.arrivals.remove(&(inbox, idle.lease));
+        Some(idle)
+    }
+
+    /// Those whose time is up. Those that no node asks for any more are forgotten.
+    pub fn take_due(&mut self, now_us: u64) -> Vec<Idle> {
+        let is_over = |_: &_, idle: &mut Idle| now_us >= idle.until_us.min(idle.heard_us + IDLE_LAPSE_US);
+        let mut over: Vec<Idle> = self.idle.extract_if(.., is_over).map(|(_, idle)| idle).collect();
+        over.iter().for_each(|idle| _ = self.arrivals.remove(&(idle.change.inbox, idle.lease)));
+        over.retain(|idle| now_us >= idle.until_us);
+        over
+    }
+
+    /// A lease is proposed.
+    pub fn promise(&mut self, inbox: InboxId) {
+        *self.promised.entry(inbox).or_default() += 1;
+    }
+
+    /// A lease was applied.
+    pub fn on_leased(&mut self, inbox: InboxId) {
+        if let Some(promised) = self.promised.get_mut(&inbox) {
+            *promised = promised.saturating_sub(1);
+        }
+    }
+
+    /// Proposals may have failed. Forgetting one that is under way costs at most a record that leases nothing.
+    pub fn forget_promises(&mut self) {
+        self.promised.clear();
+    }
+
+    /// How many wait for each pool.
+    pub fn counts(&self) -> BTreeMap<InboxId, u64> {
+        let mut counts = BTreeMap::new();
+        self.idle.keys().for_each(|(inbox, _)| *counts.entry(*inbox).or_default() += 1);
+        counts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::ids::{Address, CoreId, InboxSeq, NodeId, RequestId};
+    use proto::pools::InboxAction;
+    use proto::rules::Rules;
+
+    use super::*;
+    use crate::group::state::PoolFeed;
+
+    fn idle(inbox: InboxId, lease: u64, heard_us: u64) -> Idle {
+        let asker = (Address { node: NodeId(1), core: CoreId(0) }, RequestId(lease));
+        let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 4000 };
+        Idle { asker, change: InboxChange { name: "a".into(), inbox, body }, lease, until_us: u64::MAX, heard_us }
+    }
+
+    #[test]
+    fn workers_are_served_in_order_once_for_each_image_unless_they_have_lapsed() {
+        let (feed, mut workers) = (PoolFeed::of(true, Rules::default()).with(1), Workers::default());
+        for (lease, heard_us) in [(9, 0), (8, 0), (7, 1), (8, 1)] {
+            workers.add(idle(feed.inbox, lease, heard_us));
+        }
+        assert!(workers.take_due(IDLE_LAPSE_US).is_empty());
+        assert_eq!(workers.take_served(&feed.state, feed.inbox, 0).map(|idle| idle.lease), Some(8));
+        workers.promise(feed.inbox);
+        assert!(workers.take_served(&feed.state, feed.inbox, 0).is_none());
+    }
+}

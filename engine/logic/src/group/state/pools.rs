@@ -1,0 +1,302 @@
+//! What the records about pools mean.
+//!
+//! ```text
+//! fresh --Lease--> leased --Done, or its result--> gone
+//!                    | given back, or its time is over
+//!                    v
+//!                 waiting --Lease--> leased ...
+//!                    | last attempt, rejected, or damaged
+//!                    v
+//!                 failed --Revive--> waiting
+//! ```
+//! Fresh images wait in the inbox's queue, and `acked` is the last place that has left it. All others are in `Outs`. An image that is
+//! gone leaves nothing.
+
+use proto::error::Refusal;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PLACES_MAX, REASON_OF_TIME, Stage, Work};
+use proto::rules::Rules;
+use proto::snapshot::OutItem;
+
+use super::pool_items::{Deletion, Place};
+use super::{Freed, Outcome, State, text_of_unknown};
+use crate::seam::mutant::Mutant;
+
+const REASON_OF_DAMAGE: &str = "no node has its bytes any more";
+
+impl State {
+    /// Whether this inbox is a pool.
+    pub fn is_pool(&self, inbox: InboxId) -> bool {
+        self.inboxes.get(&inbox).is_some_and(|inbox| inbox.pool().is_some())
+    }
+
+    /// How many images of a pool could be leased at that log time, up to `most`.
+    pub fn available(&self, inbox: InboxId, now_ms: u64, most: usize) -> usize {
+        let Some((inbox, pool)) = self.inboxes.get(&inbox).and_then(|inbox| Some((inbox, inbox.pool()?))) else {
+            return 0;
+        };
+        let fresh = inbox.waiting.len().min(most);
+        fresh + pool.waits.iter().take(most - fresh).take_while(|(until_ms, _)| *until_ms <= now_ms).count()
+    }
+
+    /// Whether a lease has an image, or had one lately.
+    pub fn knows_lease(&self, inbox: InboxId, lease: u64) -> bool {
+        let is_spent = self.outs.spent.contains_key(&(inbox, lease)) && !Mutant::LeaseAgain.is_planted();
+        self.outs.held.contains_key(&(inbox, lease)) || is_spent
+    }
+
+    /// When the lease is over, if it has an image.
+    pub fn end_of_lease(&self, inbox: InboxId, lease: u64) -> Option<u64> {
+        self.outs.of_lease((inbox, lease)).map(|out| out.until_ms)
+    }
+
+    /// Whether an image of a pool has been leased, and is not gone.
+    pub fn is_out(&self, place: Place) -> bool {
+        self.outs.images.contains_key(&place)
+    }
+
+    /// What workers have done with it.
+    pub fn work_at(&self, place: Place) -> Option<Work> {
+        self.outs.images.get(&place).map(|out| out.work.clone())
+    }
+
+    /// The pool whose lease ends first, and when.
+    pub fn first_lease_end(&self) -> Option<(InboxId, u64)> {
+        self.outs.deadlines.first().map(|&(until_ms, (inbox, _))| (inbox, until_ms))
+    }
+
+    /// Why this change cannot be made; `None` if it can.
+    pub fn fault_of_inbox_change(&self, change: &InboxChange) -> Option<(Refusal, String)> {
+        let name = &change.name;
+        match (&change.body, self.clients.get(name.as_str())) {
+            (InboxAction::Configure { is_pool, rules, .. }, found) => {
+                self.fault_of_rules(name, found.copied(), *is_pool, rules).map(|text| (Refusal::BadRequest, text))
+            }
+            (_, None) => Some((Refusal::UnknownReceiver, text_of_unknown(name))),
+            (_, Some(&found)) if found != change.inbox => {
+                Some((Refusal::UnknownReceiver, format!("{name:?} was registered anew, and has another inbox now")))
+            }
+            (InboxAction::Tidy { .. }, _) => None,
+            _ => (!self.is_pool(change.inbox)).then(|| (Refusal::BadRequest, text_of_no_pool(name))),
+        }
+    }
+
+    /// Applies `RecordBody::ChangeInbox`.
+    pub(super) fn change_inbox(&mut self, index: LogIndex, change: &InboxChange, wall_ms: u64) -> Outcome {
+        if let Some(fault) = self.fault_of_inbox_change(change) {
+            return Outcome::Inbox(Err(fault), Vec::new());
+        }
+        self.forget_leases();
+        let (inbox, mut freed) = (change.inbox, Vec::new());
+        let mut changed = InboxChanged { inbox, ..InboxChanged::default() };
+        match change.body {
+            InboxAction::Configure { is_pool, rules, ref seal } => {
+                changed.inbox = self.configure(index, (&change.name, seal), is_pool, rules);
+            }
+            InboxAction::Lease { lease, lease_ms, place, done, wait_ms: _ } => {
+                changed.images = self.finish((inbox, done), &mut freed).into();
+                self.lease(&mut changed, (lease, lease_ms), place);
+            }
+            InboxAction::Renew { lease, lease_ms } => self.renew(&mut changed, lease, lease_ms),
+            InboxAction::Done { ref places } => {
+                changed.images = places.iter().filter(|&&place| self.finish((inbox, place), &mut freed)).count() as u64;
+            }
+            InboxAction::GiveBack { lease, how, ref reason } => {
+                let stale = || self.outs.after(inbox, InboxSeq(0)).find(|out| out.work.stage == Stage::Leased);
+                let out = self.outs.of_lease((inbox, lease)).or_else(|| Mutant::StaleLease.is_planted().then(stale)?);
+                if let Some(place) = out.map(|out| out.place) {
+                    self.give_back((inbox, place), how, reason);
+                    changed.images = 1;
+                }
+            }
+            InboxAction::Revive { ref places } => {
+                changed.images = places.iter().filter(|&&place| self.revive((inbox, place))).count() as u64;
+            }
+            InboxAction::Discard { ref places } => self.discard(&mut changed, places, &mut freed),
+            InboxAction::Tidy { may_drop } => {
+                self.end_leases();
+                changed.images = self.keep_limits(inbox, may_drop, wall_ms, &mut freed);
+            }
+        }
+        Outcome::Inbox(Ok(changed), freed)
+    }
+
+    /// Removes an image unless it is fresh. Returns whether it did.
+    pub(super) fn finish(&mut self, place: Place, freed: &mut Vec<Freed>) -> bool {
+        if Mutant::DoneTakesFresh.is_planted() && !self.is_out(place) && place.1.0 > 0 {
+            self.move_out(place.0, self.inboxes[&place.0].acked.0 + 1);
+            return self.finish_out((place.0, self.inboxes[&place.0].acked), freed);
+        }
+        self.finish_out(place, freed)
+    }
+
+    fn finish_out(&mut self, place: Place, freed: &mut Vec<Freed>) -> bool {
+        let Some(out) = self.is_out(place).then(|| self.set_out(place, None)).flatten() else { return false };
+        self.leave_inbox(place.0, out.record, freed);
+        true
+    }
+
+    /// Removes the first images of a pool, leased or not.
+    pub(super) fn empty_pool(&mut self, inbox: InboxId, freed: &mut Vec<Freed>) {
+        for _ in 0..PLACES_MAX {
+            let first = self.outs.after(inbox, InboxSeq(0)).next().map(|out| out.place);
+            let Some(place) = first.or_else(|| self.first_fresh(inbox)) else { return };
+            self.delete((inbox, place), Deletion::Dropped, freed);
+        }
+    }
+
+    /// Moves fresh images up to a place out of the queue, without an attempt. Returns whether none is left up to there.
+    pub(super) fn move_out(&mut self, inbox: InboxId, upto: u64) -> bool {
+        for _ in 0..PLACES_MAX {
+            let Some(place) = self.first_fresh(inbox).filter(|place| place.0 <= upto) else { return true };
+            let (record, work) =
+                (self.take_first(inbox), Work { stage: Stage::Waiting, attempts: 0, reason: String::new() });
+            let out = OutItem { inbox, place, record, work, until_ms: 0, lease: 0, since_ms: 0, was_failed: false };
+            self.set_out((inbox, place), Some(out));
+        }
+        self.first_fresh(inbox).is_none_or(|place| place.0 > upto)
+    }
+
+    pub(super) fn first_fresh(&self, inbox: InboxId) -> Option<InboxSeq> {
+        let inbox = &self.inboxes[&inbox];
+        inbox.waiting.front().map(|_| InboxSeq(inbox.acked.0 + 1))
+    }
+
+    fn lease(&mut self, changed: &mut InboxChanged, (lease, lease_ms): (u64, u64), named: InboxSeq) {
+        let (inbox, now_ms, rules) = (changed.inbox, self.log_time_ms, self.rules_of(changed.inbox));
+        if !self.knows_lease(inbox, lease) {
+            let place = if named.0 == 0 { self.next_to_lease(inbox) } else { self.named_to_lease(changed, named) };
+            let Some(place) = place else { return };
+            let mut out = self.outs.images[&(inbox, place)].clone();
+            out.was_failed = out.work.stage == Stage::Failed;
+            out.work.attempts += u32::from(!out.was_failed);
+            (out.work.stage, out.lease, out.since_ms) = (Stage::Leased, lease, now_ms);
+            out.until_ms = end_of(&rules, now_ms, now_ms, lease_ms);
+            self.set_out((inbox, place), Some(out));
+        }
+        match self.outs.of_lease((inbox, lease)) {
+            Some(out) => {
+                changed.lease_ms = out.until_ms.saturating_sub(now_ms);
+                changed.leased = Some(Box::new(self.waiting_image(inbox, out.place, out.record)));
+            }
+            None => changed.is_over = true,
+        }
+    }
+
+    /// One whose wait is over, or else the oldest fresh one. Those fail that cannot have another attempt.
+    fn next_to_lease(&mut self, inbox: InboxId) -> Option<InboxSeq> {
+        for _ in 0..PLACES_MAX {
+            let due = self.inboxes[&inbox].pool()?.waits.first().filter(|(until_ms, _)| *until_ms <= self.log_time_ms);
+            let place = due.map(|&(_, place)| place).or_else(|| self.first_fresh(inbox))?;
+            self.move_out(inbox, place.0);
+            let mut out = self.outs.images[&(inbox, place)].clone();
+            if self.readies[&out.record].holders.whole.is_empty() {
+                REASON_OF_DAMAGE.clone_into(&mut out.work.reason);
+            } else if out.work.attempts < self.rules_of(inbox).attempts() {
+                return Some(place);
+            }
+            (out.work.stage, out.until_ms) = (Stage::Failed, 0);
+            self.set_out((inbox, place), Some(out));
+        }
+        None
+    }
+
+    fn named_to_lease(&mut self, changed: &mut InboxChanged, place: InboxSeq) -> Option<InboxSeq> {
+        let inbox = changed.inbox;
+        changed.is_unfinished = place <= self.inboxes[&inbox].last() && !self.move_out(inbox, place.0);
+        let out = self.outs.images.get(&(inbox, place)).filter(|out| out.work.stage != Stage::Leased)?;
+        if out.work.attempts >= self.rules_of(inbox).attempts() {
+            let out = OutItem { work: Work { stage: Stage::Failed, ..out.work.clone() }, until_ms: 0, ..out.clone() };
+            self.set_out((inbox, place), Some(out));
+        }
+        Some(place)
+    }
+
+    fn renew(&mut self, changed: &mut InboxChanged, lease: u64, lease_ms: u64) {
+        let (inbox, now_ms) = (changed.inbox, self.log_time_ms);
+        let Some(mut out) = self.outs.of_lease((inbox, lease)).cloned() else { return changed.is_over = true };
+        out.until_ms = out.until_ms.max(end_of(&self.rules_of(inbox), out.since_ms, now_ms, lease_ms));
+        changed.lease_ms = out.until_ms.saturating_sub(now_ms);
+        self.set_out((inbox, out.place), Some(out));
+    }
+
+    fn give_back(&mut self, place: Place, how: Back, reason: &str) {
+        let (mut out, rules) = (self.outs.images[&place].clone(), self.rules_of(place.0));
+        let is_last = out.work.attempts >= rules.attempts();
+        (out.work.stage, out.until_ms) = match how {
+            _ if out.was_failed => (Stage::Failed, 0),
+            Back::Untouched => (Stage::Waiting, 0),
+            Back::Retry if !is_last => {
+                (Stage::Waiting, self.log_time_ms.saturating_add(rules.delay_ms(out.work.attempts)))
+            }
+            Back::Retry | Back::Reject => (Stage::Failed, 0),
+        };
+        if how == Back::Untouched {
+            out.work.attempts = out.work.attempts.saturating_sub(u32::from(!out.was_failed));
+        } else {
+            reason.clone_into(&mut out.work.reason);
+        }
+        self.set_out(place, Some(OutItem { lease: 0, since_ms: 0, was_failed: false, ..out }));
+    }
+
+    fn revive(&mut self, place: Place) -> bool {
+        let Some(mut out) = self.outs.images.get(&place).filter(|out| out.work.stage == Stage::Failed).cloned() else {
+            return false;
+        };
+        (out.work.stage, out.work.attempts) = (Stage::Waiting, 0);
+        self.set_out(place, Some(out));
+        true
+    }
+
+    fn discard(&mut self, changed: &mut InboxChanged, places: &[InboxSeq], freed: &mut Vec<Freed>) {
+        let inbox = changed.inbox;
+        let last = places.iter().filter(|place| **place <= self.inboxes[&inbox].last()).max();
+        changed.is_unfinished = last.is_some_and(|last| !self.move_out(inbox, last.0));
+        for &place in places {
+            if self.outs.images.get(&(inbox, place)).is_some_and(|out| out.work.stage != Stage::Leased) {
+                self.delete((inbox, place), Deletion::Dropped, freed);
+                changed.images += 1;
+            }
+        }
+    }
+
+    /// Leases of any pool whose time is over count as failed attempts. A renewal that is in the log before has prevented that.
+    fn end_leases(&mut self) {
+        let now_ms = self.log_time_ms.saturating_add(if Mutant::EndOvertakesRenewal.is_planted() { 1000 } else { 0 });
+        for _ in 0..PLACES_MAX {
+            let Some(&(_, place)) = self.outs.deadlines.first().filter(|(until_ms, _)| *until_ms <= now_ms) else {
+                return;
+            };
+            self.give_back(place, Back::Retry, REASON_OF_TIME);
+        }
+    }
+
+    /// Forgets spent leases whose time is over. Other records do that on their way, so it costs none.
+    fn forget_leases(&mut self) {
+        for _ in 0..PLACES_MAX {
+            let first = self.outs.spent_times.first();
+            let Some(&(_, lease)) = first.filter(|(until_ms, _)| *until_ms <= self.log_time_ms) else { return };
+            self.set_spent(lease, None);
+        }
+    }
+}
+
+/// When a lease that began at `since_ms` is over if it is given `lease_ms` now.
+fn end_of(rules: &Rules, since_ms: u64, now_ms: u64, lease_ms: u64) -> u64 {
+    let lease_ms = if lease_ms == 0 { rules.lease_ms() } else { lease_ms };
+    now_ms.saturating_add(lease_ms).min(since_ms.saturating_add(rules.attempt_ms()))
+}
+
+pub(super) fn text_of_no_pool(name: &str) -> String {
+    format!("{name:?} is an ordered inbox, not a pool: a name becomes a pool when it is first registered with --pool")
+}
+
+/// Why a pool refuses what only an ordered inbox can do.
+pub fn text_of_pool(name: &str) -> String {
+    format!("{name:?} is a pool: its images are leased and finished one by one, as `helio work` does")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+#[path = "pools_test.rs"]
+pub(super) mod tests;

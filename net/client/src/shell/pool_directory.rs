@@ -1,0 +1,77 @@
+//! A worker that stores the images of a pool as files.
+
+use std::path::Path;
+use std::time::Duration;
+
+use crate::error::ClientError;
+use crate::shell::inbox::ImageSink;
+use crate::shell::naming::Naming;
+use crate::shell::options::Options;
+use crate::shell::record::Owner;
+use crate::shell::store::{Store, StoredFile};
+use crate::shell::worker::{Job, Worker};
+
+/// As a `DirectoryInbox`, for a pool. An image is done once its file is durable. If the process dies between these two steps, another
+/// worker may get the image, too.
+#[derive(Debug)]
+pub struct PoolDirectory {
+    worker: Worker,
+    store: Store,
+}
+
+impl PoolDirectory {
+    /// Opens the pool and the directory, or creates that. A directory that belongs to another inbox is refused.
+    pub fn open(options: Options, name: &str, directory: &Path, naming: Naming) -> Result<PoolDirectory, ClientError> {
+        let worker = Worker::open(options.clone(), name)?;
+        let mut store = Store::open(directory, name, &options.seals)?;
+        let ((cluster, inbox), path) = (worker.place(), directory.to_owned());
+        match store.owner() {
+            Some(owner) if owner.cluster != cluster => {
+                return Err(ClientError::DirectoryOfOtherCluster { path, found: owner.cluster });
+            }
+            Some(owner) if owner.inbox != inbox => {
+                return Err(ClientError::DirectoryOfOtherReceiver {
+                    path,
+                    found: format!("{name}, before it was registered anew"),
+                });
+            }
+            _ => store.bind(Owner { cluster, inbox, receiver: name.to_owned() })?,
+        }
+        store.naming = naming;
+        Ok(PoolDirectory { worker, store })
+    }
+
+    /// The next image as a file, durable and done; `None` if no new one came within `timeout`.
+    pub fn receive(&mut self, timeout: Duration) -> Result<Option<StoredFile>, ClientError> {
+        self.store.check_path()?;
+        let Some(job) = self.worker.take(timeout)? else { return Ok(None) };
+        match self.keep(&job) {
+            Ok(file) => self.worker.done(&job).map(|_| file),
+            Err(error) => {
+                self.store.abort();
+                self.store.discard();
+                self.worker.on_unread(&job, error).map(|_| None)
+            }
+        }
+    }
+
+    /// See `Worker::is_drained`.
+    pub fn is_drained(&mut self) -> Result<bool, ClientError> {
+        self.worker.is_drained()
+    }
+
+    fn keep(&mut self, job: &Job) -> Result<Option<StoredFile>, ClientError> {
+        if self.store.has(&job.head)? {
+            return Ok(None);
+        }
+        self.store.begin(&job.head)?;
+        let mut pieces = self.worker.pieces(job);
+        while let Some(piece) = pieces.next()? {
+            self.store.write(&piece)?;
+        }
+        self.store.finish()?;
+        let mut stored = Vec::new();
+        self.store.keep(&mut stored)?;
+        Ok(stored.pop())
+    }
+}

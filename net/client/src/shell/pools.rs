@@ -1,0 +1,73 @@
+//! The calls of a `Client` that change an inbox: its rules, and single images of a pool.
+
+use proto::error::Refusal;
+use proto::ids::{InboxId, InboxSeq};
+use proto::inboxes::InboxStatus;
+use proto::name::check_name;
+use proto::pools::{InboxAction, InboxChange, InboxChanged, PLACES_MAX};
+use proto::rules::Rules;
+use proto::versions::Version;
+
+use crate::error::ClientError;
+use crate::request::{Answer, Question};
+use crate::shell::client::{Client, unmatched};
+
+pub(super) const TEXT_OF_NO_POOLS: &str =
+    "pools and limits of inboxes need a newer version on all nodes: upgrade those that `helio status` names";
+
+impl Client {
+    /// Registers a name unless it is known, and changes its rules: see `Rules`. With `is_pool` a new name becomes a pool, and a known
+    /// one must be one. `public` is as for `register_sealed`, or empty.
+    pub fn configure(&mut self, name: &str, is_pool: bool, rules: Rules, public: &str) -> Result<InboxId, ClientError> {
+        check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
+        let body = InboxAction::Configure { is_pool, rules, seal: public.to_owned() };
+        Ok(self.change_inbox(name, InboxId(0), body)?.inbox)
+    }
+
+    /// Lets failed images of a pool wait again, without attempts. Returns how many of them had failed.
+    pub fn retry(&mut self, pool: &InboxStatus, places: &[InboxSeq]) -> Result<u64, ClientError> {
+        self.change_places(pool, places, |places| InboxAction::Revive { places })
+    }
+
+    /// Deletes images of a pool, unless they are leased. Returns how many.
+    pub fn discard(&mut self, pool: &InboxStatus, places: &[InboxSeq]) -> Result<u64, ClientError> {
+        self.change_places(pool, places, |places| InboxAction::Discard { places })
+    }
+
+    /// One change, as it is. A `Worker` does that for a program.
+    pub fn change_inbox(&mut self, name: &str, inbox: InboxId, body: InboxAction) -> Result<InboxChanged, ClientError> {
+        // An older node would close the connection without a word.
+        if self.enabled < Version::POOLS && self.ask_enabled()? < Version::POOLS {
+            return Err(ClientError::Refused {
+                refusal: Refusal::VersionUnsupported,
+                text: TEXT_OF_NO_POOLS.to_owned(),
+            });
+        }
+        let change = InboxChange { name: name.to_owned(), inbox, body };
+        change
+            .check()
+            .map_err(|error| ClientError::Refused { refusal: Refusal::BadRequest, text: error.to_string() })?;
+        let what = if change.body.is_work() { "working on the pool" } else { "changing the inbox" };
+        let Answer::InboxChanged(changed) = self.ask(what, Question::ChangeInbox(change))? else { unmatched() };
+        Ok(changed)
+    }
+
+    fn change_places(
+        &mut self,
+        pool: &InboxStatus,
+        places: &[InboxSeq],
+        action: fn(Vec<InboxSeq>) -> InboxAction,
+    ) -> Result<u64, ClientError> {
+        let mut images = 0;
+        for part in places.chunks(PLACES_MAX) {
+            loop {
+                let changed = self.change_inbox(&pool.name, pool.inbox, action(part.to_vec()))?;
+                images += changed.images;
+                if !changed.is_unfinished {
+                    break;
+                }
+            }
+        }
+        Ok(images)
+    }
+}

@@ -1,0 +1,40 @@
+//! Reads an image that stays in its inbox, piece by piece, and compares its checksum.
+
+use proto::checksum::{crc64, crc64_combine};
+use proto::error::Refusal;
+use proto::ids::{Fingerprint, InboxSeq};
+
+use crate::error::ClientError;
+use crate::shell::client::Client;
+
+/// See the top of this file.
+#[derive(Debug)]
+pub(super) struct Pieces<'a> {
+    client: &'a mut Client,
+    name: &'a str,
+    place: InboxSeq,
+    wanted: Fingerprint,
+    read: Fingerprint,
+}
+
+impl<'a> Pieces<'a> {
+    pub fn new(client: &'a mut Client, name: &'a str, place: InboxSeq, wanted: Fingerprint) -> Pieces<'a> {
+        Pieces { client, name, place, wanted, read: Fingerprint { length: 0, checksum: 0 } }
+    }
+
+    /// The next piece. The last one is only given if all were right.
+    pub fn next(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
+        if self.read.length == self.wanted.length {
+            return Ok(None);
+        }
+        let piece = self.client.peek(self.name, self.place, self.read.length)?;
+        let length = piece.len() as u64;
+        let checksum = crc64_combine(self.read.checksum, crc64(&piece), length);
+        self.read = Fingerprint { length: self.read.length + length, checksum };
+        if length == 0 || self.read.length >= self.wanted.length && self.read != self.wanted {
+            let text = format!("the bytes at place {} of {:?} are not those of its image", self.place, self.name);
+            return Err(ClientError::Refused { refusal: Refusal::Damaged, text });
+        }
+        Ok(Some(piece))
+    }
+}

@@ -1,0 +1,309 @@
+//! Workers of pools. The gateway keeps nothing about them, so each request may go to another one, and may be repeated.
+
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use client::Client;
+use client::limits::LEASE_WAIT;
+use proto::ids::{ClusterId, InboxId, InboxSeq};
+use proto::pools::{Back, InboxAction, InboxChanged, reason_of};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::blocking::blocking;
+use crate::callers::Caller;
+use crate::door::{Door, Shared};
+use crate::limits::LEASE_WAIT_MS_MAX;
+use crate::problem::{Notes, Path, Problem, Query, quoted};
+use crate::viewer::{Image, Meant, Viewer};
+use crate::{guard, watch};
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new()
+        .routes(routes!(lease))
+        .routes(routes!(renew))
+        .routes(routes!(give_back))
+        .routes(routes!(done))
+        .routes(routes!(retry))
+        .routes(routes!(discard))
+}
+
+/// The pool that a request means.
+#[derive(Clone)]
+pub struct Pool {
+    caller: Arc<Caller>,
+    name: String,
+    pub inbox: InboxId,
+    id: String, // as answers show it
+}
+
+impl Pool {
+    /// An id in the request is believed here: the cluster checks it with each change.
+    pub async fn find(caller: Arc<Caller>, name: String, meant: &Meant) -> Result<Pool, Problem> {
+        let named =
+            meant.inbox.as_ref().and_then(|id| id.rsplit_once('-')?.1.parse().ok()).filter(|id| *id > 0).map(InboxId);
+        let asked = name.clone();
+        let find = move |client: &mut Client| match named.filter(|_| client.cluster() != ClusterId::UNKNOWN) {
+            Some(inbox) => Ok((inbox, client.cluster())),
+            None => Ok((client.inbox(&asked)?.inbox, client.cluster())),
+        };
+        let (inbox, cluster) = caller.ask_in_turn(find).await?;
+        Ok(Pool { id: meant.check(cluster, &name, inbox)?, caller, name, inbox })
+    }
+
+    async fn of((door, headers): (&Door, &HeaderMap), name: String, inbox: String) -> Result<Pool, Problem> {
+        Pool::find(door.callers.of(guard::token(headers)?)?, name, &Meant { inbox: Some(inbox) }).await
+    }
+
+    async fn change(&self, action: InboxAction) -> Result<InboxChanged, Problem> {
+        let (mut images, is_long) = (0, matches!(action, InboxAction::Lease { wait_ms: 1.., .. }));
+        loop {
+            let (Pool { caller, name, inbox, .. }, action) = (self.clone(), action.clone());
+            let change = move |client: &mut Client| client.change_inbox(&name, inbox, action);
+            // One that waits must not keep others from their turn.
+            let changed =
+                if is_long { blocking(move || caller.ask(change)).await?? } else { caller.ask_in_turn(change).await? };
+            images += changed.images;
+            if !changed.is_unfinished {
+                return Ok(InboxChanged { images, ..changed });
+            }
+        }
+    }
+
+    async fn count(&self, action: InboxAction, notes: &Notes) -> Result<Json<Changed>, Problem> {
+        Ok(Json(Changed { images: self.change(action).await?.images, notes: notes.texts() }))
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+struct OfLease {
+    /// The pool.
+    #[param(pattern = "^[A-Za-z0-9._-]{1,128}$")]
+    name: String,
+    /// 16 hex digits, which the worker draws at random.
+    #[param(pattern = "^[0-9a-f]{16}$")]
+    lease: String,
+}
+
+impl OfLease {
+    fn number(&self) -> Result<u64, Problem> {
+        let number = u64::from_str_radix(&self.lease, 16).ok().filter(|number| *number > 0 && self.lease.len() == 16);
+        number.ok_or_else(|| Problem::bad(format!("{} is no lease: draw 16 hex digits at random", quoted(&self.lease))))
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+struct OfImage {
+    /// The pool.
+    #[param(pattern = "^[A-Za-z0-9._-]{1,128}$")]
+    name: String,
+    /// The place of the image.
+    place: u64,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Known {
+    /// The `inbox` of the lease, or of a list.
+    inbox: String,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Wish {
+    /// Wait so long for an image.
+    #[serde(default)]
+    #[param(maximum = 20000)]
+    wait_ms: u32,
+    /// Take the image at this place, even a failed one, unless it is leased. Otherwise the next one.
+    #[serde(default)]
+    place: u64,
+}
+
+// An annotation can only have the number itself.
+const _: () = assert!(LEASE_WAIT_MS_MAX == 20_000);
+
+#[derive(Serialize, ToSchema)]
+struct Lease {
+    name: String,
+    /// The id of the pool, for all further requests about this lease and its image.
+    inbox: String,
+    /// Null if there was none: ask again with the same lease, unless it is over.
+    #[schema(required = true)]
+    image: Option<Image>,
+    #[serde(flatten)]
+    time: LeaseTime,
+}
+
+#[derive(Serialize, ToSchema)]
+struct LeaseTime {
+    /// How long the lease lasts from now, unless it is renewed.
+    lease_ms: u64,
+    /// It has no image any more: draw another.
+    is_over: bool,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Changed {
+    /// 1, or 0 if nothing had to be done, or could be.
+    images: u64,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+/// Lease an image; a lease gets only one, however often this is repeated
+#[utoipa::path(
+    put, path = "/v1/pools/{name}/leases/{lease}", tag = "pools", params(OfLease, Wish, Meant),
+    responses((status = 200, description = "The lease, and its image if it has one.", body = Lease)),
+)]
+async fn lease(
+    State(door): Shared,
+    Path(path): Path<OfLease>,
+    Query(wish): Query<Wish>,
+    Query(meant): Query<Meant>,
+    notes: Notes,
+    headers: HeaderMap,
+) -> Result<Json<Lease>, Problem> {
+    let (caller, lease, began) = (door.callers.of(guard::token(&headers)?)?, path.number()?, Instant::now());
+    if wish.wait_ms > LEASE_WAIT_MS_MAX {
+        return Err(Problem::bad(format!("wait_ms is at most {LEASE_WAIT_MS_MAX}")));
+    }
+    let pool = Pool::find(caller, path.name, &meant).await?;
+    let ask = |wait_ms| {
+        pool.change(InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(wish.place), done: InboxSeq(0), wait_ms })
+    };
+    let (mut changed, mut permit) = (ask(0).await?, None);
+    // In short steps, so that a worker that has left soon gets no image any more.
+    while changed.leased.is_none() && !changed.is_over && wish.place == 0 {
+        let left_ms = u128::from(wish.wait_ms).saturating_sub(began.elapsed().as_millis());
+        if left_ms == 0 {
+            break;
+        }
+        permit = Some(permit.map_or_else(|| watch::permit(&door), Ok)?);
+        changed = ask(left_ms.min(LEASE_WAIT.as_millis()) as u32).await?;
+    }
+    let Pool { caller, name, id: inbox, .. } = pool;
+    let viewer = Viewer { caller, name, meant: Meant { inbox: Some(inbox.clone()) } };
+    let time = LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, notes: notes.texts() };
+    Ok(Json(Lease { image: changed.leased.map(|image| viewer.describe(&image)), name: viewer.name, inbox, time }))
+}
+
+/// Renew a lease; do that when a quarter of its time has passed
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/leases/{lease}/renew", tag = "pools", params(OfLease, Known),
+    responses((status = 200, description = "Its time.", body = LeaseTime)),
+)]
+async fn renew(
+    State(door): Shared,
+    Path(path): Path<OfLease>,
+    Query(known): Query<Known>,
+    notes: Notes,
+    headers: HeaderMap,
+) -> Result<Json<LeaseTime>, Problem> {
+    let action = InboxAction::Renew { lease: path.number()?, lease_ms: 0 };
+    let changed = Pool::of((&door, &headers), path.name, known.inbox).await?.change(action).await?;
+    Ok(Json(LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, notes: notes.texts() }))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Why {
+    /// `failed`: this attempt has. `rejected`: no attempt can succeed. `untouched`: this was no attempt.
+    #[param(inline)]
+    how: How,
+    /// For people. Its last 512 bytes are kept.
+    #[serde(default)]
+    reason: String,
+}
+
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum How {
+    Failed,
+    Rejected,
+    Untouched,
+}
+
+/// Give the image of a lease back
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/leases/{lease}/back", tag = "pools", params(OfLease, Known, Why),
+    responses((status = 200, description = "The lease has no image any more.", body = Changed)),
+)]
+async fn give_back(
+    State(door): Shared,
+    Path(path): Path<OfLease>,
+    Query(known): Query<Known>,
+    Query(why): Query<Why>,
+    notes: Notes,
+    headers: HeaderMap,
+) -> Result<Json<Changed>, Problem> {
+    let how = match why.how {
+        How::Failed => Back::Retry,
+        How::Rejected => Back::Reject,
+        How::Untouched => Back::Untouched,
+    };
+    let action = InboxAction::GiveBack { lease: path.number()?, how, reason: reason_of(&why.reason) };
+    Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
+}
+
+/// Finish an image that was leased, without a result
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/images/{place}/done", tag = "pools", params(OfImage, Known),
+    responses((status = 200, description = "It is gone, unless it was never leased.", body = Changed)),
+)]
+async fn done(
+    State(door): Shared,
+    Path(path): Path<OfImage>,
+    Query(known): Query<Known>,
+    notes: Notes,
+    headers: HeaderMap,
+) -> Result<Json<Changed>, Problem> {
+    let action = InboxAction::Done { places: vec![InboxSeq(path.place)] };
+    Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
+}
+
+/// Give a failed image all its attempts again
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/images/{place}/retry", tag = "pools", params(OfImage, Known),
+    responses((status = 200, description = "It waits again, if it had failed.", body = Changed)),
+)]
+async fn retry(
+    State(door): Shared,
+    Path(path): Path<OfImage>,
+    Query(known): Query<Known>,
+    notes: Notes,
+    headers: HeaderMap,
+) -> Result<Json<Changed>, Problem> {
+    let action = InboxAction::Revive { places: vec![InboxSeq(path.place)] };
+    Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
+}
+
+/// Delete an image of a pool
+#[utoipa::path(
+    delete, path = "/v1/pools/{name}/images/{place}", tag = "pools", params(OfImage, Known),
+    responses((status = 200, description = "It is gone, unless it is leased.", body = Changed)),
+)]
+async fn discard(
+    State(door): Shared,
+    Path(path): Path<OfImage>,
+    Query(known): Query<Known>,
+    notes: Notes,
+    headers: HeaderMap,
+) -> Result<Json<Changed>, Problem> {
+    let action = InboxAction::Discard { places: vec![InboxSeq(path.place)] };
+    Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
+}

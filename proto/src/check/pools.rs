@@ -1,0 +1,71 @@
+//! The rules for changes of an inbox, and for what is said about a pool.
+
+use super::{CheckError, at_least_one, client_name, inbox, length, range, seal};
+use crate::pools::{
+    InboxAction, InboxChange, InboxChanged, LEASE_WAIT_MS_MAX, PLACES_MAX, PoolPlace, REASON_BYTES_MAX, Work,
+};
+use crate::rules::{ATTEMPTS_MAX, KEEP_MS_MAX, LEASE_MS_MIN, Rules, WORK_MS_MAX};
+
+impl InboxChange {
+    /// Whether it keeps the rules.
+    pub fn check(&self) -> Result<(), CheckError> {
+        client_name("name", &self.name)?;
+        if !matches!(self.body, InboxAction::Configure { .. }) {
+            inbox(self.inbox)?;
+        }
+        match &self.body {
+            InboxAction::Configure { is_pool: _, rules, seal: public } => rules.check().and(seal(public)),
+            InboxAction::Lease { lease, lease_ms, place: _, done: _, wait_ms } => {
+                at_least_one("lease", *lease)?;
+                lease_time("lease_ms", *lease_ms)?;
+                range("wait_ms", (*wait_ms).into(), 0, LEASE_WAIT_MS_MAX.into())
+            }
+            InboxAction::Renew { lease, lease_ms } => {
+                at_least_one("lease", *lease).and(lease_time("lease_ms", *lease_ms))
+            }
+            InboxAction::GiveBack { lease, how: _, reason } => {
+                at_least_one("lease", *lease).and(length("reason", reason.len(), 0, REASON_BYTES_MAX))
+            }
+            InboxAction::Done { places } | InboxAction::Revive { places } | InboxAction::Discard { places } => {
+                length("places", places.len(), 1, PLACES_MAX)
+            }
+            InboxAction::Tidy { may_drop: _ } => Ok(()),
+        }
+    }
+}
+
+impl Rules {
+    /// Whether each is within its bounds.
+    pub fn check(&self) -> Result<(), CheckError> {
+        range("keep_ms", self.keep_ms.unwrap_or(0), 0, KEEP_MS_MAX)?;
+        lease_time("lease_ms", self.lease_ms.unwrap_or(0))?;
+        lease_time("attempt_ms", self.attempt_ms.unwrap_or(0))?;
+        range("attempts", self.attempts.unwrap_or(0).into(), 0, ATTEMPTS_MAX.into())?;
+        range("delay_ms", self.delay_ms.unwrap_or(0), 0, WORK_MS_MAX)
+    }
+}
+
+impl InboxChanged {
+    pub(super) fn check(&self) -> Result<(), CheckError> {
+        self.leased.iter().try_for_each(|image| image.check())
+    }
+}
+
+impl PoolPlace {
+    /// Whether it can name an image.
+    pub fn check(&self) -> Result<(), CheckError> {
+        client_name("input.name", &self.name).and(inbox(self.inbox))
+    }
+}
+
+impl Work {
+    pub(super) fn check(&self) -> Result<(), CheckError> {
+        range("attempts", self.attempts.into(), 0, ATTEMPTS_MAX.into())?;
+        length("reason", self.reason.len(), 0, REASON_BYTES_MAX)
+    }
+}
+
+/// 0 stands for the default.
+fn lease_time(field: &'static str, ms: u64) -> Result<(), CheckError> {
+    if ms == 0 { Ok(()) } else { range(field, ms, LEASE_MS_MIN, WORK_MS_MAX) }
+}

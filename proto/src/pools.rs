@@ -1,0 +1,157 @@
+//! Pools, whose images are leased to workers one by one, and the changes of an inbox that are records. See
+//! `docs/design/pools.md`.
+
+use wire_derive::Wire;
+
+use crate::ids::{InboxId, InboxSeq};
+use crate::inboxes::WaitingImage;
+use crate::rules::Rules;
+pub use crate::stages::{PoolStatus, REASON_OF_TIME, Stage, Work};
+
+/// Places in one change, and images that one record moves or deletes.
+pub const PLACES_MAX: usize = 256;
+/// Bytes of the reason for a failed attempt.
+pub const REASON_BYTES_MAX: usize = 512;
+/// Pools of a cluster. Every core knows their names.
+pub const POOLS_MAX: usize = 4096;
+/// The longest wait for an image at the leader.
+pub const LEASE_WAIT_MS_MAX: u32 = 4000;
+
+/// An image in a pool, as its result names it.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::PoolPlace)]
+pub struct PoolPlace {
+    /// The pool's name. The sender's key must be allowed to receive for it.
+    pub name: String,
+    /// Its id.
+    pub inbox: InboxId,
+    /// The image's place.
+    pub place: InboxSeq,
+}
+
+/// Why a worker gives an image back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Back {
+    /// The attempt failed. Another may succeed.
+    Retry,
+    /// No attempt can succeed.
+    Reject,
+    /// It did not try. That is no attempt.
+    Untouched,
+}
+
+impl Back {
+    /// All of them, in the order of their numbers.
+    pub const ALL: [Back; 3] = [Back::Retry, Back::Reject, Back::Untouched];
+}
+
+/// A change of an inbox. It is a request, and then its record. Each may be repeated without harm.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::InboxChange)]
+pub struct InboxChange {
+    /// The receiver's name.
+    pub name: String,
+    /// Its inbox: a name that is registered anew has other places. 0 only for `Configure`.
+    pub inbox: InboxId,
+    /// What is to be done.
+    #[wire(union)]
+    pub body: InboxAction,
+}
+
+/// See `InboxChange`. All but the first and the last need a pool.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(union = ids::InboxAction, of = ids::InboxChange)]
+pub enum InboxAction {
+    /// Registers the name unless it is known, and changes its rules.
+    Configure {
+        /// A new inbox becomes a pool; a known one must be one.
+        is_pool: bool,
+        /// The change.
+        rules: Rules,
+        /// See `ClientRequest::Register`.
+        #[wire(with = sparse)]
+        seal: String,
+    },
+    /// Gives a lease an image, unless it has or had one.
+    Lease {
+        /// Drawn by the worker at random; not 0.
+        lease: u64,
+        /// How long it lasts; 0 for the pool's time.
+        lease_ms: u64,
+        /// The image that is wanted; 0 for the next one.
+        place: InboxSeq,
+        /// An image that is done first; 0 for none.
+        done: InboxSeq,
+        /// How long the leader may wait for an image, if `place` and `done` are 0.
+        wait_ms: u32,
+    },
+    /// Extends a lease that still has its image.
+    Renew {
+        /// Which.
+        lease: u64,
+        /// How long it lasts from now; 0 for the pool's time.
+        lease_ms: u64,
+    },
+    /// These images are gone, whoever has them. Fresh ones stay.
+    Done {
+        /// At most `PLACES_MAX`.
+        places: Vec<InboxSeq>,
+    },
+    /// Ends a lease that still has its image.
+    GiveBack {
+        /// Which.
+        lease: u64,
+        /// Why.
+        how: Back,
+        /// For people; at most `REASON_BYTES_MAX`.
+        #[wire(with = sparse)]
+        reason: String,
+    },
+    /// Failed images wait again, without attempts.
+    Revive {
+        /// At most `PLACES_MAX`.
+        places: Vec<InboxSeq>,
+    },
+    /// Deletes images, unless they are leased.
+    Discard {
+        /// At most `PLACES_MAX`.
+        places: Vec<InboxSeq>,
+    },
+    /// Only by the leader: ends leases whose time is over, and deletes what the inbox's limits do not allow.
+    Tidy {
+        /// Whether the oldest images of a full inbox may go.
+        may_drop: bool,
+    },
+}
+
+impl InboxAction {
+    /// Whether workers ask for that with each image.
+    pub fn is_work(&self) -> bool {
+        use InboxAction::{Done, GiveBack, Lease, Renew};
+        matches!(self, Lease { .. } | Renew { .. } | Done { .. } | GiveBack { .. })
+    }
+}
+
+/// What an `InboxChange` did.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::InboxChanged)]
+pub struct InboxChanged {
+    /// The inbox.
+    pub inbox: InboxId,
+    /// Images that were done, given back, revived or deleted.
+    pub images: u64,
+    /// To `Lease`: its image, if it has one.
+    pub leased: Option<Box<WaitingImage>>,
+    /// To `Lease` and `Renew`: how long it lasts from now.
+    pub lease_ms: u64,
+    /// To the same: the lease has no image any more, and never gets another.
+    pub is_over: bool,
+    /// Too many fresh images lay before a place: ask again.
+    pub is_unfinished: bool,
+}
+
+/// The end of a text, as far as it fits into a reason.
+pub fn reason_of(text: &str) -> String {
+    let text = text.trim();
+    text[text.ceil_char_boundary(text.len().saturating_sub(REASON_BYTES_MAX))..].to_owned()
+}

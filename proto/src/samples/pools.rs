@@ -1,0 +1,68 @@
+//! The samples about pools and rules.
+
+use crate::ids::{InboxId, InboxSeq, LogIndex};
+use crate::inboxes::{InboxStatus, WaitingImage};
+use crate::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolStatus, Stage, Work};
+use crate::rules::Rules;
+use crate::snapshot::{ExtraItem, InboxItem, OutItem, Piece, SpentItem, UndeliveredItem};
+
+const RULES: Rules = Rules {
+    max_images: Some(0),
+    max_bytes: Some(1 << 40),
+    keep_ms: Some(7000),
+    drops_oldest: Some(false),
+    lease_ms: Some(2000),
+    attempt_ms: Some(9000),
+    attempts: Some(3),
+    delay_ms: None,
+};
+
+fn work() -> Work {
+    Work { stage: Stage::Leased, attempts: 2, reason: "no cat".to_owned() }
+}
+
+pub(super) fn changes(inbox: InboxId, seal: &str) -> impl Iterator<Item = InboxChange> + use<> {
+    let places = || vec![InboxSeq(4), InboxSeq(9)];
+    let actions = [
+        InboxAction::Configure { is_pool: true, rules: RULES, seal: seal.to_owned() },
+        InboxAction::Lease { lease: u64::MAX - 1, lease_ms: 3000, place: InboxSeq(5), done: InboxSeq(6), wait_ms: 700 },
+        InboxAction::Renew { lease: 8, lease_ms: 4000 },
+        InboxAction::Done { places: places() },
+        InboxAction::GiveBack { lease: 8, how: Back::Reject, reason: "no cat".to_owned() },
+        InboxAction::Revive { places: places() },
+        InboxAction::Discard { places: places() },
+        InboxAction::Tidy { may_drop: true },
+    ];
+    actions.into_iter().map(move |body| InboxChange { name: "detect".to_owned(), inbox, body })
+}
+
+pub(super) fn changed(inbox: InboxId, image: WaitingImage) -> InboxChanged {
+    let leased = Some(Box::new(WaitingImage { work: Some(work()), ..image }));
+    InboxChanged { inbox, images: 1, leased, lease_ms: 2000, is_over: false, is_unfinished: true }
+}
+
+pub(super) fn status(usual: InboxStatus) -> InboxStatus {
+    let pool = Some(PoolStatus { leased: 1, waiting: 2, failed: 3 });
+    InboxStatus { rules: Box::new(RULES), expired: 4, dropped: 5, receivers: 6, pool, ..usual }
+}
+
+pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> Piece {
+    let extra = Some(ExtraItem { is_pool: true, rules: RULES, since_ms: 11, expired: 4, dropped: 5 });
+    let (id, place, record) = (inbox.inbox, InboxSeq(14), LogIndex(800));
+    Piece {
+        inboxes: vec![InboxItem { extra, ..inbox }],
+        outs: vec![OutItem {
+            inbox: id,
+            place,
+            record,
+            work: work(),
+            until_ms: 13,
+            lease: 8,
+            since_ms: 12,
+            was_failed: true,
+        }],
+        spent: vec![SpentItem { inbox: id, lease: 7, until_ms: 15 }],
+        undelivered: vec![UndeliveredItem { log_ms: 10, ..image }],
+        ..Piece::default()
+    }
+}

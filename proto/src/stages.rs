@@ -1,0 +1,69 @@
+//! Where the images of a pool stand.
+
+use std::fmt;
+
+use wire_derive::Wire;
+
+/// The reason of an attempt that nobody ended.
+pub const REASON_OF_TIME: &str = "its lease ran out: the worker ended, hung, or lost its connection";
+
+/// Where an image of a pool stands once it is not fresh any more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// A worker has it.
+    Leased,
+    /// It is leased again when its wait is over.
+    Waiting,
+    /// It stays until it is revived or deleted, or expires.
+    Failed,
+}
+
+impl Stage {
+    /// All stages, in the order of their numbers.
+    pub const ALL: [Stage; 3] = [Stage::Leased, Stage::Waiting, Stage::Failed];
+}
+
+impl fmt::Display for Stage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(["leased", "waiting", "failed"][*self as usize])
+    }
+}
+
+/// What workers have done with an image.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::Work)]
+pub struct Work {
+    /// Where it stands.
+    pub stage: Stage,
+    /// Attempts that were begun.
+    pub attempts: u32,
+    /// Why the last one failed; empty if none did.
+    #[wire(with = sparse)]
+    pub reason: String,
+}
+
+impl Work {
+    /// Whether the image may have crashed its last worker.
+    pub fn is_suspect(&self) -> bool {
+        self.reason == REASON_OF_TIME
+    }
+}
+
+/// The images of a pool by their stage. All others are fresh.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::PoolStatus)]
+pub struct PoolStatus {
+    /// Those that workers have.
+    pub leased: u64,
+    /// Those that wait for another attempt.
+    pub waiting: u64,
+    /// Those that failed.
+    pub failed: u64,
+}
+
+impl PoolStatus {
+    /// All that are not fresh.
+    pub fn out(&self) -> u64 {
+        self.leased + self.waiting + self.failed
+    }
+}

@@ -1,0 +1,248 @@
+//! Workers share a pool, and inboxes keep their limits.
+
+use std::fs;
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use client::{Client, Fault, Routing, Sender, Worker};
+use cluster::{Cluster, Problem, Process};
+use proto::inboxes::InboxStatus;
+use serde_json::{Value, json};
+
+use crate::setup::{HELIO, PATIENCE, Ran, cluster, helio, names, run, wait_settled};
+
+struct Ground {
+    cluster: Cluster,
+    nodes: String,
+}
+
+impl Ground {
+    fn new() -> Ground {
+        let cluster = cluster();
+        Ground { nodes: cluster.client_addresses().join(","), cluster }
+    }
+
+    /// The words are separated by blanks.
+    fn helio(&self, words: &str) -> Ran {
+        helio(&self.nodes, &words.split(' ').collect::<Vec<_>>())
+    }
+
+    fn lines(&self, words: &str) -> Vec<Value> {
+        self.helio(words).ok().stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    fn work(&self, words: &str, script: &str) -> std::process::Command {
+        let mut command = cluster::command(HELIO);
+        command.arg("work").args(words.split(' ')).args(["--", "sh", "-c", script, "sh", "{}"]);
+        command.env("HELIO_NODES", &self.nodes).current_dir(self.cluster.folder());
+        command
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.cluster.folder().join(name)
+    }
+
+    fn send(&self, to: &str, texts: &[&str]) {
+        let sender = Sender::connect(self.cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+        for text in texts {
+            sender.send_bytes(text.as_bytes().to_vec(), &format!("{text}.png"), &names(&[to])).unwrap();
+        }
+    }
+
+    fn wait_until(&mut self, name: &str, is_so: impl Fn(&InboxStatus) -> bool) {
+        let mut client = Client::new(self.cluster.options(Routing::Any, PATIENCE)).unwrap();
+        let look = |_: &mut Cluster| match client.inbox(name).unwrap() {
+            status if is_so(&status) => Ok(()),
+            status => Err(Problem(format!("{status:?}"))),
+        };
+        self.cluster.wait_for("the inbox changes", PATIENCE, look).unwrap();
+    }
+
+    fn received(&self, name: &str) -> Vec<(String, Value)> {
+        let lines = self.lines(&format!("inbox {name} --json --out {}", self.path(name).display()));
+        let mut all: Vec<_> =
+            lines.into_iter().map(|line| (fs::read_to_string(line["path"].as_str().unwrap()).unwrap(), line)).collect();
+        all.sort_by(|one, other| one.0.cmp(&other.0));
+        all
+    }
+}
+
+#[test]
+fn command_works_on_each_image_and_failures_are_shown_retried_and_traced() {
+    let mut ground = Ground::new();
+    let said = ground.helio("register detect --pool --attempts 2 --retry-after 10ms").ok().stdout;
+    assert!(said.ends_with(", a pool, 2 attempts, retries after 10ms\n"), "{said}");
+    ground.helio("register review").ok();
+    ground.helio("register review --pool").fails(3, "ordered inbox");
+    ground.helio("work review -- true").fails(3, "--pool");
+    let folder = ground.path("card");
+    fs::create_dir(&folder).unwrap();
+    for text in ["$(touch x)", "bad", "crash", "good"] {
+        fs::write(folder.join(format!("{text}.png")), text).unwrap();
+    }
+    let sent = ground.lines(&format!("send -r {} --label line=3 --to detect --json", folder.display()));
+    ground.helio("work detect -- ./missing").fails(2, "cannot run ./missing");
+    run(ground.work("detect --result-to nobody", "cat")).fails(3, "nobody");
+    let script = r#"case $(cat "$1") in bad) echo no picture >&2; exit 65;; crash) echo "try $HELIO_IMAGE_ATTEMPT" >&2; exit 1;; esac
+        echo "$HELIO_IMAGE_PATH $HELIO_IMAGE_LABELS""#;
+    let ran = run(ground.work("detect --jobs 3 --result-to review", script)).ok();
+    assert!(ran.stderr.contains("2 images failed") && !ground.path("x").exists(), "{ran:?}");
+    let results = ground.received("review");
+    assert_eq!(results.len(), 2);
+    for ((text, line), (name, input)) in results.iter().zip([("$(touch x)", &sent[0]), ("good", &sent[3])]) {
+        assert!(text.ends_with(&format!("{name}.png {{\"line\":\"3\"}}\n")), "{text}");
+        assert_eq!(line["labels"], json!({ "line": "3", "input": input["image"] }));
+        assert!(text.starts_with(line["relative_path"].as_str().unwrap()));
+    }
+    let failed: Vec<Value> =
+        ground.lines("peek detect --failed --json").iter().map(|line| line["work"].clone()).collect();
+    let expected = [(1, "no picture"), (2, "try 2")]
+        .map(|(attempts, reason)| json!({ "stage": "failed", "attempts": attempts, "reason": reason }));
+    assert_eq!(failed, expected);
+    assert!(ground.helio("list").ok().stdout.contains("pool: 0 fresh, 0 leased, 0 waiting, 2 failed"));
+    ground.helio("drop detect 2").fails(3, "--yes");
+    ground.helio("drop detect 2 --yes").ok();
+    ground.helio("retry detect 2").fails(3, "no failed image");
+    assert_eq!(ground.lines("retry detect --all --json")[0]["images"], 1);
+    assert_eq!(ground.received("detect").iter().map(|(text, _)| text).collect::<Vec<_>>(), ["crash"]);
+
+    wait_settled(&mut ground.cluster);
+    let data = ground.cluster.data_path(1).display().to_string();
+    let trace =
+        |at: usize| ground.helio(&format!("trace {} --data {data}", sent[at]["image"].as_str().unwrap())).ok().stdout;
+    for (at, part) in [(1, "deleted from"), (2, "attempt 2: \"try 2\""), (3, "with the result")] {
+        assert!(trace(at).contains(part), "{part} in {}", trace(at));
+    }
+    let log = ground.helio(&format!("log dump {data}")).ok().stdout;
+    assert!(log.contains("takes the next image") && log.contains("result of place 4"), "{log}");
+    let stored = |cluster: &mut Cluster| match cluster.status(1)?.cores.iter().map(|core| core.images).sum::<u64>() {
+        0 => Ok(()),
+        images => Err(Problem(format!("{images} images"))),
+    };
+    ground.cluster.wait_for("nothing is stored", PATIENCE, stored).unwrap();
+}
+
+#[test]
+fn lease_is_renewed_a_signal_lets_the_job_finish_and_a_hung_command_is_killed() {
+    let mut ground = Ground::new();
+    ground.helio("register detect --pool --lease 2s --attempts 1").ok();
+    ground.send("detect", &["slow", "hung"]);
+    let mut worker =
+        Process::start(&mut ground.work("detect --follow", "touch begun; sleep 4"), &ground.path("log")).unwrap();
+    let begun = ground.path("begun");
+    ground
+        .cluster
+        .wait_for("the job", PATIENCE, |_| begun.exists().then_some(()).ok_or(Problem("none".into())))
+        .unwrap();
+    worker.terminate().unwrap();
+    thread::sleep(Duration::from_secs(3));
+    ground.wait_until("detect", |status| status.pool.unwrap().failed == 0);
+    assert!(worker.wait(PATIENCE).unwrap().unwrap().success());
+    ground.helio("register detect --attempt-time 1s").ok();
+    let began = Instant::now();
+    run(ground.work("detect", "sleep 600")).ok();
+    assert!(began.elapsed() < PATIENCE);
+    assert_eq!(ground.lines("peek detect --json").iter().map(|line| &line["name"]).collect::<Vec<_>>(), ["hung.png"]);
+}
+
+#[test]
+fn worker_of_a_sealed_pool_waits_for_a_full_receiver_without_losing_an_attempt() {
+    let mut ground = Ground::new();
+    let key = ground.path("key");
+    ground.helio(&format!("register detect --pool --attempts 1 --seal --seal-key {}", key.display())).ok();
+    ground.helio("register review --max-images 1").ok();
+    ground.send("detect", &["one", "two", "unfit"]);
+    run(ground.work("detect", "true")).fails(18, "cannot be opened");
+    let mut options = ground.cluster.options(Routing::Home, PATIENCE);
+    options.seals.own = Some(key);
+    let mut worker = Worker::open(options, "detect").unwrap().with_results_to("detect", &names(&["review"])).unwrap();
+    let working = thread::spawn(move || {
+        worker.run_until_idle(Duration::from_secs(1), |job, bytes| match &*job.head.name {
+            "unfit.png" => Err(Fault::Rejected("unfit".into())),
+            _ => Ok(Some(bytes.to_ascii_uppercase())),
+        })
+    });
+    ground.wait_until("detect", |status| status.images == 2 && status.pool.unwrap().leased == 1);
+    thread::sleep(Duration::from_secs(1));
+    let mut results = ground.received("review");
+    working.join().unwrap().unwrap();
+    results.extend(ground.received("review"));
+    let found: Vec<_> = results.iter().map(|(text, line)| json!([text, line["name"]])).collect();
+    assert_eq!(found, [json!(["ONE", "one.png"]), json!(["TWO", "two.png"])]);
+    assert_eq!(ground.lines("list detect --json")[0]["pool"]["failed"], 1);
+}
+
+#[test]
+fn inbox_refuses_drops_or_expires_by_its_rules_and_the_sender_hears_of_it() {
+    let mut ground = Ground::new();
+    ground.helio("register archive --max-images 2").ok();
+    ground.helio("register archive --attempts 2").fails(3, "not a pool");
+    assert_eq!(ground.helio("register archive --lease 5ms").code, 2);
+    ground.send("archive", &["a", "b"]);
+    let file = ground.path("c.png");
+    fs::write(&file, "c").unwrap();
+    let send = format!("send {} --to archive", file.display());
+    ground.helio(&send).fails(9, "--max-images");
+    ground.helio("register archive --when-full drop-oldest").ok();
+    ground.helio(&send).ok();
+    ground.wait_until("archive", |status| (status.images, status.dropped) == (2, 1));
+    assert_eq!(ground.received("archive").iter().map(|(text, _)| text).collect::<Vec<_>>(), ["b", "c"]);
+    ground.helio("register archive --keep-for 1s --max-images 0").ok();
+    ground.helio(&format!("{send} --wait received")).fails(17, "deleted");
+    let found = &ground.lines("list archive --json")[0];
+    assert_eq!(json!([found["expired"], found["dropped"], found["rules"]["max_images"]]), json!([1, 1, null]));
+}
+
+#[test]
+fn images_of_a_pool_are_on_all_nodes_and_idle_workers_cost_no_records() {
+    let mut ground = Ground::new();
+    ground.helio("register detect idle --pool").ok();
+    ground.send("detect", &["x"; 60]);
+    for number in ground.cluster.numbers() {
+        let cores = ground.cluster.status(number).unwrap().cores;
+        assert!(cores.iter().all(|core| core.images > 0), "{cores:?}");
+    }
+    let workers = if crate::setup::is_full() { 1000 } else { 50 };
+    cluster::process::allow_files(8 * workers).unwrap();
+    let options = ground.cluster.options(Routing::Any, PATIENCE);
+    let idle: Vec<Worker> = (0..workers).map(|_| Worker::open(options.clone(), "idle").unwrap()).collect();
+    wait_settled(&mut ground.cluster);
+    let before = ground.cluster.status(1).unwrap().applied;
+    thread::scope(|scope| {
+        for mut worker in idle {
+            scope.spawn(move || assert_eq!(worker.take(Duration::from_secs(4)).unwrap(), None));
+        }
+        ground.wait_until("idle", |status| status.receivers >= workers / 2);
+    });
+    // The sender's session may end meanwhile, and a busy machine may have an election.
+    assert!(ground.cluster.status(1).unwrap().applied.0 <= before.0 + 10);
+}
+
+#[test]
+fn image_that_kills_its_worker_does_not_use_up_the_attempts_of_those_beside_it() {
+    let ground = Ground::new();
+    ground.helio("register detect --pool --lease 1s --attempts 3 --retry-after 10ms").ok();
+    ground.send("detect", &["a", "poison", "b", "c"]);
+    let script = r#"case $(cat) in poison) sleep 0.2; kill -9 $PPID;; *) sleep 0.5;; esac"#;
+    let ends = |_: &u32| {
+        let mut work = ground.work("detect --jobs 4", script);
+        work.env("TMPDIR", ground.cluster.folder());
+        run(work).code == 0
+    };
+    assert_eq!((0..9).find(ends), Some(3), "each attempt ends one worker");
+    assert_eq!(ground.lines("peek detect --json").iter().map(|line| &line["name"]).collect::<Vec<_>>(), ["poison.png"]);
+}
+
+#[test]
+fn full_ordered_inbox_drops_nothing_while_its_receiver_is_connected() {
+    let ground = Ground::new();
+    ground.helio("register archive --max-images 1 --when-full drop-oldest").ok();
+    ground.send("archive", &["old"]);
+    let mut inbox = client::Inbox::open(ground.cluster.options(Routing::Home, PATIENCE), "archive").unwrap();
+    assert_eq!(inbox.receive(PATIENCE).unwrap().unwrap().bytes, b"old");
+    // Its node tells the leader with the next tick.
+    thread::sleep(Duration::from_secs(1));
+    fs::write(ground.path("new.png"), "new").unwrap();
+    ground.helio(&format!("send {} --to archive", ground.path("new.png").display())).fails(9, "--max-images");
+}

@@ -1,0 +1,307 @@
+//! Two pools in a row, a sender that feeds the first, and workers who are slow, fail, vanish and repeat old requests.
+//!
+//! `PoolChecks` judges the records. Here: workers get the right bytes, no input has two accepted results, and the pools drain.
+
+use std::collections::BTreeSet;
+
+use client::request::{Answer, Question, RequestEvent, RequestInput, RequestSession};
+use client::session::{Action, Key, Routing};
+use proto::error::Refusal;
+use proto::ids::{InboxId, InboxSeq};
+use proto::inboxes::WaitingImage;
+use proto::limits::CHUNK_BYTES_MAX;
+use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolPlace, Stage};
+use proto::rules::Rules;
+use proto::versions::Version;
+
+use crate::disk::Facts;
+use crate::random::Random;
+use crate::user::{Links, Outcome, SenderUser, chunk_facts, options};
+use crate::world::{Heard, World};
+
+const POOLS: [&str; 2] = ["detect", "review"];
+const WORKERS: usize = 4;
+/// Above the contents of all other images.
+const CONTENT_FIRST: u64 = 1 << 20;
+
+/// See the top of this file.
+pub(crate) struct Crew {
+    feeder: SenderUser,
+    feed_us: u64,
+    workers: Vec<Worker>,
+    common: Common,
+}
+
+/// What all workers know.
+struct Common {
+    random: Random,
+    pools: [InboxId; 2], // 0 until it is registered
+    rules: [Rules; 2],
+    content: u64,
+    finished: BTreeSet<InboxSeq>, // places of the first pool whose result was accepted
+    is_ending: bool,              // nothing new is sent, and workers behave
+}
+
+struct Worker {
+    pool: usize,
+    session: RequestSession,
+    links: Links,
+    sender: SenderUser,
+    asked: u64,
+    answer: Option<Result<Answer, Refusal>>,
+    facts: Option<Facts>, // of the last bytes
+    doing: Doing,
+    lease: u64,
+    former: u64,
+}
+
+#[derive(Debug)]
+enum Doing {
+    Resting { until_us: u64 },
+    Registering,
+    Leasing,
+    Reading(Box<WaitingImage>),
+    Working { place: InboxSeq, until_us: u64 },
+    Renewing(InboxSeq),
+    Sending(InboxSeq),
+    Telling,
+}
+
+impl Crew {
+    pub fn new(world: &mut World, seed: u64) -> Crew {
+        let mut random = Random::new(seed ^ 0x0070_6f6f_6c73);
+        let rules = [(); 2].map(|()| Rules {
+            lease_ms: Some(random.within(1000, 2500)),
+            attempt_ms: Some(6000),
+            attempts: Some(random.within(1, 4) as u32),
+            delay_ms: Some(random.within(1, 200)),
+            keep_ms: random.chance(40).then(|| random.within(1000, 5000)),
+            max_images: random.chance(40).then(|| random.within(1, 6)),
+            drops_oldest: Some(random.chance(50)),
+            max_bytes: None,
+        });
+        let workers = (0..WORKERS).map(|number| Worker::new(world, usize::from(number == 0), &mut random)).collect();
+        let (pools, finished) = ([InboxId(0); 2], BTreeSet::new());
+        let common = Common { random, pools, rules, content: CONTENT_FIRST, finished, is_ending: false };
+        Crew { feeder: SenderUser::new(world, "feeder", Routing::Any), feed_us: 0, workers, common }
+    }
+
+    /// From now on the pools must drain.
+    pub fn end(&mut self) {
+        self.common.is_ending = true;
+    }
+
+    pub fn is_idle(&self, world: &World) -> bool {
+        let rests = |worker: &Worker| matches!(worker.doing, Doing::Resting { .. });
+        self.workers.iter().all(rests) && self.feeder.is_idle() && world.checks.pools.is_drained()
+    }
+
+    /// Where it stands, for reports.
+    pub fn progress(&self, world: &World) -> String {
+        let doings: Vec<&Doing> = self.workers.iter().map(|worker| &worker.doing).collect();
+        format!("workers: {doings:?}; in pools: {:?}", world.checks.pools.images())
+    }
+
+    pub fn go_on(&mut self, world: &mut World, heard: &[Heard]) {
+        let common = &mut self.common;
+        heard.iter().for_each(|heard| self.feeder.hear(world, heard));
+        self.feeder.tick(world);
+        self.feeder.outcomes.clear();
+        if !common.is_ending && common.pools[0].0 > 0 && world.now_us >= self.feed_us {
+            self.feed_us = world.now_us + common.random.within(1_000, 700_000);
+            let (content, length) = common.next_image();
+            let count = if common.pools[1].0 > 0 && common.random.chance(20) { 2 } else { 1 };
+            self.feeder.submit(world, content, &POOLS.map(str::to_owned)[..count], length);
+        }
+        for worker in &mut self.workers {
+            worker.listen(world, heard);
+            worker.go_on(world, common);
+        }
+    }
+}
+
+impl Common {
+    fn next_image(&mut self) -> (u64, u64) {
+        self.content += 1;
+        let length_max = if self.random.chance(10) { 2 << 20 } else { 50_000 };
+        (self.content, self.random.within(1, length_max))
+    }
+}
+
+impl Worker {
+    fn new(world: &mut World, pool: usize, random: &mut Random) -> Worker {
+        let mut worker = Worker {
+            pool,
+            session: RequestSession::new(options(world, Routing::Rotate)),
+            links: Links::default(),
+            sender: SenderUser::new(world, "worker", Routing::Any),
+            asked: 0,
+            answer: None,
+            facts: None,
+            doing: Doing::Resting { until_us: 0 },
+            lease: random.draw() | 1,
+            former: random.draw() | 1,
+        };
+        worker.step(world, RequestInput::Start);
+        worker
+    }
+
+    fn listen(&mut self, world: &mut World, heard: &[Heard]) {
+        for heard in heard {
+            self.sender.hear(world, heard);
+            let Some(input) = self.links.hear(heard) else { continue };
+            if let Heard::Reply(_, _, facts @ Some(_)) = heard {
+                self.facts = *facts;
+            }
+            self.step(world, RequestInput::Link(input));
+        }
+        self.sender.tick(world);
+        if self.session.wake_at().is_some_and(|at| world.now_us >= at) {
+            self.step(world, RequestInput::Tick);
+        }
+    }
+
+    fn go_on(&mut self, world: &mut World, common: &mut Common) {
+        let now_us = world.now_us;
+        let rest = |common: &mut Common| Doing::Resting { until_us: now_us + common.random.within(1, 100_000) };
+        self.doing = match (&self.doing, self.answer.take()) {
+            (Doing::Resting { until_us }, _) if now_us >= *until_us => {
+                self.begin(world, common).unwrap_or_else(|| rest(common))
+            }
+            (&Doing::Working { place, until_us }, _) if now_us >= until_us => {
+                self.finish(world, common, place).unwrap_or_else(|| rest(common))
+            }
+            (Doing::Sending(place), _) => {
+                let Some(outcome) = self.sender.outcomes.pop() else { return };
+                let is_accepted = matches!(outcome, Outcome::Accepted(_));
+                assert!(!is_accepted || common.finished.insert(*place), "two results were accepted for place {place}");
+                rest(common)
+            }
+            (_, None) => return,
+            (Doing::Registering, Some(Ok(Answer::InboxChanged(changed)))) => {
+                common.pools[self.pool] = changed.inbox;
+                rest(common)
+            }
+            (Doing::Leasing, Some(Ok(Answer::InboxChanged(InboxChanged { leased, is_over, .. })))) => {
+                if is_over || leased.is_some() {
+                    self.former = std::mem::replace(&mut self.lease, common.random.draw() | 1);
+                }
+                leased.map_or_else(
+                    || rest(common),
+                    |image| {
+                        self.ask(world, Question::Peek(POOLS[self.pool].to_owned(), image.seq, 0));
+                        Doing::Reading(image)
+                    },
+                )
+            }
+            (Doing::Reading(image), Some(Ok(Answer::Peeked))) => {
+                let content = image.name.trim_end_matches(".img").parse().expect("a name of this world");
+                let length = image.fingerprint.length.min(CHUNK_BYTES_MAX as u64) as u32;
+                assert_eq!(self.facts, Some(chunk_facts(content, 0, length)), "a worker got wrong bytes");
+                Worker::work(image.seq, now_us, common)
+            }
+            (&Doing::Renewing(place), Some(_)) => Worker::work(place, now_us, common),
+            (Doing::Telling, Some(Ok(_))) => rest(common),
+            (_, Some(Err(Refusal::NoSpace | Refusal::NotWaiting | Refusal::Damaged))) => rest(common),
+            // A node may not have applied the record that enables pools.
+            (Doing::Registering, Some(Err(Refusal::VersionUnsupported))) => rest(common),
+            (doing, Some(answer)) => panic!("a worker that is {doing:?} was told {answer:?}"),
+        };
+    }
+
+    /// Now and then for longer than a lease lasts.
+    fn work(place: InboxSeq, now_us: u64, common: &mut Common) -> Doing {
+        let most_us = if !common.is_ending && common.random.chance(25) { 3_500_000 } else { 300_000 };
+        Doing::Working { place, until_us: now_us + common.random.within(1, most_us) }
+    }
+
+    fn begin(&mut self, world: &mut World, common: &mut Common) -> Option<Doing> {
+        let inbox = common.pools[self.pool];
+        let mut images = world.checks.pools.images();
+        images.retain(|((pool, _), _)| *pool == inbox);
+        if world.checks.enabled() < Version::POOLS || common.is_ending && images.is_empty() && inbox.0 > 0 {
+            return None;
+        }
+        if inbox.0 == 0 {
+            self.change(
+                world,
+                common,
+                InboxAction::Configure { is_pool: true, rules: common.rules[self.pool], seal: String::new() },
+            );
+            return Some(Doing::Registering);
+        }
+        let failed: Vec<InboxSeq> =
+            images.iter().filter(|(_, stage)| *stage == Some(Stage::Failed)).map(|(place, _)| place.1).collect();
+        let some = images
+            .get(common.random.within(0, images.len() as u64 + 1) as usize)
+            .map_or(InboxSeq(1), |(place, _)| place.1);
+        let lease = |lease, place| InboxAction::Lease { lease, lease_ms: 0, place, done: InboxSeq(0), wait_ms: 500 };
+        let (action, doing) = match if common.is_ending { 99 } else { common.random.within(0, 24) } {
+            99 if !failed.is_empty() => (InboxAction::Discard { places: failed }, Doing::Telling),
+            0 => (InboxAction::Revive { places: vec![some] }, Doing::Telling),
+            1 => (InboxAction::Discard { places: vec![some] }, Doing::Telling),
+            2 => (InboxAction::Done { places: vec![some] }, Doing::Telling),
+            // As if the network had delayed them.
+            3 | 4 => (lease(self.former, InboxSeq(0)), Doing::Telling),
+            5 | 6 => {
+                (InboxAction::GiveBack { lease: self.former, how: Back::Retry, reason: String::new() }, Doing::Telling)
+            }
+            7 => (lease(self.lease, some), Doing::Leasing),
+            _ => (lease(self.lease, InboxSeq(0)), Doing::Leasing),
+        };
+        self.change(world, common, action);
+        Some(doing)
+    }
+
+    /// `None`: the worker vanishes with its image.
+    fn finish(&mut self, world: &mut World, common: &mut Common, place: InboxSeq) -> Option<Doing> {
+        let lease = self.former;
+        let (action, doing) = match common.random.within(if common.is_ending { 6 } else { 0 }, 16) {
+            0 => return None,
+            how @ 1..=3 => {
+                (InboxAction::GiveBack { lease, how: Back::ALL[how as usize - 1], reason: "no".into() }, Doing::Telling)
+            }
+            4 | 5 => (InboxAction::Renew { lease, lease_ms: 0 }, Doing::Renewing(place)),
+            6 => (
+                InboxAction::Lease { lease: self.lease, lease_ms: 0, place: InboxSeq(0), done: place, wait_ms: 0 },
+                Doing::Leasing,
+            ),
+            8.. if self.pool == 0 && common.pools[1].0 > 0 => {
+                let (content, length) = common.next_image();
+                self.sender.input = Some(PoolPlace { name: POOLS[0].to_owned(), inbox: common.pools[0], place });
+                self.sender.submit(world, content, &[POOLS[1].to_owned()], length);
+                return Some(Doing::Sending(place));
+            }
+            _ => (InboxAction::Done { places: vec![place] }, Doing::Telling),
+        };
+        self.change(world, common, action);
+        Some(doing)
+    }
+
+    fn change(&mut self, world: &mut World, common: &Common, body: InboxAction) {
+        let change = InboxChange { name: POOLS[self.pool].to_owned(), inbox: common.pools[self.pool], body };
+        self.ask(world, Question::ChangeInbox(change));
+    }
+
+    fn ask(&mut self, world: &mut World, question: Question) {
+        self.asked += 1;
+        self.step(world, RequestInput::Ask { key: Key(self.asked), question });
+    }
+
+    fn step(&mut self, world: &mut World, input: RequestInput) {
+        let mut actions = Vec::new();
+        self.session.step(world.now_us, input, &mut actions);
+        for action in actions {
+            match action {
+                Action::Connect { link, address, target, cluster } => {
+                    self.links.connect(world, link, &address, target, cluster)
+                }
+                Action::Close { link } => self.links.close(world, link),
+                Action::Send { link, request } => self.links.send(world, link, request),
+                Action::Event(RequestEvent::Answered { answer, .. }) => self.answer = Some(Ok(answer)),
+                Action::Event(RequestEvent::Refused { refusal, .. }) => self.answer = Some(Err(refusal)),
+                Action::Event(event) => panic!("a worker that is {:?}: {event:?}", self.doing),
+            }
+        }
+    }
+}

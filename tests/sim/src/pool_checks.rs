@@ -1,0 +1,145 @@
+//! What each committed record may do to the images of pools. It compares them before and after, with a memory of its own.
+//!
+//! - An image goes only when it is done, has got its result, is discarded, or a limit says so; never early, and never while leased
+//!   unless a worker finishes it.
+//! - A result is accepted if and only if its input goes with the same record.
+//! - A lease has one image, and an image one lease. Only its worker or its time ends a lease.
+//! - Attempts never exceed the limit, and fall only when they are given back or renewed.
+
+use std::collections::BTreeMap;
+
+use logic::group::state::{Outcome, State};
+use proto::ids::{InboxId, InboxSeq};
+use proto::pools::{InboxAction, InboxChange, Stage, Work};
+use proto::record::RecordBody;
+
+type Place = (InboxId, InboxSeq);
+
+#[derive(Clone, Debug)]
+struct Image {
+    work: Option<Work>,
+    accepted_ms: u64,
+    lease: u64, // the last one
+}
+
+/// See the top of this file.
+#[derive(Clone, Debug, Default)]
+pub struct PoolChecks {
+    pools: Vec<InboxId>,
+    images: BTreeMap<Place, Image>,
+    leases: BTreeMap<u64, (Place, u64)>, // its image, and when it is over
+    /// Leases that got an image.
+    pub leased: u64,
+    /// Results that were accepted.
+    pub results: u64,
+}
+
+impl PoolChecks {
+    /// The images of all pools, and their stages unless they are fresh.
+    pub fn images(&self) -> Vec<(Place, Option<Stage>)> {
+        self.images.iter().map(|(place, image)| (*place, image.work.as_ref().map(|work| work.stage))).collect()
+    }
+
+    /// Whether no pool has an image.
+    pub fn is_drained(&self) -> bool {
+        self.images.is_empty()
+    }
+
+    /// `state` has just applied the record.
+    pub fn after(&mut self, record: &RecordBody, outcome: &Outcome, state: &State) {
+        if let Outcome::Inbox(Ok(changed), _) = outcome
+            && state.is_pool(changed.inbox)
+            && !self.pools.contains(&changed.inbox)
+        {
+            self.pools.push(changed.inbox);
+        }
+        let of = |&pool: &InboxId| {
+            state.entries_after(pool, InboxSeq(0), usize::MAX).into_iter().map(move |entry| (pool, entry.seq))
+        };
+        let now: BTreeMap<Place, Option<Work>> =
+            self.pools.iter().flat_map(of).map(|place| (place, state.work_at(place))).collect();
+        if let (RecordBody::Ready(ready), Some(_)) = (record, outcome.accepted())
+            && let Some(input) = ready.input
+        {
+            assert!(self.images.contains_key(&input) && !now.contains_key(&input), "a second result for {input:?}");
+            self.results += 1;
+        }
+        for (place, image) in &self.images {
+            match now.get(place) {
+                None => {
+                    assert!(self.may_go(*place, record, outcome, state), "{place:?} is gone by {record:?}: {image:?}")
+                }
+                Some(work) if *work != image.work => {
+                    self.check_change(image, work.as_ref(), record, state.log_time_ms())
+                }
+                Some(_) => {}
+            }
+        }
+        self.images.retain(|place, _| now.contains_key(place));
+        for (place, work) in now {
+            let attempts = work.as_ref().map_or(0, |work| work.attempts);
+            assert!(attempts <= state.rules_of(place.0).attempts(), "{place:?} has {attempts} attempts");
+            self.images.entry(place).or_insert(Image { work: None, accepted_ms: state.log_time_ms(), lease: 0 }).work =
+                work;
+        }
+        self.note_lease(record, outcome, state.log_time_ms());
+    }
+
+    fn note_lease(&mut self, record: &RecordBody, outcome: &Outcome, now_ms: u64) {
+        let (RecordBody::ChangeInbox(change), Outcome::Inbox(Ok(changed), _)) = (record, outcome) else { return };
+        let until_ms = now_ms + changed.lease_ms;
+        match (&change.body, &changed.leased) {
+            (&InboxAction::Lease { lease, .. }, Some(leased)) => {
+                let place = (change.inbox, leased.seq);
+                let known = self.leases.insert(lease, (place, until_ms));
+                assert!(
+                    known.is_none_or(|known| known.0 == place || known.1 <= now_ms),
+                    "lease {lease} takes a second image"
+                );
+                self.leased += u64::from(known.is_none());
+                self.images.get_mut(&place).expect("a leased image is in its pool").lease = lease;
+            }
+            (InboxAction::Renew { lease, .. }, _) if !changed.is_over => {
+                self.leases.get_mut(lease).expect("a renewed lease had an image").1 = until_ms;
+            }
+            _ => {}
+        }
+    }
+
+    fn is_held(&self, image: &Image, now_ms: u64) -> bool {
+        image.work.as_ref().is_some_and(|work| work.stage == Stage::Leased) && self.leases[&image.lease].1 > now_ms
+    }
+
+    fn may_go(&self, place: Place, record: &RecordBody, outcome: &Outcome, state: &State) -> bool {
+        let (image, rules, now_ms) = (&self.images[&place], state.rules_of(place.0), state.log_time_ms());
+        let action = match record {
+            RecordBody::Ready(ready) => return ready.input == Some(place) && outcome.accepted().is_some(),
+            RecordBody::ChangeInbox(InboxChange { inbox, body, .. }) if *inbox == place.0 => body,
+            _ => return false,
+        };
+        match action {
+            InboxAction::Done { places } => places.contains(&place.1) && image.work.is_some(),
+            InboxAction::Lease { done, .. } => *done == place.1 && image.work.is_some(),
+            InboxAction::Discard { places } => places.contains(&place.1) && !self.is_held(image, now_ms),
+            InboxAction::Tidy { .. } => {
+                let is_old = rules.keep_ms.is_some_and(|keep_ms| now_ms >= image.accepted_ms + keep_ms);
+                let left = state.inbox_status(place.0).map(|status| status.images);
+                !self.is_held(image, now_ms) && (is_old || rules.is_dropping() && left >= rules.max_images)
+            }
+            _ => false,
+        }
+    }
+
+    fn check_change(&self, image: &Image, work: Option<&Work>, record: &RecordBody, now_ms: u64) {
+        let (RecordBody::ChangeInbox(change), Some(work)) = (record, work) else {
+            panic!("{record:?} changes {image:?}")
+        };
+        let is_own = matches!(change.body, InboxAction::GiveBack { lease, .. } if lease == image.lease);
+        assert!(is_own || !self.is_held(image, now_ms), "{record:?} ends the lease of {image:?}");
+        let may_fall = is_own || matches!(change.body, InboxAction::Revive { .. });
+        assert!(
+            may_fall || image.work.as_ref().is_none_or(|was| was.attempts <= work.attempts),
+            "{image:?} loses attempts"
+        );
+    }
+}

@@ -1,0 +1,55 @@
+//! Records that change an inbox, as the inspector shows them. Which image a lease gets is not in its record: `helio trace` knows.
+
+use proto::ids::InboxSeq;
+use proto::pools::{InboxAction, InboxChange};
+use serde_json::{Value, json};
+
+use crate::command::rules;
+
+pub fn text_of(change: &InboxChange) -> String {
+    let list = |places: &[InboxSeq]| places.iter().map(InboxSeq::to_string).collect::<Vec<_>>().join(" ");
+    let what = match &change.body {
+        InboxAction::Configure { is_pool, rules, seal } => {
+            let kind = if *is_pool { "registered as a pool" } else { "registered" }.to_owned();
+            let sealed = (!seal.is_empty()).then(|| format!("sealed for {seal}"));
+            [kind].into_iter().chain(rules::text_of(rules)).chain(sealed).collect::<Vec<_>>().join(", ")
+        }
+        InboxAction::Lease { lease, place, done, .. } => {
+            let done = if done.0 == 0 { String::new() } else { format!("place {done} is done, and ") };
+            let place = if place.0 == 0 { "the next image".to_owned() } else { format!("place {place}") };
+            format!("{done}lease {lease:016x} takes {place}")
+        }
+        InboxAction::Renew { lease, .. } => format!("lease {lease:016x} is renewed"),
+        InboxAction::Done { places } => format!("done at place {}", list(places)),
+        InboxAction::GiveBack { lease, how, reason } => format!("lease {lease:016x} gives back ({how:?}): {reason:?}"),
+        InboxAction::Revive { places } => format!("new attempts for place {}", list(places)),
+        InboxAction::Discard { places } => format!("deleted at place {}", list(places)),
+        InboxAction::Tidy { .. } => "leases end whose time is over, and limits are kept".to_owned(),
+    };
+    format!("inbox {:?}: {what}", change.name)
+}
+
+pub fn json_of(change: &InboxChange) -> Value {
+    let of_places = |action, places: &[InboxSeq]| json!({ "action": action, "places": Vec::from_iter(places.iter().map(|place| place.0)) });
+    let id = |lease: &u64| format!("{lease:016x}");
+    let mut body = match &change.body {
+        InboxAction::Configure { is_pool, rules, seal } => {
+            json!({ "action": "configure", "pool": is_pool, "rules": rules::json_of(rules), "key": seal })
+        }
+        InboxAction::Lease { lease, lease_ms, place, done, wait_ms: _ } => {
+            json!({ "action": "lease", "lease": id(lease), "lease_ms": lease_ms, "place": place.0, "done": done.0 })
+        }
+        InboxAction::Renew { lease, lease_ms } => {
+            json!({ "action": "renew", "lease": id(lease), "lease_ms": lease_ms })
+        }
+        InboxAction::Done { places } => of_places("done", places),
+        InboxAction::GiveBack { lease, how, reason } => {
+            json!({ "action": "give-back", "lease": id(lease), "how": format!("{how:?}").to_lowercase(), "reason": reason })
+        }
+        InboxAction::Revive { places } => of_places("revive", places),
+        InboxAction::Discard { places } => of_places("discard", places),
+        InboxAction::Tidy { may_drop } => json!({ "action": "tidy", "may_drop": may_drop }),
+    };
+    (body["name"], body["inbox"]) = (json!(change.name), json!(change.inbox.0));
+    body
+}

@@ -1,0 +1,86 @@
+//! `helio retry`: failed images of a pool wait again.
+
+use clap::Args;
+use client::Client;
+use proto::ids::InboxSeq;
+use proto::inboxes::{InboxStatus, WaitingImage};
+use proto::pools::Stage;
+use serde_json::json;
+
+use crate::connect::{self, Nodes};
+use crate::exit::{Cause, Failure};
+use crate::table::counted;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+`helio peek NAME --failed` shows the failed images and their places. Each gets all its attempts again.
+
+Examples:
+  helio retry detect --all
+  helio retry detect 17 23")]
+pub struct RetryArguments {
+    /// The pool.
+    pub name: String,
+    /// The places of the images.
+    #[arg(value_name = "PLACE", required_unless_present = "all", conflicts_with = "all")]
+    pub places: Vec<u64>,
+    /// All that have failed.
+    #[arg(long)]
+    pub all: bool,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Revives the images.
+pub fn run(arguments: &RetryArguments) -> Result<(), Failure> {
+    let name = &arguments.name;
+    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let pool = client.inbox(name)?;
+    need_pool(&pool)?;
+    let mut places: Vec<InboxSeq> = arguments.places.iter().copied().map(InboxSeq).collect();
+    places.sort_unstable();
+    places.dedup();
+    let images = if arguments.all { retry_all(&mut client, &pool)? } else { client.retry(&pool, &places)? };
+    if arguments.json {
+        say!("{}", json!({ "name": name, "images": images }));
+    } else {
+        say!("{name}: {} will be tried again", counted(images, "image"));
+    }
+    if images < places.len() as u64 {
+        let others = counted(places.len() as u64 - images, "place");
+        return Err(Failure::new(
+            Cause::Refused,
+            format!("{others} had no failed image: see `helio peek {name} --failed`"),
+        ));
+    }
+    Ok(())
+}
+
+fn retry_all(client: &mut Client, pool: &InboxStatus) -> Result<u64, Failure> {
+    let (mut after, mut images) = (InboxSeq(0), 0);
+    loop {
+        let page = client.waiting(&pool.name, after, after.0 == 0)?;
+        let failed: Vec<InboxSeq> =
+            page.images.iter().filter(|image| has_failed(image)).map(|image| image.seq).collect();
+        images += client.retry(pool, &failed)?;
+        // Only fresh images follow a fresh one.
+        match page.images.last().filter(|last| last.work.is_some() && last.seq.0 < pool.acked.0 + pool.images) {
+            Some(last) => after = last.seq,
+            None => return Ok(images),
+        }
+    }
+}
+
+/// Whether it is a failed image of a pool.
+pub fn has_failed(image: &WaitingImage) -> bool {
+    image.work.as_ref().is_some_and(|work| work.stage == Stage::Failed)
+}
+
+/// Fails for an ordered inbox.
+pub fn need_pool(inbox: &InboxStatus) -> Result<(), Failure> {
+    let text = || format!("'{}' is an ordered inbox, not a pool: its images never fail", inbox.name);
+    inbox.pool.map(drop).ok_or_else(|| Failure::new(Cause::Refused, text()))
+}
