@@ -26,8 +26,9 @@ from ._errors import ForeignError, HeliographError, SupersededError
 from ._names import safe_name, safe_path
 from ._source import MEMORY_BYTES_MAX, PIECE_BYTES, opened
 from ._upload import Uploader
+from ._work import RULES, RejectedError, Worker
 
-__all__ = ["Heliograph", "HeliographError", "Image", "Receipt", "SupersededError"]
+__all__ = ["Heliograph", "HeliographError", "Image", "Receipt", "RejectedError", "SupersededError"]
 
 Source = Union[str, "os.PathLike[str]", bytes, BinaryIO]
 
@@ -82,6 +83,8 @@ class Image:
         self.accepted: float = facts["accepted_ms"] / 1000
         #: No server has its bytes any more. Reading it fails.
         self.is_damaged: bool = facts["is_damaged"]
+        #: How many attempts workers have begun with it, if it is in a pool.
+        self.attempt: int = facts.get("work", {}).get("attempts", 0)
 
     @property
     def id(self) -> str:
@@ -173,6 +176,31 @@ class Heliograph:
     def register(self, name: str) -> None:
         """Gives the name an inbox, unless it has one."""
         self._door.json("PUT", _inbox(name))
+
+    def register_pool(self, name: str, **rules: Union[int, bool]) -> None:
+        """Makes a new name a pool, whose images are shared by workers. `rules` are those of `PUT /v1/pools/NAME`."""
+        query = urlencode({rule: str(value).lower() for rule, value in rules.items()})
+        if unknown := sorted(rules.keys() - set(RULES)):
+            raise TypeError(f"a pool has no rule {unknown[0]}: it has {', '.join(RULES)}")
+        self._door.json("PUT", f"/v1/pools/{quote(name, safe='')}?{query}")
+
+    def work(
+        self,
+        name: str,
+        handle: Callable[[Image], Optional[bytes]],
+        *,
+        result_to: Union[str, Iterable[str], None] = None,
+        sender: Optional[str] = None,
+        forever: bool = True,
+    ) -> int:
+        """Calls `handle` for images of a pool, as one of its workers. Returns how many it has finished.
+
+        Bytes that `handle` returns go to `result_to`, from `sender` or the pool's name. It may run twice for one image, but only one
+        result arrives. An exception is a failed attempt. Without `forever` this returns when only failed images are left.
+        """
+        receivers = result_to if isinstance(result_to, str) else ",".join(result_to or ())
+        worker = Worker(self._door, name, {"from": sender or name, "to": receivers} if receivers else {})
+        return worker.run(lambda lease: Image(self, lease, lease["image"]), handle, forever)
 
     def send(
         self,

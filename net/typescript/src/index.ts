@@ -11,9 +11,11 @@ import { ForeignError, HeliographError } from "./errors.js";
 import { safeName, safePath } from "./names.js";
 import { type Source, measure } from "./source.js";
 import { type Receipt, upload } from "./upload.js";
+import { type Rules, Worker, type Working, poolPath, queryOf } from "./work.js";
 
 export { HeliographError, SupersededError } from "./errors.js";
-export type { Details, Labels, Receipt, Source };
+export { RejectedError } from "./work.js";
+export type { Details, Labels, Receipt, Rules, Source, Working };
 
 /** Images are acknowledged together, but none waits for longer than this. */
 const ACKNOWLEDGE_MS = 500;
@@ -69,6 +71,7 @@ interface Facts {
   checksum: string;
   accepted_ms: number;
   is_damaged: boolean;
+  work?: { attempts: number; is_suspect: boolean };
 }
 
 /** Some images of an inbox. */
@@ -110,11 +113,13 @@ export class Image {
   readonly accepted: Date;
   /** No server has its bytes any more. Reading it fails. */
   readonly isDamaged: boolean;
+  /** How many attempts workers have begun with it, if it is in a pool. */
+  readonly attempt: number;
   readonly #door: Door;
   readonly #wanted: Wanted;
 
   /** @internal */
-  constructor(door: Door, page: Page, facts: Facts) {
+  constructor(door: Door, page: Pick<Page, "name" | "inbox" | "filter">, facts: Facts) {
     this.to = page.name;
     this.inbox = page.inbox;
     this.#door = door;
@@ -132,6 +137,7 @@ export class Image {
     this.checksum = facts.checksum;
     this.accepted = new Date(facts.accepted_ms);
     this.isDamaged = facts.is_damaged;
+    this.attempt = facts.work?.attempts ?? 0;
   }
 
   /** The same when the image comes again. No other image has it. */
@@ -183,6 +189,24 @@ export class Heliograph {
   /** Gives the name an inbox, unless it has one. */
   async register(name: string): Promise<void> {
     await this.#door.json("PUT", inbox(name));
+  }
+
+  /** Makes a new name a pool, whose images are shared by workers, or changes its rules. */
+  async registerPool(name: string, rules: Rules = {}): Promise<void> {
+    await this.#door.json("PUT", poolPath(name, "", queryOf(rules)));
+  }
+
+  /**
+   * Calls `handle` for images of a pool, as one of its workers. Returns how many it has finished.
+   *
+   * Bytes that `handle` returns go to `resultTo`. It may run twice for one image, but only one result arrives. What it throws is a
+   * failed attempt. The lease is renewed by a timer, so `handle` must not block the event loop for long.
+   */
+  work(name: string, handle: (image: Image) => unknown, working: Working = {}): Promise<number> {
+    return new Worker<Facts>(this.#door, name, working).run((lease, facts) => {
+      const image = new Image(this.#door, lease, facts);
+      return { run: () => handle(image), checkRead: () => checkRead(image) };
+    });
   }
 
   /** Sends an image, and returns once it is accepted. */

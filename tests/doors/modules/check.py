@@ -488,6 +488,34 @@ def test_proxy_is_trusted_only_with_a_certificate_for_its_host(ground):
     assert ground.waiting() == [1]
 
 
+def test_workers_share_a_pool_and_each_result_arrives_once(ground):
+    pool = f"{ground.name}-pool"
+    helio.register_pool(pool)
+    pictures = [b"slow", *(os.urandom(100) for _ in range(20))]
+    inputs = {}
+    for data in [*pictures, b"reject", b"crash", b"nothing"]:
+        inputs[helio.send(data, sender="camera", to=pool, path="a/b.jpg", labels={"line": "3"}).image] = data
+    User(ground, "work", name=pool, to="nobody-has-this-name").fails(404, "nobody-has-this-name")
+    users = [User(ground, "work", name=pool, to=ground.name) for _ in range(3)]
+    assert sum(user.result() for user in users) == len(pictures) + 1
+    attempts = sorted((image["place"], image["attempt"]) for user in users for image in user.images)
+    assert attempts == sorted([(23, 2), *((place, 1) for place in range(1, 25))]), attempts
+    results = helio.waiting(ground.name)
+    assert sorted(image.read()[::-1] for image in results) == sorted(pictures)
+    for image in results:
+        assert (image.path, image.labels["line"], inputs[image.labels["input"]]) == ("a/b.jpg", "3", image.read()[::-1])
+    assert [(image.place, image.attempt) for image in helio.waiting(pool)] == [(22, 1), (23, 2)]
+
+
+def test_workers_of_one_process_lose_no_image_to_one_that_crashes_it(ground):
+    pool = f"{ground.name}-pool"
+    helio.register_pool(pool, attempts=3, retry_after_ms=10, lease_ms=1000)
+    for data in b"a", b"poison", b"b", b"c":
+        helio.send(data, sender="camera", to=pool)
+    assert [User(ground, "work_side_by_side", name=pool).process.wait(PATIENCE) for _ in range(4)] == [9, 9, 9, 0]
+    assert [image.read() for image in helio.waiting(pool)] == [b"poison"]
+
+
 def main():
     words = (arguments.only or "").split(",")
     tests = {name[5:]: test for name, test in globals().items() if name.startswith("test_") and name[5:].startswith(tuple(words))}

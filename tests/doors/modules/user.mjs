@@ -8,7 +8,7 @@ import { createReadStream, openAsBlob } from "node:fs";
 import { appendFile, open, readFile, writeFile } from "node:fs/promises";
 import process from "node:process";
 import { setTimeout } from "node:timers/promises";
-import { Heliograph, HeliographError, SupersededError } from "heliograph";
+import { Heliograph, HeliographError, RejectedError, SupersededError } from "heliograph";
 
 const job = JSON.parse(process.argv[2]);
 const helio = new Heliograph(job.addresses, { keyFile: job.key_file ?? undefined, patience: job.patience * 1000 });
@@ -16,6 +16,29 @@ const say = (facts) => process.stdout.write(`${JSON.stringify(facts)}\n`);
 const { content_type: contentType, modified: seconds, ...given } = job.details ?? {};
 const modified = seconds && new Date(seconds * 1000);
 const sent = (source) => helio.send(source, { from: "camera", to: job.name, key: job.key, contentType, modified, ...given });
+
+async function work() {
+  const reverse = async (image) => {
+    say({ place: image.place, attempt: image.attempt });
+    const data = Buffer.from(await image.bytes());
+    const text = data.toString();
+    if (text === "reject") throw new RejectedError("no picture");
+    if (text === "crash") throw new Error("broken");
+    await setTimeout(text === "slow" ? 2500 : 0);
+    return text === "nothing" ? undefined : data.reverse();
+  };
+  await helio.registerPool(job.name, { attempts: 2, retryAfterMs: 10, leaseMs: 1000 });
+  return helio.work(job.name, reverse, { resultTo: job.to, from: "camera", forever: false });
+}
+
+async function workSideBySide() {
+  const wait = async (image) => {
+    const isPoison = Buffer.from(await image.bytes()).toString() === "poison";
+    await setTimeout(isPoison ? 200 : 500);
+    if (isPoison) process.exit(9);
+  };
+  await Promise.all([1, 2, 3, 4].map(() => helio.work(job.name, wait, { forever: false })));
+}
 
 async function sendOpen() {
   const file = await open(job.path);
@@ -99,6 +122,8 @@ const jobs = {
   send: async () => sent(await openAsBlob(job.path, { type: job.path.endsWith(".jpg") ? "image/jpeg" : "" })),
   send_open: sendOpen,
   receive: () => helio.receive(job.name, handle, { forever: job.forever }),
+  work,
+  work_side_by_side: workSideBySide,
 };
 try {
   say({ result: (await jobs[job.do]()) ?? null });

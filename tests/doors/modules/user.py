@@ -12,7 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from heliograph import Heliograph, HeliographError, SupersededError, _checksum
+from heliograph import Heliograph, HeliographError, RejectedError, SupersededError, _checksum
 
 job = json.loads(sys.argv[1])
 helio = Heliograph(job["addresses"], key_file=job["key_file"], patience=job["patience"])
@@ -130,6 +130,32 @@ def handle(image):
 
 def receive():
     return helio.receive(job["name"], handle, forever=job["forever"])
+
+
+def work():
+    def reverse(image):
+        say(place=image.place, attempt=image.attempt)
+        data = image.read()
+        if data == b"reject":
+            raise RejectedError("no picture")
+        if data == b"crash":
+            raise ValueError("broken")
+        time.sleep(2.5 if data == b"slow" else 0)
+        return None if data == b"nothing" else data[::-1]
+
+    helio.register_pool(job["name"], attempts=2, retry_after_ms=10, lease_ms=1000)
+    return helio.work(job["name"], reverse, result_to=job["to"], sender="camera", forever=False)
+
+
+def work_side_by_side():
+    def wait(image):
+        is_poison = image.read() == b"poison"
+        time.sleep(0.2 if is_poison else 0.5)
+        if is_poison:
+            os._exit(9)
+
+    with ThreadPoolExecutor(4) as threads:
+        return sum(threads.map(lambda _: helio.work(job["name"], wait, forever=False), range(4)))
 
 
 try:
