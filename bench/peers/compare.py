@@ -63,6 +63,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--helio", type=parse_program, metavar="FILE", help="measure this program instead of building one")
     add("--other", type=parse_program, metavar="FILE", help="the second program, for --against helio")
     add("--cases", type=parse_cases, metavar="LIST", help="sizes and images in flight, such as 4Kx64,1Mx1")
+    add("--workers", type=int, default=0, metavar="N", help="a pool with N workers, against N consumers of a queue")
     add("--rounds", type=int, default=3, metavar="N", help="turns of each system in each case (default: 3)")
     add("--seconds", type=float, default=3, metavar="S", help="sending time of a turn (default: 3)")
     add("--dir", type=Path, default=TARGET, help="a folder on the disk to measure (default: cargo's target folder)")
@@ -74,6 +75,8 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("the bars are set against RabbitMQ; leave out --bars or --against")
     if arguments.bars and not set(arguments.cases) <= set(BARS):
         parser.error(f"only these cases have a bar: {', '.join(map(str, BARS))}")
+    if not 0 <= arguments.workers <= 256 or (arguments.workers and (arguments.bars or arguments.against != "rabbit")):
+        parser.error("--workers takes at most 256, against RabbitMQ and without --bars")
     if arguments.rounds < 1 or not 0 < arguments.seconds <= 3600:
         parser.error("--rounds must be at least 1, and --seconds above 0 and at most 3600")
     return arguments
@@ -83,11 +86,11 @@ def build(folder: Path, *flags: str) -> None:
     subprocess.run([servers.find("cargo"), "build", "--locked", "--target-dir", TARGET, *flags], cwd=folder, check=True)
 
 
-def run_turn(system: Servers, case: Case, seconds: float) -> Turn:
+def run_turn(system: Servers, case: Case, seconds: float, workers: int) -> Turn:
     pids = [process.pid for process in system.processes]
     before = CpuTimes.now(pids)
     ended = subprocess.run(
-        [str(part) for part in (GENERATOR, system.system, system.addresses(), *case, seconds)],
+        [str(part) for part in (GENERATOR, system.system, system.addresses(), *case, seconds, workers)],
         env=servers.environment(),
         capture_output=True,
         text=True,
@@ -112,24 +115,24 @@ def run_turn(system: Servers, case: Case, seconds: float) -> Turn:
     )
 
 
-def run_quiet_turn(system: Servers, case: Case, seconds: float) -> Turn:
+def run_quiet_turn(system: Servers, case: Case, seconds: float, workers: int) -> Turn:
     for _ in range(ATTEMPTS_MAX):
-        turn = run_turn(system, case, seconds)
+        turn = run_turn(system, case, seconds, workers)
         # Repeating a turn must not hide that Heliograph delivered wrongly.
         if turn.others_share <= OTHERS_SHARE_MAX or (system.system == "helio" and any(results.faults([turn]))):
             break
     return turn
 
 
-def run_case(case: Case, ours: Servers, theirs: Servers, disk: Disk | None, rounds: int, seconds: float) -> Result:
+def run_case(case: Case, ours: Servers, theirs: Servers, disk: Disk | None, arguments: argparse.Namespace) -> Result:
     result = Result(case, [], [], [])
     order = [(ours, result.ours), (theirs, result.theirs)]
-    for _ in range(rounds):
+    for _ in range(arguments.rounds):
         if disk:
             result.disk_rates.append(disk.bytes_per_second())
             time.sleep(SETTLE_SECONDS)
         for system, turns in order:
-            turns.append(run_quiet_turn(system, case, seconds))
+            turns.append(run_quiet_turn(system, case, arguments.seconds, arguments.workers))
         order.reverse()
     return result
 
@@ -150,14 +153,14 @@ def compare(arguments: argparse.Namespace, helio: Path, stack: contextlib.ExitSt
         disk = None
         print(f"The disk's limit cannot be measured, so only ratios count: {error}", file=sys.stderr)
     for system in (ours, theirs):
-        turn = run_turn(system, WARM_UP_CASE, 1)
+        turn = run_turn(system, WARM_UP_CASE, 1, arguments.workers)
         if system.system == "helio" and any(results.faults([turn])):
             raise system.failure(f"lost, duplicated, out of order while warming up: {results.faults([turn])}")
 
     print(results.DETAIL_HEAD, flush=True)
     found = []
     for case in arguments.cases:
-        result = run_case(case, ours, theirs, disk, arguments.rounds, arguments.seconds)
+        result = run_case(case, ours, theirs, disk, arguments)
         print(results.detail(case, "helio", result.ours))
         print(results.detail(case, "other" if arguments.other else arguments.against, result.theirs), flush=True)
         found.append(result)

@@ -21,7 +21,7 @@ use crate::failure::failed;
 use crate::load::{Load, Snapshot};
 use crate::numbers::{PERCENTILES, at_us, percentiles_json, round, table};
 use crate::stream::{self, Outcome, Plan};
-use crate::{loopback, model, node};
+use crate::{loopback, model, node, pool};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Durable writes of each baseline.
@@ -64,6 +64,12 @@ pub struct ImagesArguments {
     /// Encrypt each image for its receiver, who opens it.
     #[arg(long)]
     sealed: bool,
+    /// Compare a pool and its workers with an ordered inbox and its receiver: the rate, and the time until an idle one has an image.
+    #[arg(long, conflicts_with_all = ["senders", "receivers", "sealed", "in_flight", "rate", "html"])]
+    pool: bool,
+    /// Workers of that pool.
+    #[arg(long, default_value_t = 16, value_name = "N", requires = "pool", value_parser = clap::value_parser!(u16).range(1..=256))]
+    workers: u16,
     /// Images in flight of each sender; each number is measured by itself.
     #[arg(long, value_delimiter = ',', default_value = "1,64", value_name = "N,...")]
     in_flight: Vec<usize>,
@@ -119,6 +125,9 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     let contents = Arc::new(pictures(arguments)?);
     let mean = contents.iter().map(|content| content.len()).sum::<usize>() / contents.len();
     let (mut cluster, options) = subject(arguments)?;
+    if arguments.pool {
+        return pool::compare(&options, &contents, (arguments.workers, arguments.seconds), arguments.json);
+    }
     let mut processes = vec![std::process::id()];
     if let Some(cluster) = &mut cluster {
         processes.extend(cluster.numbers().into_iter().map(|number| cluster.process(number).id()));

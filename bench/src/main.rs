@@ -18,6 +18,7 @@ mod model;
 mod node;
 mod numbers;
 mod placement;
+mod pool;
 mod state;
 mod stream;
 
@@ -37,6 +38,7 @@ Examples:
   bench commit --via any --size 1024 --in-flight 64 --seconds 10
   bench images                                images a second, latencies, and the cost of each, at 1 and 64 in flight
   bench images --pictures tools/images --html curves.html
+  bench images --pool --size 256K             16 workers of a pool, beside one ordered receiver
   bench failover                              how long no image is accepted after a node was killed
   bench cores                                 latency of one node that polls on a CPU of its own, beside its defaults
   bench copies                                how fast the images of a lost node are copied, alone and beside a sender

@@ -4,32 +4,62 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use client::{Client, Inbox, MemorySource, Options, Sender};
+use client::{Client, Inbox, MemorySource, Options, Rules, Sender, Worker};
 
 use crate::ledger::{Ledger, RECEIVE_WAIT};
 use crate::load::{Load, Sent};
 
 const RECEIVER: &str = "viewer";
+const POOL: &str = "workers";
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub async fn run(nodes: Vec<String>, load: &Load, ledger: &Arc<Ledger>) -> Result<Sent> {
     let options = Options::new(nodes);
     Client::new(options.clone())?.register(RECEIVER)?;
-    let sender = Sender::connect(options.clone(), "camera")?;
-    let inbox = Inbox::open(options, RECEIVER)?;
+    let inbox = Inbox::open(options.clone(), RECEIVER)?;
     // Not `spawn_blocking`: if sending fails, the runtime would wait for this thread for ever.
     let receiver = std::thread::spawn({
         let ledger = ledger.clone();
         move || receive(inbox, &ledger)
     });
-    let receivers = [RECEIVER.to_owned()];
+    let sent = send(options, RECEIVER, load, ledger).await?;
+    receiver.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    Ok(sent)
+}
+
+pub async fn run_pool(nodes: Vec<String>, workers: u16, load: &Load, ledger: &Arc<Ledger>) -> Result<Sent> {
+    let options = Options::new(nodes);
+    Client::new(options.clone())?.configure(POOL, true, Rules::default(), "")?;
+    let mut threads = Vec::new();
+    for _ in 0..workers {
+        let (worker, ledger) = (Worker::open(options.clone(), POOL)?, ledger.clone());
+        threads.push(std::thread::spawn(move || work(worker, &ledger)));
+    }
+    let sent = send(options, POOL, load, ledger).await?;
+    threads
+        .into_iter()
+        .try_for_each(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))?;
+    Ok(sent)
+}
+
+async fn send(options: Options, to: &str, load: &Load, ledger: &Ledger) -> Result<Sent> {
+    let (sender, receivers) = (Sender::connect(options, "camera")?, [to.to_owned()]);
     let submit = async |id, image| {
         let pending = sender.submit(Arc::new(MemorySource(Arc::new(image))), &format!("{id}.img"), &receivers)?;
         Ok(async move { Ok(pending.await.map(drop)?) })
     };
-    let sent = load.send(ledger, submit).await?;
-    receiver.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-    Ok(sent)
+    load.send(ledger, submit).await
+}
+
+/// An image that the ledger refuses stays lost there.
+fn work(mut worker: Worker, ledger: &Ledger) -> Result<()> {
+    while !ledger.is_finished() {
+        worker.run_until_idle(RECEIVE_WAIT, |_, image| match ledger.on_received(&image) {
+            Ok(()) => Ok(None),
+            Err(error) => Err(client::Fault::Rejected(error.to_string())),
+        })?;
+    }
+    Ok(())
 }
 
 fn receive(mut inbox: Inbox, ledger: &Ledger) -> Result<()> {

@@ -22,6 +22,7 @@ pub struct Ledger {
 struct Entries {
     /// The ids below this were accepted. Known when sending has ended.
     accepted_end: Option<u64>,
+    accepted_at: Instant,
     received: HashSet<u64>,
     received_id_max: u64,
     duplicates: u64,
@@ -42,6 +43,7 @@ impl Ledger {
     pub fn new(image_bytes: usize) -> Ledger {
         let entries = Entries {
             accepted_end: None,
+            accepted_at: Instant::now(),
             received: HashSet::new(),
             received_id_max: 0,
             duplicates: 0,
@@ -68,7 +70,14 @@ impl Ledger {
     pub fn on_all_accepted(&self, images: u64) {
         let mut entries = self.entries();
         entries.accepted_end = Some(images);
-        entries.last_event = Instant::now();
+        entries.accepted_at = Instant::now();
+        entries.last_event = entries.accepted_at;
+    }
+
+    /// From the last acceptance to the last image that was received.
+    pub fn drain_time(&self) -> Duration {
+        let entries = self.entries();
+        entries.last_event - entries.accepted_at
     }
 
     /// Whether the receiver may stop.

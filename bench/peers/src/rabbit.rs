@@ -16,14 +16,14 @@ use crate::ledger::{Ledger, RECEIVE_WAIT};
 use crate::load::{Load, Sent};
 
 const QUEUE: &str = "images";
-/// Images that the receiver may hold unacknowledged.
+/// Images that all receivers together may hold unacknowledged.
 const PREFETCH: u16 = 64;
 /// AMQP's delivery mode for messages that are stored on disk.
 const PERSISTENT: u8 = 2;
 /// Time for the followers of a new queue to start.
 const QUEUE_START_TIME: Duration = Duration::from_secs(1);
 
-pub async fn run(node: &str, load: &Load, ledger: &Arc<Ledger>) -> Result<Sent> {
+pub async fn run(node: &str, workers: u16, load: &Load, ledger: &Arc<Ledger>) -> Result<Sent> {
     let address = format!("amqp://guest:guest@{node}/%2f");
     let sending = Connection::connect(&address, Default::default()).await?;
     let channel = sending.create_channel().await?;
@@ -34,11 +34,15 @@ pub async fn run(node: &str, load: &Load, ledger: &Arc<Ledger>) -> Result<Sent> 
     channel.queue_declare(QUEUE.into(), QueueDeclareOptions { durable: true, ..Default::default() }, arguments).await?;
     sleep(QUEUE_START_TIME).await;
 
-    let receiving = Connection::connect(&address, Default::default()).await?;
-    let inbox = receiving.create_channel().await?;
-    inbox.basic_qos(PREFETCH, Default::default()).await?;
-    let consumer = inbox.basic_consume(QUEUE.into(), "viewer".into(), Default::default(), Default::default()).await?;
-    let receiver = tokio::spawn(receive(consumer, ledger.clone()));
+    let mut receivers = Vec::new();
+    for _ in 0..workers.max(1) {
+        let receiving = Connection::connect(&address, Default::default()).await?;
+        let inbox = receiving.create_channel().await?;
+        inbox.basic_qos(PREFETCH.div_ceil(workers.max(1)), Default::default()).await?;
+        let consumer =
+            inbox.basic_consume(QUEUE.into(), "viewer".into(), Default::default(), Default::default()).await?;
+        receivers.push((tokio::spawn(receive(consumer, ledger.clone())), receiving, inbox));
+    }
 
     let submit = async |id: u64, image: Vec<u8>| {
         let options = BasicPublishOptions { mandatory: true, ..Default::default() };
@@ -54,7 +58,9 @@ pub async fn run(node: &str, load: &Load, ledger: &Arc<Ledger>) -> Result<Sent> 
         })
     };
     let sent = load.send(ledger, submit).await?;
-    receiver.await??;
+    for (receiver, ..) in &mut receivers {
+        receiver.await??;
+    }
     channel.queue_delete(QUEUE.into(), Default::default()).await?;
     Ok(sent)
 }
