@@ -203,8 +203,6 @@ impl Worker {
             (&Doing::Renewing(place), Some(_)) => Worker::work(place, now_us, common),
             (Doing::Telling, Some(Ok(_))) => rest(common),
             (_, Some(Err(Refusal::NoSpace | Refusal::NotWaiting | Refusal::Damaged))) => rest(common),
-            // A node may not have applied the record that enables pools.
-            (Doing::Registering, Some(Err(Refusal::VersionUnsupported))) => rest(common),
             (doing, Some(answer)) => panic!("a worker that is {doing:?} was told {answer:?}"),
         };
     }

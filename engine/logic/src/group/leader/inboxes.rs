@@ -19,6 +19,10 @@ impl LeaderDesk<'_> {
     /// Proposes a change unless it would change nothing. A worker waits until there is an image.
     pub(super) fn change_inbox(&mut self, asker: Asker, change: InboxChange) {
         let (state, inbox, log_ms) = (self.state, change.inbox, self.admission.log_ms);
+        // An inbox's id is the index of its record. A deposed leader may lack that, so only the log can refuse it.
+        if inbox.0 > state.applied().0 && !matches!(change.body, InboxAction::Tidy { .. }) {
+            return self.admission.propose_change(asker, change);
+        }
         if let Some((refusal, text)) = state.fault_of_inbox_change(&change) {
             return refuse(self.out, asker, refusal, &text);
         }

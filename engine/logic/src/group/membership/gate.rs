@@ -94,6 +94,10 @@ impl Gate {
     /// Why a request cannot be passed on or judged now.
     pub fn refusal_of(&self, state: &State, request: &LeaderRequest, now: Now) -> Option<(Refusal, String)> {
         let (refusal, text) = self.refusal(state, request.needs(), now)?;
+        // Clients ask for this only once the version is enabled, so this leader is behind.
+        if matches!(request, LeaderRequest::ChangeInbox(_)) {
+            return Some((Refusal::Busy, text));
+        }
         let LeaderRequest::Intent(intent) = request else { return Some((refusal, text)) };
         // An image from another cluster must not wait for an upgrade: it arrives without its details. Any other one hears "not
         // yet", since this node may lag, and only a record refuses an image for good.
