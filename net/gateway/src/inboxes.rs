@@ -161,13 +161,16 @@ async fn keys(
 struct Names {
     /// Only names that begin with this.
     #[serde(default)]
-    #[param(pattern = "^[A-Za-z0-9._-]{0,128}$")]
+    #[param(pattern = "^[A-Za-z0-9._@/-]{0,161}$")]
     prefix: String,
     /// Only names after this one.
     #[serde(default)]
-    #[param(pattern = "^[A-Za-z0-9._-]{0,128}$")]
+    #[param(pattern = "^[A-Za-z0-9._@/-]{0,161}$")]
     after: String,
 }
+
+// The patterns are the rule of `check_prefix`. An annotation can only have the number itself.
+const _: () = assert!(proto::limits::INNER_NAME_BYTES_MAX == 161);
 
 #[derive(Serialize, ToSchema)]
 struct Inboxes {
@@ -350,9 +353,8 @@ async fn acknowledge(
         let (inbox, cluster) = caller.ask(|client| Ok((client.inbox(&name)?, client.cluster())))?;
         meant.check(cluster, &name, inbox.inbox)?;
         if inbox.pool.is_some() {
-            return Err(Problem::bad(format!(
-                "'{name}' is a pool: lease and finish its images under /v1/pools/{name}"
-            )));
+            let text = format!("'{name}' is a pool: lease and finish its images under /v1/pools/{name}");
+            return Err(Problem::new(StatusCode::CONFLICT, text));
         }
         // Images that come later are not meant.
         let upto = InboxSeq(upto.min(inbox.acked.0 + inbox.images));

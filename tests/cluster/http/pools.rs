@@ -35,7 +35,7 @@ fn worker_waits_leases_fails_and_sends_one_result() {
     let at = |method: &str, path: &str| any(&format!("{method} /v1/pools/detect/{path}{inbox}"), b"");
     assert_eq!(at("POST", "leases/0000000000000001/renew?").json()["is_over"], false);
     assert_eq!(at("DELETE", "images/1?").json()["images"], 0, "it is leased");
-    any("POST /v1/inboxes/detect/ack", br#"{"upto": 1}"#).fails(400, "is a pool");
+    any("POST /v1/inboxes/detect/ack", br#"{"upto": 1}"#).fails(409, "is a pool");
     any("POST /v1/pools/detect/images/1/done?inbox=0-1", b"").fails(409, "another inbox");
     at("POST", "leases/0000000000000001/back?how=failed&reason=no%20cat&");
     let page = any("GET /v1/inboxes/detect", b"").json();
