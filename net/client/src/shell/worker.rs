@@ -172,7 +172,7 @@ impl Worker {
             let mut bytes = Vec::new();
             if !shift.admits(job.is_suspect) {
                 self.give_back(&job)?;
-            } else if self.read(&mut job, &mut bytes)?.is_none() {
+            } else if self.read_to_memory(&mut job, &mut bytes)?.is_none() {
                 match work(&job, bytes) {
                     Ok(None) => done = job.head.seq,
                     Ok(Some(result)) => drop(self.send_result(&job, Arc::new(MemorySource(Arc::new(result))))?),

@@ -10,14 +10,33 @@ use crate::shell::inbox::opened_head;
 use crate::shell::reading::Pieces;
 use crate::shell::store::load_keys;
 
+/// Appends a piece that needs no opening.
+type Add<W> = fn(&mut W, Vec<u8>) -> io::Result<()>;
+
 impl Worker {
     /// Writes the picture to `out`; a sealed one is opened with `SealOptions::own`. Returns `None` if it is whole. Otherwise the job
     /// has ended, also with an error, and what was written is worthless.
     pub fn read(&mut self, job: &mut Job, out: impl Write) -> Result<Option<Ending>, ClientError> {
-        self.copy(job, out).map(|()| None).or_else(|error| self.on_unread(job, error).map(Some))
+        self.read_with(job, out, |out, piece| out.write_all(&piece))
     }
 
-    fn copy(&mut self, job: &mut Job, mut out: impl Write) -> Result<(), ClientError> {
+    /// As `read`. Most images are one piece, which is then not copied.
+    pub(super) fn read_to_memory(&mut self, job: &mut Job, out: &mut Vec<u8>) -> Result<Option<Ending>, ClientError> {
+        self.read_with(job, out, |out, piece| {
+            if out.is_empty() {
+                **out = piece
+            } else {
+                out.extend(piece)
+            }
+            Ok(())
+        })
+    }
+
+    fn read_with<W: Write>(&mut self, job: &mut Job, out: W, add: Add<W>) -> Result<Option<Ending>, ClientError> {
+        self.copy(job, out, add).map(|()| None).or_else(|error| self.on_unread(job, error).map(Some))
+    }
+
+    fn copy<W: Write>(&mut self, job: &mut Job, mut out: W, add: Add<W>) -> Result<(), ClientError> {
         let (own, head) = (self.options.seals.own.clone(), job.head.clone());
         let unwritten = |error| ClientError::File { path: head.name.as_str().into(), error };
         let mut pieces = self.pieces(job);
@@ -32,7 +51,7 @@ impl Worker {
             }
             let mut piece = Some(first);
             while let Some(bytes) = piece {
-                out.write_all(&bytes).map_err(unwritten)?;
+                add(&mut out, bytes).map_err(unwritten)?;
                 piece = pieces.next()?;
             }
             return Ok(());
