@@ -64,14 +64,7 @@ struct Source {
 
 /// Measures and prints.
 pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
-    let own = std::env::current_exe().map_err(failed("own executable"))?;
-    let helio = arguments.helio.clone().unwrap_or_else(|| own.with_file_name("helio"));
-    if !helio.is_file() {
-        return Err(format!(
-            "{} is missing: build it (cargo build --release), or name it with --helio",
-            helio.display()
-        ));
-    }
+    let helio = node::helio(arguments.helio.as_deref())?;
     let cluster = Cluster::start(node::setup(&arguments.dir, 1)?).map_err(|problem| problem.to_string())?;
     let ground =
         Ground { helio, folder: cluster.folder().to_owned(), options: cluster.options(Routing::Home, PATIENCE) };

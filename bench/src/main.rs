@@ -21,6 +21,7 @@ mod placement;
 mod pool;
 mod state;
 mod stream;
+mod watch;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -45,6 +46,7 @@ Examples:
   bench links                                 images a second over a link, with a round trip of 0 and of 40 ms
   bench http                                  images a second through HTTP, beside our own client
   bench folders                               files a second of `helio send` and `helio inbox`, beside their limits
+  bench watch                                 a watched folder: its rate, its delay, and what files that stay cost
   bench crowd                                 images a second of 500 senders and 500 receivers, beside one sender
   bench backlog --images 1000000              how a million undelivered images affect commits, recovery and starts
   bench backlog --images 2000000 --receive    what is left on disk after all images were received
@@ -81,6 +83,8 @@ enum Command {
     Http(http::HttpArguments),
     /// Measure how fast `helio send` and `helio inbox` move folders
     Folders(folders::FoldersArguments),
+    /// Measure `helio send --watch`: its rate, its delay, and what files that stay cost
+    Watch(watch::WatchArguments),
     /// Measure how fast many senders and receivers are together, beside one sender
     Crowd(crowd::CrowdArguments),
     /// Measure what a large number of undelivered images costs: commits, a node that was down, starts
@@ -116,6 +120,7 @@ fn main() -> ExitCode {
         Command::Links(arguments) => links::run(&arguments),
         Command::Http(arguments) => http::run(&arguments),
         Command::Folders(arguments) => folders::run(&arguments),
+        Command::Watch(arguments) => watch::run(&arguments),
         Command::Crowd(arguments) => crowd::run(&arguments),
         Command::Node(arguments) => node::run(&arguments),
         Command::Manual { out } => manual(&out),

@@ -47,3 +47,16 @@ pub fn run(arguments: &NodeArguments) -> Result<(), String> {
     }
     ::node::run(config, stop).map_err(|error| error.to_string())
 }
+
+/// The program `helio` that the user named, or the one beside this program.
+pub fn helio(named: Option<&Path>) -> Result<PathBuf, String> {
+    let own = std::env::current_exe().map_err(failed("own executable"))?;
+    let helio = named.map_or_else(|| own.with_file_name("helio"), Path::to_owned);
+    if !helio.is_file() {
+        return Err(format!(
+            "{} is missing: build it (cargo build --release), or name it with --helio",
+            helio.display()
+        ));
+    }
+    Ok(helio)
+}

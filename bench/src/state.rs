@@ -110,7 +110,7 @@ fn register(growing: &mut Growing, number: u64) -> Option<InboxId> {
 
 fn open_session(growing: &mut Growing, number: u64) -> Option<SessionId> {
     match growing.apply(RecordBody::OpenSession { sender: format!("camera-{number}"), key: number.into() }) {
-        Outcome::SessionOpened(session, _) => Some(session),
+        Outcome::SessionOpened(session, ..) => Some(session),
         _ => None,
     }
 }

@@ -357,6 +357,8 @@ pub enum ClientReply {
         session: SessionId,
         /// Its first image that is neither accepted nor refused.
         next: Sequence,
+        /// Of a track: the last image that it remembers as accepted. Otherwise 0.
+        accepted: Sequence,
     },
     /// Answers `Begin`: send from here.
     #[wire(kind = 0x0204)]

@@ -32,6 +32,7 @@ pub mod samples;
 pub mod seals;
 pub mod snapshot;
 mod stages;
+pub mod tracks;
 pub mod tunnel;
 pub mod versions;
 mod wire;

@@ -534,6 +534,8 @@ pub enum LeaderAnswer {
         session: LogIndex,
         /// The first image that is not decided.
         next: Sequence,
+        /// As in `ClientReply::SessionOpened`.
+        accepted: Sequence,
     },
     /// To `Intent` and `Withdraw`: the image is accepted.
     Ready {

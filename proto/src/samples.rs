@@ -334,7 +334,12 @@ pub fn client_replies() -> Vec<ClientReply> {
             enabled: Version::FIRST,
         },
         ClientReply::Registered { request: REQUEST, inbox: INBOX },
-        ClientReply::SessionOpened { request: REQUEST, session: SessionId(4711), next: Sequence(2) },
+        ClientReply::SessionOpened {
+            request: REQUEST,
+            session: SessionId(4711),
+            next: Sequence(2),
+            accepted: Sequence(0),
+        },
         ClientReply::BeginAnswer { image: IMAGE, resume_from: 3 << 20 },
         ClientReply::Progress { image: IMAGE, durable_end: 7_654_321 },
         ClientReply::Accepted {
@@ -755,7 +760,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
 pub fn leader_answers() -> Vec<LeaderAnswer> {
     vec![
         LeaderAnswer::Registered { inbox: INBOX },
-        LeaderAnswer::SessionOpened { session: LogIndex(4711), next: Sequence(2) },
+        LeaderAnswer::SessionOpened { session: LogIndex(4711), next: Sequence(2), accepted: Sequence(0) },
         LeaderAnswer::Ready { index: LogIndex(1234), holders: holders(), full: vec!["gallery".to_owned()] },
         LeaderAnswer::Acked { upto: vec![(INBOX, InboxSeq(15))] },
         LeaderAnswer::Applied { index: LogIndex(1236) },

@@ -22,6 +22,8 @@ impl Version {
     pub const SLOW: Version = Version(8);
     /// The first one that has pools, and rules for single inboxes.
     pub const POOLS: Version = Version(8);
+    /// The first one that has tracks.
+    pub const TRACKS: Version = Version(8);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -119,6 +119,20 @@ def folders(alone: Machine) -> None:
     alone.run("helio unregister gallery")
 
 
+def watching(alone: Machine) -> None:
+    alone.run("helio register archive; helio register detect --pool; mkdir -p /srv/camera/day; cp cat.png /srv/camera/day")
+    for number, line in enumerate(next(block for block in BLOCKS if "--watch --remove" in block).strip().splitlines()):
+        follow(alone, line, f">{number}.log 2>&1 & echo $! >>pids")
+    alone.until("cmp cat.png /srv/archive/day/cat.png && test ! -e /srv/camera/day/cat.png")
+    alone.run("kill $(cat pids); rm -r pids /srv/camera /srv/archive")
+    follow_block(alone, "heliograph-send@camera")
+    alone.run("cp cat.png /srv/camera/second.png")
+    alone.until("cmp cat.png /srv/archive/second.png && helio list detect --json | grep -E '\"images\": ?0'")
+    alone.until("grep 'accepted_total.* 1$' /var/lib/heliograph-send/camera/journal/metrics.prom")
+    alone.run("systemctl stop heliograph-{send@camera,inbox@archive,work@detect}; helio unregister archive detect")
+    assert "helio" not in alone.run("systemctl --failed")
+
+
 def http_and_seals(alone: Machine) -> None:
     assert '"received_upto":1' in follow_block(alone, "curl -X PUT")
     alone.run("cmp cat.png copy.png")
@@ -250,13 +264,14 @@ def main(base: str, package: str, work: str) -> None:
                 step(*arguments)
             except Exception:
                 for machine in machines:
-                    print(machine.run("journalctl --unit heliograph --lines 8"))
+                    print(machine.run("journalctl --unit 'heliograph*' --lines 8"))
                 raise
             print(f"ok: {step.__name__.replace('_', ' ')}", flush=True)
 
         chapter(single_node, own)
         chapter(folders, own)
         chapter(pools, own)
+        chapter(watching, own)
         chapter(http_and_seals, own)
         own.run("systemctl stop heliograph; sed -i /^gallery/d .config/heliograph/known-receivers")
         chapter(three_nodes, own, nodes)

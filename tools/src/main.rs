@@ -91,7 +91,7 @@ enum Command {
     /// Remove names and their inboxes
     Unregister(command::drop::UnregisterArguments),
     /// Send images
-    Send(command::send::SendArguments),
+    Send(Box<command::send::SendArguments>),
     /// Receive images
     Inbox(command::inbox::InboxArguments),
     /// Run a command for each image of a pool

@@ -74,7 +74,9 @@ pub use shell::naming::Naming;
 pub use shell::options::{Options, SealOptions};
 pub use shell::pool_directory::PoolDirectory;
 pub use shell::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample};
-pub use shell::sender::{OpenKey, PendingImage, PendingKey, Recalled, Receipt, Sender};
+pub use shell::sender::{
+    OpenKey, PendingImage, PendingKey, PendingTrack, Recalled, Receipt, Sender, Track, TrackState,
+};
 pub use shell::source::{FileSource, ImageSource, MemorySource};
 pub use shell::store::StoredFile;
 pub use shell::worker::{Ending, Fault, Job, Shift, Worker};

@@ -155,3 +155,8 @@ pub const LEASE_WAIT: Duration = Duration::from_secs(1);
 
 /// The pause before a result is offered again to a receiver that is full.
 pub const RESULT_PAUSE: Duration = Duration::from_millis(250);
+
+/// The lowest limit of a sender's rate, in bytes a second. Below it, a node would take the sender for dead.
+pub const RATE_MIN: u64 = 8 << 10;
+/// A sender with a limited rate writes this often in a second.
+pub(crate) const RATE_STEPS: u64 = 50;

@@ -43,7 +43,12 @@ fn play(script: &str) -> String {
             ["closed"] => RelayInput::HomeClosed,
             ["session"] => {
                 let request = proto::ids::RequestId(links_requests(&said));
-                there(ClientReply::SessionOpened { request, session: SESSION, next: Sequence(1) })
+                there(ClientReply::SessionOpened {
+                    request,
+                    session: SESSION,
+                    next: Sequence(1),
+                    accepted: Sequence(0),
+                })
             }
             ["from", place, offset] => {
                 there(ClientReply::BeginAnswer { image: image(place), resume_from: number(offset) })

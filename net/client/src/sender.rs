@@ -109,6 +109,8 @@ pub enum SenderEvent {
         session: SessionId,
         /// Its first image that is neither accepted nor refused.
         next: Sequence,
+        /// Of a track: its last image if that was accepted.
+        accepted: Sequence,
     },
     /// The image has its id, which it keeps for ever.
     Begun {

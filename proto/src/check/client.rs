@@ -111,7 +111,7 @@ impl ClientReply {
                 guide(wanted)
             }
             ClientReply::Registered { request: _, inbox: id } => inbox(*id),
-            ClientReply::SessionOpened { request: _, session, next } => {
+            ClientReply::SessionOpened { request: _, session, next, accepted: _ } => {
                 at_least_one("session", session.0)?;
                 at_least_one("next", next.0)
             }

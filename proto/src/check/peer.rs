@@ -192,7 +192,7 @@ impl LeaderAnswer {
     pub fn check(&self) -> Result<(), CheckError> {
         match self {
             LeaderAnswer::Registered { inbox: id } => inbox(*id),
-            LeaderAnswer::SessionOpened { session, next } => {
+            LeaderAnswer::SessionOpened { session, next, accepted: _ } => {
                 at_least_one("session", session.0)?;
                 at_least_one("next", next.0)
             }

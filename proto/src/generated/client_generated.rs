@@ -4298,6 +4298,7 @@ impl<'a> SessionOpened<'a> {
   pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
   pub const VT_SESSION: ::flatbuffers::VOffsetT = 6;
   pub const VT_NEXT: ::flatbuffers::VOffsetT = 8;
+  pub const VT_ACCEPTED: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -4309,6 +4310,7 @@ impl<'a> SessionOpened<'a> {
     args: &'args SessionOpenedArgs
   ) -> ::flatbuffers::WIPOffset<SessionOpened<'bldr>> {
     let mut builder = SessionOpenedBuilder::new(_fbb);
+    builder.add_accepted(args.accepted);
     builder.add_next(args.next);
     builder.add_session(args.session);
     builder.add_request(args.request);
@@ -4337,6 +4339,13 @@ impl<'a> SessionOpened<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(SessionOpened::VT_NEXT, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn accepted(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(SessionOpened::VT_ACCEPTED, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for SessionOpened<'_> {
@@ -4348,6 +4357,7 @@ impl ::flatbuffers::Verifiable for SessionOpened<'_> {
      .visit_field::<u64>("request", Self::VT_REQUEST, false)?
      .visit_field::<u64>("session", Self::VT_SESSION, false)?
      .visit_field::<u64>("next", Self::VT_NEXT, false)?
+     .visit_field::<u64>("accepted", Self::VT_ACCEPTED, false)?
      .finish();
     Ok(())
   }
@@ -4356,6 +4366,7 @@ pub struct SessionOpenedArgs {
     pub request: u64,
     pub session: u64,
     pub next: u64,
+    pub accepted: u64,
 }
 impl<'a> Default for SessionOpenedArgs {
   #[inline]
@@ -4364,6 +4375,7 @@ impl<'a> Default for SessionOpenedArgs {
       request: 0,
       session: 0,
       next: 0,
+      accepted: 0,
     }
   }
 }
@@ -4386,6 +4398,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SessionOpenedBuilder<'a, 'b, 
     self.fbb_.push_slot::<u64>(SessionOpened::VT_NEXT, next, 0);
   }
   #[inline]
+  pub fn add_accepted(&mut self, accepted: u64) {
+    self.fbb_.push_slot::<u64>(SessionOpened::VT_ACCEPTED, accepted, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SessionOpenedBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     SessionOpenedBuilder {
@@ -4406,6 +4422,7 @@ impl ::core::fmt::Debug for SessionOpened<'_> {
       ds.field("request", &self.request());
       ds.field("session", &self.session());
       ds.field("next", &self.next());
+      ds.field("accepted", &self.accepted());
       ds.finish()
   }
 }

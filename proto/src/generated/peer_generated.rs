@@ -2978,6 +2978,7 @@ impl<'a> ::flatbuffers::Follow<'a> for SessionOpened<'a> {
 impl<'a> SessionOpened<'a> {
   pub const VT_SESSION: ::flatbuffers::VOffsetT = 4;
   pub const VT_NEXT: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ACCEPTED: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2989,6 +2990,7 @@ impl<'a> SessionOpened<'a> {
     args: &'args SessionOpenedArgs
   ) -> ::flatbuffers::WIPOffset<SessionOpened<'bldr>> {
     let mut builder = SessionOpenedBuilder::new(_fbb);
+    builder.add_accepted(args.accepted);
     builder.add_next(args.next);
     builder.add_session(args.session);
     builder.finish()
@@ -3009,6 +3011,13 @@ impl<'a> SessionOpened<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(SessionOpened::VT_NEXT, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn accepted(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(SessionOpened::VT_ACCEPTED, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for SessionOpened<'_> {
@@ -3019,6 +3028,7 @@ impl ::flatbuffers::Verifiable for SessionOpened<'_> {
     v.visit_table(pos)?
      .visit_field::<u64>("session", Self::VT_SESSION, false)?
      .visit_field::<u64>("next", Self::VT_NEXT, false)?
+     .visit_field::<u64>("accepted", Self::VT_ACCEPTED, false)?
      .finish();
     Ok(())
   }
@@ -3026,6 +3036,7 @@ impl ::flatbuffers::Verifiable for SessionOpened<'_> {
 pub struct SessionOpenedArgs {
     pub session: u64,
     pub next: u64,
+    pub accepted: u64,
 }
 impl<'a> Default for SessionOpenedArgs {
   #[inline]
@@ -3033,6 +3044,7 @@ impl<'a> Default for SessionOpenedArgs {
     SessionOpenedArgs {
       session: 0,
       next: 0,
+      accepted: 0,
     }
   }
 }
@@ -3049,6 +3061,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SessionOpenedBuilder<'a, 'b, 
   #[inline]
   pub fn add_next(&mut self, next: u64) {
     self.fbb_.push_slot::<u64>(SessionOpened::VT_NEXT, next, 0);
+  }
+  #[inline]
+  pub fn add_accepted(&mut self, accepted: u64) {
+    self.fbb_.push_slot::<u64>(SessionOpened::VT_ACCEPTED, accepted, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SessionOpenedBuilder<'a, 'b, A> {
@@ -3070,6 +3086,7 @@ impl ::core::fmt::Debug for SessionOpened<'_> {
     let mut ds = f.debug_struct("SessionOpened");
       ds.field("session", &self.session());
       ds.field("next", &self.next());
+      ds.field("accepted", &self.accepted());
       ds.finish()
   }
 }

@@ -40,3 +40,4 @@ mod storage;
 mod trees;
 mod typed;
 mod versions;
+mod watching;

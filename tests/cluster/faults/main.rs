@@ -26,6 +26,8 @@ mod power;
 mod receivers;
 mod report;
 mod rot;
+mod watched;
+mod writers;
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::{Path, PathBuf};
@@ -97,11 +99,13 @@ enum PartName {
     Rot,
     Members,
     Pools,
+    WatchedFolder,
+    WatchedDrives,
 }
 
 type Run = fn(&mut Case) -> Result<(), Problem>;
 
-const PARTS: [(PartName, &str, Run); 15] = [
+const PARTS: [(PartName, &str, Run); 17] = [
     (PartName::Kills, "kills", kills::kills),
     (PartName::Pauses, "pauses", kills::pauses),
     (PartName::Partitions, "partitions", partitions::partitions),
@@ -117,6 +121,8 @@ const PARTS: [(PartName, &str, Run); 15] = [
     (PartName::Rot, "rot", rot::rot),
     (PartName::Members, "members", members::members),
     (PartName::Pools, "pools", pools::pools),
+    (PartName::WatchedFolder, "watched-folder", watched::folder),
+    (PartName::WatchedDrives, "watched-drives", watched::drives),
 ];
 
 fn main() -> ExitCode {

@@ -239,7 +239,7 @@ impl Model {
                 let fresh = Inbox { name: name.clone(), ..Inbox::default() };
                 assert_eq!(self.inboxes.entry(inbox).or_insert(fresh).name, *name);
             }
-            (Outcome::SessionOpened(session, _), _) => {
+            (Outcome::SessionOpened(session, ..), _) => {
                 if !self.sessions.contains(&session) {
                     assert_eq!(session.0, self.index);
                     self.sessions.push(session);

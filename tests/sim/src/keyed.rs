@@ -34,7 +34,7 @@ impl Chain {
 
     pub fn on_event(&mut self, event: &SenderEvent) {
         match *event {
-            SenderEvent::KeyOpened { key, session, next } => {
+            SenderEvent::KeyOpened { key, session, next, .. } => {
                 let waiting = self.opening.iter_mut().find(|(job, ..)| job.key == key).expect("its key was opened");
                 waiting.2 = Some(ImageId { session, sequence: next });
             }

@@ -3,9 +3,11 @@
 mod arguments;
 mod image;
 mod keyed;
+mod patterns;
 mod receipts;
 mod selection;
 mod tally;
+mod watch;
 mod writing;
 
 use std::cell::Cell;
@@ -40,6 +42,9 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         given = given.with_content_type(text).map_err(invalid)?;
     }
     connect::options(&arguments.nodes)?;
+    if arguments.watching.watch {
+        return watch::run(arguments, given);
+    }
     let mut tally = Tally::new(arguments);
     // Files that cannot be read are reported before anything is sent. The others are sent all the same.
     let mut images = Vec::new();
@@ -54,7 +59,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         let bar = tally.bar.clone();
         let watch = Watch::start(&arguments.nodes, move |text| bar.suspend(|| note!("{text}")))?;
         let (writers, keeps_details) = (Writers::default(), Cell::new(None));
-        let sender = match connect(arguments) {
+        let sender = match arguments.connect() {
             Ok(sender) => sender,
             // With a key, each image has a result of its own, whatever happens.
             Err(failure) if arguments.idempotency_key.is_some() => {
@@ -224,14 +229,6 @@ impl Sending<'_, '_> {
             self.tally.warn(&image.subject, "changed after it was read; receivers get it as it was before");
         }
     }
-}
-
-fn connect(arguments: &SendArguments) -> Result<Sender, Failure> {
-    let mut options = connect::options(&arguments.nodes)?;
-    options.seals.pinned.clone_from(&arguments.receiver_key);
-    let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
-    let name = arguments.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
-    Ok(Sender::connect(options, &name)?)
 }
 
 /// Checks the receivers before anything is sent: names that no cluster accepts are an error of the command line.

@@ -67,8 +67,8 @@ pub enum Outcome {
     Founded,
     /// The client's inbox, new or not.
     Registered(InboxId),
-    /// The session exists, and this is its first image that is not decided.
-    SessionOpened(SessionId, Sequence),
+    /// The session exists. Also its first image that is not decided, and of a track the last one that was accepted.
+    SessionOpened(SessionId, Sequence, Sequence),
     /// The image is accepted, for these receivers.
     Ready(Vec<InboxId>),
     /// The same for a result. Its input is gone, and perhaps nobody waits for that one's record any more.

@@ -46,7 +46,7 @@ impl Feed {
 
     fn session_with(&mut self, key: u128) -> SessionId {
         match self.apply(RecordBody::OpenSession { sender: "cam".into(), key }) {
-            Outcome::SessionOpened(session, _) => session,
+            Outcome::SessionOpened(session, ..) => session,
             other => panic!("{other:?}"),
         }
     }

@@ -262,8 +262,8 @@ impl Clients {
             Answer::Other(LeaderAnswer::Registered { inbox }) => {
                 cx.reply(conn, ClientReply::Registered { request, inbox })
             }
-            Answer::Other(LeaderAnswer::SessionOpened { session, next }) => {
-                cx.reply(conn, ClientReply::SessionOpened { request, session: SessionId(session.0), next });
+            Answer::Other(LeaderAnswer::SessionOpened { session, next, accepted }) => {
+                cx.reply(conn, ClientReply::SessionOpened { request, session: SessionId(session.0), next, accepted });
             }
             Answer::Other(LeaderAnswer::InboxChanged(changed)) => {
                 cx.reply(conn, ClientReply::InboxChanged { request, changed });

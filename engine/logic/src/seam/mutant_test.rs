@@ -159,7 +159,7 @@ fn ids_are_given_out_twice() {
     Mutant::SessionIdTwice.while_planted(|| {
         let mut state = founded();
         let open = RecordBody::OpenSession { sender: "phone".into(), key: 2 };
-        assert_eq!(apply(&mut state, open), Outcome::SessionOpened(SessionId(1), Sequence(1)));
+        assert_eq!(apply(&mut state, open), Outcome::SessionOpened(SessionId(1), Sequence(1), Sequence(0)));
         assert_eq!(state.counts().1, 1, "two sessions are one");
     });
 }

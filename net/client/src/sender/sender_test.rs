@@ -66,7 +66,7 @@ impl Script {
                 format!("chunk {image} @{} +{}", bytes(*offset), bytes(u64::from(*length)))
             }
             SenderEvent::SessionOpened { session } => format!("! session {session}"),
-            SenderEvent::KeyOpened { key, session, next } => format!("! key {} is {session} at {next}", key.0),
+            SenderEvent::KeyOpened { key, session, next, .. } => format!("! key {} is {session} at {next}", key.0),
             SenderEvent::Begun { key, image } => format!("! {} is {image}", key.0),
             SenderEvent::Progress { key, durable_end } => format!("! {} durable {}", key.0, bytes(*durable_end)),
             SenderEvent::Accepted { key, records, .. } => format!("! {} accepted at {}", key.0, records[0]),
@@ -112,7 +112,12 @@ impl Script {
             }
             ["opened", next @ ..] => {
                 let next = Sequence(next.first().map_or(1, |next| number(next)));
-                ClientReply::SessionOpened { request: RequestId(self.request), session: SESSION, next }
+                ClientReply::SessionOpened {
+                    request: RequestId(self.request),
+                    session: SESSION,
+                    next,
+                    accepted: Sequence(0),
+                }
             }
             ["closed", reason] => ClientReply::Failure {
                 request: Some(RequestId(self.request)),

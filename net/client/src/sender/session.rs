@@ -230,6 +230,11 @@ impl SenderSession {
             .then_some((up.link, ClientRequest::EndSession { session, key: self.key }))
     }
 
+    /// The connection, if it is up.
+    pub(crate) fn link(&self) -> Option<LinkId> {
+        self.line.up().map(|up| up.link)
+    }
+
     /// The last problem with each node.
     pub fn troubles(&self) -> Troubles {
         self.line.troubles()
@@ -338,8 +343,8 @@ impl SenderSession {
                 self.credit = self.credit.max(credit);
                 self.credit_at = now_us;
             }
-            ClientReply::SessionOpened { request, session, next } => {
-                self.on_session_opened(now_us, request, (session, next), actions);
+            ClientReply::SessionOpened { request, session, next, accepted } => {
+                self.on_session_opened(now_us, request, (session, next, accepted), actions);
             }
             ClientReply::BeginAnswer { image, resume_from } => {
                 let is_wasted = self.is_wasting(image, resume_from);
@@ -379,12 +384,12 @@ impl SenderSession {
         &mut self,
         now_us: u64,
         request: RequestId,
-        (session, next): (SessionId, Sequence),
+        (session, next, accepted): (SessionId, Sequence, Sequence),
         actions: &mut Actions,
     ) {
         let Some(opening) = self.openings.take(request) else { return };
         if let Some(key) = opening.key {
-            return actions.push(Action::Event(SenderEvent::KeyOpened { key, session, next }));
+            return actions.push(Action::Event(SenderEvent::KeyOpened { key, session, next, accepted }));
         }
         self.phase = Phase::Open(session);
         if self.is_repeated && next > Sequence(1) {

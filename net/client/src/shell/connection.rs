@@ -171,6 +171,11 @@ impl Connection {
         self.write_with(&[], self.write_wait())
     }
 
+    /// What exceeds this rate stays in the backlog, as on a slow line.
+    pub(super) fn limit_rate(&mut self, bytes_per_second: u64) {
+        self.socket.limit_rate(bytes_per_second);
+    }
+
     /// Whether the last `push` left something.
     pub(super) fn has_backlog(&self) -> bool {
         self.has_backlog

@@ -1,5 +1,6 @@
 //! Blocking shells: std sockets and threads around the pure sessions.
 
+mod allowance;
 mod batch;
 pub mod claim;
 pub mod client;

@@ -5,6 +5,7 @@
 //! memory for each sender, however large the images, and on a slow line as much as the credit.
 
 mod keys;
+mod tracks;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,12 +21,13 @@ use proto::checksum::{crc32, session_key};
 use proto::client::{ChunkHead, ClientRequest};
 use proto::description::Description;
 use proto::error::Refusal;
-use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, SessionId};
+use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::PoolPlace;
 use proto::versions::Version;
 
 pub use self::keys::{OpenKey, PendingKey};
+pub use self::tracks::{PendingTrack, Track, TrackState};
 use crate::error::{ClientError, SendError};
 use crate::file_name::file_hint;
 use crate::limits::{SENDER_TURN_INPUTS_MAX, SHELL_IMAGES_MAX};
@@ -356,6 +358,11 @@ impl Sender {
         }
     }
 
+    /// From now on it sends at most so many bytes a second, evenly. Less than `limits::RATE_MIN` counts as that.
+    pub fn limit_rate(&self, bytes_per_second: u64) {
+        self.commander.send(Command::LimitRate(bytes_per_second));
+    }
+
     /// Largest image that the cluster accepts.
     pub fn image_bytes_max(&self) -> u64 {
         self.shared.lock().image_bytes_max
@@ -445,12 +452,14 @@ impl Drop for Sender {
 enum Command {
     Submit(ImageJob, Image),
     OpenKey(Key, u128, KeyWaiter),
+    EndSession(SessionId, u128),
     Enabled(Version),
+    LimitRate(u64),
     Stop,
 }
 
-/// Gets the next image id in the session of an idempotency key.
-type KeyWaiter = SyncSender<Result<ImageId, SendError>>;
+/// Gets the next image id in the session of an idempotency key or a track, and what a track accepted last.
+type KeyWaiter = SyncSender<Result<(ImageId, Sequence), SendError>>;
 
 /// What the driver keeps of an image until its outcome.
 struct Image {
@@ -675,6 +684,12 @@ impl Driver {
                 self.opening.insert(key, waiter);
                 self.step(SenderInput::OpenKey { key, secret });
             }
+            Told::Command(Command::EndSession(session, key)) => {
+                if let Some(link) = self.session.link() {
+                    self.wire.send(link, &ClientRequest::EndSession { session, key }, &[]);
+                }
+            }
+            Told::Command(Command::LimitRate(bytes_per_second)) => self.wire.limit_rate(bytes_per_second),
             Told::Command(Command::Enabled(version)) => self.step(SenderInput::Enabled(version)),
             Told::Command(Command::Stop) => {
                 if let Some((link, request)) = self.session.end() {
@@ -752,9 +767,10 @@ impl Driver {
                 let told = (Some(session), self.session.image_bytes_max(), self.session.enabled());
                 self.shared.change(|state| (state.opened, state.image_bytes_max, state.enabled) = told);
             }
-            SenderEvent::KeyOpened { key, session, next } => {
+            SenderEvent::KeyOpened { key, session, next, accepted } => {
+                let next = ImageId { session, sequence: next };
                 // Fails only if nobody wants to know any more.
-                let _ = self.opening.remove(&key).map(|waiter| waiter.send(Ok(ImageId { session, sequence: next })));
+                let _ = self.opening.remove(&key).map(|waiter| waiter.send(Ok((next, accepted))));
             }
             SenderEvent::Progress { key, durable_end } => {
                 if let Some(image) = self.running.get(&key) {

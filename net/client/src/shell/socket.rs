@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::buffer::spare_capacity;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -16,6 +16,7 @@ use proto::tunnel::{ANY_NODE, Awaits, Tunnel};
 
 use crate::credentials::{Credentials, KeyError};
 use crate::limits::ENCRYPTED_BYTES_MAX;
+use crate::shell::allowance::Allowance;
 
 /// See the top of this file.
 pub(crate) struct Socket {
@@ -23,6 +24,7 @@ pub(crate) struct Socket {
     tunnel: Option<Box<Tunnel>>,
     received: u64,
     sent: u64,
+    allowance: Option<Allowance>,
 }
 
 impl Socket {
@@ -33,7 +35,12 @@ impl Socket {
 
     fn new(tcp: TcpStream, tunnel: Option<Box<Tunnel>>) -> io::Result<Socket> {
         tcp.set_nonblocking(true)?;
-        Ok(Socket { tcp, tunnel, received: 0, sent: 0 })
+        Ok(Socket { tcp, tunnel, received: 0, sent: 0, allowance: None })
+    }
+
+    /// From now on it has room for only so many bytes a second.
+    pub(crate) fn limit_rate(&mut self, bytes_per_second: u64) {
+        self.allowance = Some(Allowance::new(bytes_per_second, Instant::now()));
     }
 
     /// Encrypted. Whoever answers must be a node of the cluster that the key trusts. Each step may take `timeout`.
@@ -96,7 +103,17 @@ impl Socket {
         self.poll(PollFlags::OUT, None, Some(timeout)).map(drop)
     }
 
-    fn poll(&self, wanted: PollFlags, other: Option<BorrowedFd<'_>>, timeout: Option<Duration>) -> io::Result<bool> {
+    fn poll(
+        &self,
+        mut wanted: PollFlags,
+        other: Option<BorrowedFd<'_>>,
+        mut timeout: Option<Duration>,
+    ) -> io::Result<bool> {
+        let allowance = self.allowance.as_ref().filter(|_| wanted.contains(PollFlags::OUT));
+        if let Some(pause) = allowance.and_then(|allowance| allowance.pause(Instant::now())) {
+            wanted.remove(PollFlags::OUT);
+            timeout = Some(timeout.map_or(pause, |timeout| timeout.min(pause)));
+        }
         let own = self.tcp.as_fd();
         let mut both =
             [PollFd::from_borrowed_fd(own, wanted), PollFd::from_borrowed_fd(other.unwrap_or(own), PollFlags::IN)];
@@ -109,8 +126,15 @@ impl Socket {
 
     /// Takes some bytes of `head` and `tail`, or sends some that it took before. `None` if there is no room.
     pub(crate) fn write_now(&mut self, head: &[u8], tail: &[u8]) -> io::Result<Option<usize>> {
+        let room = self.allowance.as_mut().map_or(usize::MAX, |allowance| allowance.left(Instant::now()));
+        if room == 0 {
+            return Ok(None);
+        }
         let written = match &mut self.tunnel {
-            None => self.tcp.write_vectored(&[IoSlice::new(head), IoSlice::new(tail)]).map(|sent| (sent, sent)),
+            None => {
+                let both = [first(head, room), first(tail, room.saturating_sub(head.len()))];
+                self.tcp.write_vectored(&both.map(IoSlice::new)).map(|sent| (sent, sent))
+            }
             Some(tunnel) if tunnel.to_send().is_empty() => {
                 let mut taken = 0;
                 for bytes in [head, tail] {
@@ -120,12 +144,15 @@ impl Socket {
                 }
                 Ok((taken, 0))
             }
-            Some(tunnel) => self.tcp.write(tunnel.to_send()).inspect(|&sent| tunnel.sent(sent)).map(|sent| (0, sent)),
+            Some(tunnel) => {
+                self.tcp.write(first(tunnel.to_send(), room)).inspect(|&sent| tunnel.sent(sent)).map(|sent| (0, sent))
+            }
         };
         match written {
             Ok((0, 0)) => Err(ErrorKind::WriteZero.into()),
             Ok((taken, sent)) => {
                 self.sent += sent as u64;
+                self.allowance.iter_mut().for_each(|allowance| allowance.spend(sent));
                 Ok(Some(taken))
             }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(None),
@@ -166,6 +193,10 @@ impl Drop for Socket {
         // Fails only if the other end was faster.
         let _ = self.tcp.shutdown(Shutdown::Both);
     }
+}
+
+fn first(bytes: &[u8], count_max: usize) -> &[u8] {
+    &bytes[..bytes.len().min(count_max)]
 }
 
 /// Decrypts what has arrived. Returns the number of bytes in `into`.

@@ -54,6 +54,7 @@ pub(crate) struct Wire<C> {
     cut: Option<Cut>,          // of the last connection
     progress_at: Instant,      // when the session may hear again that bytes move
     body_bytes: u64,
+    rate: Option<u64>, // bytes a second that it sends at most
 }
 
 impl<C: Send + 'static> Wire<C> {
@@ -73,6 +74,7 @@ impl<C: Send + 'static> Wire<C> {
             cut: None,
             progress_at: started,
             body_bytes: 0,
+            rate: None,
         }
     }
 
@@ -81,6 +83,12 @@ impl<C: Send + 'static> Wire<C> {
         let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         let bell = self.bell.insert(Arc::new(Bell { event, is_armed: AtomicBool::new(false) }));
         Ok(Commander { mailer: self.mailer.clone(), bell: bell.clone() })
+    }
+
+    /// For this connection and all later ones.
+    pub(crate) fn limit_rate(&mut self, bytes_per_second: u64) {
+        self.rate = Some(bytes_per_second);
+        self.open.iter_mut().for_each(|(_, connection)| connection.limit_rate(bytes_per_second));
     }
 
     pub(crate) fn now_us(&self) -> u64 {
@@ -194,6 +202,7 @@ impl<C: Send + 'static> Wire<C> {
             Ok((mut connection, welcome)) => {
                 let cut = self.cut.take().filter(|_| welcome.version >= PROTOCOL_VERSION_KEPT);
                 cut.into_iter().for_each(|cut| connection.offer(cut));
+                self.rate.into_iter().for_each(|rate| connection.limit_rate(rate));
                 self.open = Some((link, connection));
                 LinkInput::Connected { link, welcome: Box::new(welcome) }
             }

@@ -324,7 +324,7 @@ impl Connection {
                     state.sessions.insert(session, sender);
                     session
                 };
-                self.say(&ClientReply::SessionOpened { request, session, next: Sequence(1) })
+                self.say(&ClientReply::SessionOpened { request, session, next: Sequence(1), accepted: Sequence(0) })
             }
             ClientRequest::Begin(begin) => self.on_begin(begin),
             ClientRequest::Chunk(head) => {

@@ -2,10 +2,15 @@
 
 use std::convert::Infallible;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use client::Sender;
+use client::limits::RATE_MIN;
+use node::units;
 
-use crate::connect::Nodes;
+use crate::connect::{self, Nodes};
+use crate::exit::Failure;
 
 /// What `helio send` waits for.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +21,7 @@ pub enum WaitFor {
     Received,
 }
 
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 #[command(after_help = "\
 An image is accepted when at least `copies` nodes have its bytes and a majority of the nodes has its record, all synced to \
 disk. The exit code is 0 only if every image was accepted. You may repeat an interrupted `send`, but then it sends new images, \
@@ -30,10 +35,15 @@ With --wait received the command waits until every receiver has acknowledged the
 after they were accepted, the exit code is 17: they are accepted, and not yet received by all. An image counts as received, \
 too, when an operator deletes it or unregisters its receiver.
 
+With --watch the command sends the files of one directory, now and as they appear, until it is interrupted. Each is sent \
+exactly once, when it has been unchanged for --settle and no program has it open for writing. A journal remembers what was \
+sent. While the cluster is away or full, files wait in the directory. Temporary files and symbolic links are left out.
+
 Examples:
   helio send cat.png dog.png --to gallery,archive
   helio send pictures --from camera --to gallery
   helio send -r card --label line=3 --to gallery
+  helio send /srv/camera -r --watch --remove --to archive,detect
   convert cat.png webp:- | helio send - --name cat.webp --to gallery")]
 pub struct SendArguments {
     /// What to send, in this order. A directory stands for its files, sorted by name, without hidden ones; - is standard input.
@@ -54,6 +64,16 @@ pub struct SendArguments {
     /// Also send files and subdirectories whose names begin with a dot.
     #[arg(long)]
     pub hidden: bool,
+    /// Of a directory, send only files that match one such pattern, as '*.jpg'. Case does not count. A pattern with a slash is
+    /// for the whole path below the directory.
+    #[arg(long, value_name = "PATTERN")]
+    pub include: Vec<String>,
+    /// Leave out files and subdirectories that match this pattern.
+    #[arg(long, value_name = "PATTERN")]
+    pub exclude: Vec<String>,
+    /// Send at most so many bytes a second, as 500K or 2M.
+    #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
+    pub limit_rate: Option<u64>,
     /// A label for every image; may be given up to 32 times.
     #[arg(long = "label", value_name = "KEY=VALUE")]
     pub labels: Vec<String>,
@@ -79,6 +99,62 @@ pub struct SendArguments {
     /// Print one JSON object for each image.
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub watching: WatchArguments,
+}
+
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Watching a directory")]
+pub struct WatchArguments {
+    /// Keep sending the files that appear in the directory.
+    #[arg(long, conflicts_with_all = ["name", "idempotency_key", "wait"])]
+    pub watch: bool,
+    /// Delete each file once it is accepted.
+    #[arg(long, requires = "watch")]
+    pub remove: bool,
+    /// Move each file to this directory once it is accepted.
+    #[arg(long, requires = "watch", conflicts_with = "remove", value_name = "DIR")]
+    pub move_to: Option<PathBuf>,
+    /// A file is complete when it has not changed for this long.
+    #[arg(long, requires = "watch", default_value = "5s", value_name = "TIME", value_parser = parse_pause)]
+    pub settle: Duration,
+    /// Time between two looks at all files [default: 5s, or longer if that keeps the looking below 1 % of a CPU]
+    #[arg(long, requires = "watch", value_name = "TIME", value_parser = parse_pause)]
+    pub scan_every: Option<Duration>,
+    /// Directory for the journal [default: one in ~/.local/state/heliograph/watch]
+    #[arg(long, requires = "watch", value_name = "DIR")]
+    pub journal: Option<PathBuf>,
+    /// File that tells a monitor the backlog and the last success [default: metrics.prom beside the journal]
+    #[arg(long, requires = "watch", value_name = "FILE")]
+    pub metrics_file: Option<PathBuf>,
+}
+
+impl SendArguments {
+    /// The sender that they describe.
+    pub fn connect(&self) -> Result<Sender, Failure> {
+        let mut options = connect::options(&self.nodes)?;
+        options.seals.pinned.clone_from(&self.receiver_key);
+        let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
+        let name = self.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
+        let sender = Sender::connect(options, &name)?;
+        self.limit_rate.into_iter().for_each(|rate| sender.limit_rate(rate));
+        Ok(sender)
+    }
+}
+
+fn parse_rate(text: &str) -> Result<u64, String> {
+    let rate = units::size(text.strip_suffix("/s").unwrap_or(text))?;
+    if rate < RATE_MIN {
+        Err(format!("at least {}K are needed; a plain number counts bytes", RATE_MIN >> 10))
+    } else {
+        Ok(rate)
+    }
+}
+
+fn parse_pause(text: &str) -> Result<Duration, String> {
+    let time = units::duration(text, units::SECONDS)?;
+    let is_fit = (50 * units::MILLISECONDS..=units::DAYS).contains(&time);
+    if is_fit { Ok(time) } else { Err("it must be between 50ms and 1d".to_owned()) }
 }
 
 /// The key may come from a file that was saved on Windows, as with `$(cat FILE)`.

@@ -15,6 +15,7 @@ use proto::limits::IMAGE_BYTES_MAX;
 
 use super::arguments::SendArguments;
 use super::image::{Image, Origin, Subject};
+use super::patterns::Patterns;
 use super::writing::Stamp;
 use crate::exit::{Cause, Failure};
 use crate::table::counted;
@@ -28,13 +29,13 @@ pub type Choice = Result<Image, (Subject, Failure)>;
 
 /// Selects all images that the arguments name, in their order. Reports what is left out of directories, and names that change.
 pub fn choose(arguments: &SendArguments) -> Result<Vec<Choice>, Failure> {
-    let mut chosen = Vec::new();
+    let (mut chosen, patterns) = (Vec::new(), Patterns::of(&arguments.include, &arguments.exclude)?);
     for path in &arguments.files {
         if path.as_os_str() == STDIN {
             let subject = Subject { name: "standard input".to_owned(), path: None, is_name_clear: true };
             chosen.push(read_stdin().map_err(|failure| (subject, failure)));
         } else if path.is_dir() {
-            chosen.extend(choose_directory(path, arguments));
+            chosen.extend(choose_directory(path, arguments, &patterns));
         } else {
             chosen.push(choose_file(path, "", ""));
         }
@@ -65,21 +66,23 @@ enum LeftOut {
     Folder,
     Empty,
     Special,
+    Unwanted,
 }
 
 /// The way through one directory of the command line.
 struct Walk<'a> {
     arguments: &'a SendArguments,
+    patterns: &'a Patterns,
     prefix: String, // of every path: empty, or the directory's name and '/'
     chosen: Vec<Choice>,
     left_out: BTreeMap<LeftOut, u64>,
 }
 
-fn choose_directory(directory: &Path, arguments: &SendArguments) -> Vec<Choice> {
+fn choose_directory(directory: &Path, arguments: &SendArguments, patterns: &Patterns) -> Vec<Choice> {
     let text = directory.as_os_str().as_encoded_bytes();
     let is_contents = arguments.files.len() == 1 || text.ends_with(b"/.") || text.ends_with(b"/./");
     let prefix = if is_contents { String::new() } else { folder_name(directory) };
-    let mut walk = Walk { arguments, prefix, chosen: Vec::new(), left_out: BTreeMap::new() };
+    let mut walk = Walk { arguments, patterns, prefix, chosen: Vec::new(), left_out: BTreeMap::new() };
     walk.enter(directory, "");
     if walk.chosen.is_empty() {
         walk.chosen.push(refuse(directory, "has no files to send"));
@@ -103,7 +106,9 @@ impl Walk<'_> {
         for entry in entries {
             let path = entry.path();
             let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
-            if !self.arguments.hidden && entry.file_name().as_encoded_bytes().starts_with(b".") {
+            if !self.patterns.allow(&Path::new(inner).join(entry.file_name()), is_folder) {
+                *self.left_out.entry(LeftOut::Unwanted).or_default() += 1;
+            } else if !self.arguments.hidden && entry.file_name().as_encoded_bytes().starts_with(b".") {
                 self.leave_out(&path, LeftOut::Hidden, "it is hidden; add --hidden to send it");
             } else if is_folder && self.arguments.recursive {
                 folders.push(path);
@@ -163,6 +168,7 @@ fn tell_left_out(directory: &Path, left_out: &BTreeMap<LeftOut, u64>) {
         LeftOut::Folder => format!("{} (add --recursive to send what is in them)", counted(count, "folder")),
         LeftOut::Empty => counted(count, "empty folder"),
         LeftOut::Special => counted(count, "special file"),
+        LeftOut::Unwanted => format!("{count} by --include or --exclude"),
     });
     let told = told.collect::<Vec<_>>().join(", ");
     if !told.is_empty() {

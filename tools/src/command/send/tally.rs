@@ -34,7 +34,7 @@ pub struct Tally<'a> {
 impl Tally<'_> {
     /// No results yet.
     pub fn new(arguments: &SendArguments) -> Tally<'_> {
-        let is_shown = !arguments.json && std::io::stderr().is_terminal();
+        let is_shown = !arguments.json && !arguments.watching.watch && std::io::stderr().is_terminal();
         let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
         let style = ProgressStyle::with_template(
             "{bar:30} {binary_bytes} of {binary_total_bytes}  {binary_bytes_per_sec}  {msg}",
@@ -86,6 +86,11 @@ impl Tally<'_> {
         self.failed += 1;
         self.first.get_or_insert(failure.cause);
         self.is_cut_off |= failure.cause == Cause::Unreachable;
+        self.passed_over(subject, failure);
+    }
+
+    /// As `failed`, without counting it.
+    pub fn passed_over(&self, subject: &Subject, failure: &Failure) {
         if self.arguments.json {
             let code = failure.cause as u8;
             say!("{}", subject.added_to(json!({ "accepted": false, "error": failure.text, "exit_code": code })));

@@ -471,8 +471,8 @@ impl Admission {
         }
         let body = match outcome {
             Outcome::Registered(inbox) => LeaderAnswer::Registered { inbox: *inbox },
-            Outcome::SessionOpened(session, next) => {
-                LeaderAnswer::SessionOpened { session: LogIndex(session.0), next: *next }
+            Outcome::SessionOpened(session, next, accepted) => {
+                LeaderAnswer::SessionOpened { session: LogIndex(session.0), next: *next, accepted: *accepted }
             }
             Outcome::Acked(upto, _) => LeaderAnswer::Acked { upto: upto.clone() },
             Outcome::Nothing | Outcome::Changed => LeaderAnswer::Applied { index },

@@ -32,7 +32,7 @@ pub(in crate::group) fn cluster() -> (State, SessionId) {
     let members = (1..=NODES).map(member).collect();
     apply(&mut state, RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000 });
     apply(&mut state, RecordBody::Register { name: "a".into(), seal: String::new() });
-    let Outcome::SessionOpened(session, _) =
+    let Outcome::SessionOpened(session, ..) =
         apply(&mut state, RecordBody::OpenSession { sender: "cam".into(), key: 1 })
     else {
         panic!("no session");
@@ -118,7 +118,7 @@ fn image_that_is_refused_for_the_later_ones_stays_within_the_window_of_its_sessi
 fn chain(state: &mut State, undecided: &mut Undecided) -> [Intent; 3] {
     let mut after = None;
     [2, 3, 4].map(|key| {
-        let Outcome::SessionOpened(session, _) = apply(state, RecordBody::OpenSession { sender: "cam".into(), key })
+        let Outcome::SessionOpened(session, ..) = apply(state, RecordBody::OpenSession { sender: "cam".into(), key })
         else {
             panic!("no session");
         };

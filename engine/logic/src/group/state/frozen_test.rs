@@ -69,7 +69,7 @@ impl Life {
             1 => {
                 let key = self.noise.below(500);
                 let (sender, key) = (format!("sender-{}", key % 9), key.into());
-                let Outcome::SessionOpened(session, _) = self.apply(RecordBody::OpenSession { sender, key }) else {
+                let Outcome::SessionOpened(session, ..) = self.apply(RecordBody::OpenSession { sender, key }) else {
                     unreachable!()
                 };
                 self.sessions.push(session);

@@ -48,7 +48,7 @@ impl Feed {
 
     fn session(&mut self, sender: &str) -> SessionId {
         match self.apply(RecordBody::OpenSession { sender: sender.to_owned(), key: self.index.into() }) {
-            Outcome::SessionOpened(session, _) => session,
+            Outcome::SessionOpened(session, ..) => session,
             other => panic!("{other:?}"),
         }
     }
@@ -193,4 +193,26 @@ fn image_is_accepted_only_if_it_is_sealed_for_the_keys_that_its_receivers_have_n
     // What another cluster accepted must arrive.
     let link = feed.session(&links::session_sender(ClusterId(77)));
     check(&feed, link, &["gallery"], &["age1old"], "accepted");
+}
+
+#[test]
+fn track_outlives_other_sessions_and_tells_what_it_accepted_last() {
+    let (mut feed, key) = (Feed::new(), proto::tracks::track_secret("camera", 1));
+    feed.register("gallery");
+    let open = |feed: &mut Feed| match feed.apply(RecordBody::OpenSession { sender: "camera".to_owned(), key }) {
+        Outcome::SessionOpened(session, next, accepted) => (session, next.0, accepted.0),
+        other => panic!("{other:?}"),
+    };
+    let (early, ..) = open(&mut feed);
+    feed.apply(RecordBody::ExpireSessions { idle_since_ms: u64::MAX });
+    assert_eq!(feed.state.next_of(early), None, "as on a node of the first release");
+    feed.apply(RecordBody::Enable { version: proto::versions::Version::TRACKS });
+    let (session, ..) = open(&mut feed);
+    feed.send(session, 1, &["gallery"], None);
+    feed.apply(RecordBody::ExpireSessions { idle_since_ms: u64::MAX });
+    assert_eq!((open(&mut feed), feed.state.oldest_use_ms()), ((session, 2, 1), None));
+    let (image, refusal) = (ImageId { session, sequence: Sequence(2) }, Refusal::NoSpace);
+    let (low_water, fingerprint) = (Sequence(2), Fingerprint::default());
+    feed.apply(RecordBody::Refused { image, low_water, fingerprint, refusal, text: String::new() });
+    assert_eq!(open(&mut feed), (session, 3, 0));
 }

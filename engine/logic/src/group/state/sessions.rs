@@ -15,6 +15,8 @@ use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex, Sequ
 use proto::limits::SESSION_WINDOW;
 use proto::links::{Origin, is_outbox};
 use proto::record::Ready;
+use proto::tracks::{TRACKS_MAX, is_track};
+use proto::versions::Version;
 
 use super::items::{Decided, Session};
 use super::links::sender_of;
@@ -171,14 +173,16 @@ impl State {
             if *self.sessions[&known].sender != *sender {
                 return Outcome::Ignored;
             }
-            return Outcome::SessionOpened(known, self.sessions[&known].next);
+            let Session { next, images, .. } = &self.sessions[&known];
+            let last = images.iter().rfind(|(_, decided)| is_track(key) && decided.refusal.is_none());
+            return Outcome::SessionOpened(known, *next, last.map_or(Sequence(0), |(sequence, _)| *sequence));
         }
         let session = SessionId(self.id_of(index, Mutant::SessionIdTwice));
         let (low_water, used_ms, images) = (Sequence(1), self.log_time_ms, BTreeMap::new());
         let state = Session { sender: sender.into(), key, low_water, next: Sequence(1), used_ms, images };
         self.sessions.insert(session, state);
         self.session_keys.insert(key, session);
-        Outcome::SessionOpened(session, Sequence(1))
+        Outcome::SessionOpened(session, Sequence(1), Sequence(0))
     }
 
     /// Applies `RecordBody::Ready`. It counts only for the next image of an open session, if all receivers exist and enough
@@ -284,7 +288,8 @@ impl State {
     }
 
     pub(super) fn expire_sessions(&mut self, idle_since_ms: u64) {
-        let is_over = |session: &Session| session.used_ms < idle_since_ms && session.expires();
+        let expires = self.expiring();
+        let is_over = |session: &Session| session.used_ms < idle_since_ms && expires(session);
         let expired = self.sessions.extract_if(.., |_, session| is_over(session));
         for (id, session) in expired.collect::<Vec<_>>() {
             self.forget_session(id, session);
@@ -306,8 +311,15 @@ impl State {
 
     /// The log time at which the session unused for the longest was last used, of those that expire. Looks at all sessions.
     pub fn oldest_use_ms(&self) -> Option<u64> {
-        let expiring = self.sessions.values().filter(|session| session.expires());
-        expiring.map(|session| session.used_ms).min()
+        let expires = self.expiring();
+        self.sessions.values().filter(|session| expires(session)).map(|session| session.used_ms).min()
+    }
+
+    /// Tells which sessions expire. An older node would let tracks expire.
+    fn expiring(&self) -> impl Fn(&Session) -> bool + use<> {
+        let tracks = self.sessions.values().filter(|session| is_track(session.key));
+        let keeps_tracks = self.enabled() >= Version::TRACKS && tracks.count() <= TRACKS_MAX;
+        move |session| session.expires() && !(keeps_tracks && is_track(session.key))
     }
 
     /// Only a wrong decision forgets what recognises retries.

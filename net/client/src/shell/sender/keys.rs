@@ -19,7 +19,7 @@ use crate::shell::source::ImageSource;
 #[derive(Debug)]
 pub struct PendingKey {
     secret: u128,
-    answer: Receiver<Result<ImageId, SendError>>,
+    answer: Receiver<Result<(ImageId, Sequence), SendError>>,
 }
 
 /// An idempotency key, as the cluster knew it when it was opened. It is forgotten like an idle session.
@@ -32,7 +32,7 @@ pub struct OpenKey {
 impl PendingKey {
     /// Waits for the cluster's answer.
     pub fn wait(self) -> Result<OpenKey, SendError> {
-        let next = self.answer.recv().map_err(|_| ClientError::Closed)??;
+        let (next, _) = self.answer.recv().map_err(|_| ClientError::Closed)??;
         Ok(OpenKey { secret: self.secret, next })
     }
 }

@@ -1,0 +1,264 @@
+//! `helio send --watch`. Real writers, FUSE and power cuts are among the process faults.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use cluster::{Cluster, Problem, Process};
+
+use crate::setup::{HELIO, PATIENCE, Ran, cluster_with, register, run};
+
+struct Ground(Cluster);
+
+impl Ground {
+    fn new(settings: &[&str]) -> Ground {
+        let ground = Ground(cluster_with(settings));
+        register(&ground.0, &["archive"]);
+        fs::create_dir(ground.path("in")).unwrap();
+        ground
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.folder().join(name)
+    }
+
+    fn command(&self, words: &str) -> std::process::Command {
+        let mut command = cluster::command(HELIO);
+        command.args(words.split_whitespace()).env("HELIO_NODES", self.0.client_addresses().join(","));
+        command.env("XDG_CONFIG_HOME", self.path("config")).current_dir(self.0.folder());
+        command
+    }
+
+    fn helio(&self, words: &str) -> Ran {
+        run(self.command(words))
+    }
+
+    fn watch(&self, more: &str) -> Process {
+        let words = format!("send in --watch --to archive --journal journal --settle 100ms --scan-every 200ms {more}");
+        // The figures of an earlier watcher must not count.
+        let _ = fs::remove_file(self.path("journal/metrics.prom"));
+        Process::start(&mut self.command(&words), &self.path("watcher.txt")).unwrap()
+    }
+
+    /// Writes a file with the time `second`.
+    fn write(&self, name: &str, text: &str, second: u64) {
+        let path = self.path("in").join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        let mut file = File::create(path).unwrap();
+        file.write_all(text.as_bytes()).unwrap();
+        file.set_modified(UNIX_EPOCH + Duration::from_secs(second)).unwrap();
+    }
+
+    fn said(&self) -> String {
+        fs::read_to_string(self.path("watcher.txt")).unwrap()
+    }
+
+    fn until(&mut self, what: &str, is_so: impl Fn(&Ground) -> bool) {
+        let since = Instant::now();
+        while !is_so(self) {
+            assert!(since.elapsed() < PATIENCE, "waited in vain: {what}\n{}", self.said());
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    fn metric(&self, name: &str) -> Option<f64> {
+        let text = fs::read_to_string(self.path("journal/metrics.prom")).ok()?;
+        text.lines()
+            .find(|line| line.starts_with(&format!("heliograph_watch_{name}{{")))?
+            .rsplit(' ')
+            .next()?
+            .parse()
+            .ok()
+    }
+
+    fn until_metric(&mut self, name: &str, value: u32) {
+        self.until(&format!("{name} is {value}"), |ground| ground.metric(name) == Some(value.into()));
+    }
+
+    /// Until whole scans have begun and ended, and nothing is left to do.
+    fn until_idle(&mut self) {
+        let scans = self.metric("scans_total").unwrap_or(0.0);
+        self.until("the watcher is idle", |ground| {
+            ground.metric("scans_total") > Some(scans + 4.0) && ground.metric("backlog_files") == Some(0.0)
+        });
+    }
+
+    /// What has arrived since the last call, in order, as `PATH=TEXT`.
+    fn arrived(&self) -> Vec<String> {
+        let lines = self.helio("inbox archive --out out --json").ok().stdout;
+        let text_of = |line: &str| {
+            let line: serde_json::Value = serde_json::from_str(line).unwrap();
+            let text = fs::read_to_string(self.path(line["path"].as_str().unwrap())).unwrap();
+            format!("{}={text}", line["relative_path"].as_str().unwrap())
+        };
+        lines.lines().map(text_of).collect()
+    }
+
+    fn left(&self, folder: &str) -> Vec<String> {
+        let mut names: Vec<_> = fs::read_dir(self.path(folder))
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name().display().to_string())
+            .collect();
+        names.sort();
+        names
+    }
+}
+
+fn end(mut watcher: Process) {
+    watcher.terminate().unwrap();
+    assert_eq!(watcher.wait(PATIENCE).unwrap().and_then(|status| status.code()), Some(0));
+}
+
+#[test]
+fn file_that_stays_is_sent_once_and_a_new_one_under_its_name_is_sent_too() {
+    let mut ground = Ground::new(&[]);
+    for (second, name) in (1..).zip(["z.jpg", "b/c.JPG", "a.jpg", ".hidden.jpg", "d.jpg.part", "e.txt", "skip/f.jpg"]) {
+        ground.write(name, "one", second);
+    }
+    std::os::unix::fs::symlink("a.jpg", ground.path("in/link.jpg")).unwrap();
+    std::thread::sleep(Duration::from_millis(150));
+    let flags = "-r --include *.jpg --include *.part --exclude skip";
+    let watcher = ground.watch(flags);
+    ground.until_idle();
+    assert_eq!(ground.arrived(), ["z.jpg=one", "b/c.JPG=one", "a.jpg=one"]);
+    assert_eq!(ground.said().matches("link.jpg: left out").count(), 1);
+    ground.helio("send in --watch --to archive --journal journal").fails(5, "another process");
+    watcher.kill().unwrap();
+
+    // The first has other bytes with the same length and time. The second is the same file with another stamp.
+    ground.write("a.jpg", "two", 3);
+    fs::set_permissions(ground.path("in/z.jpg"), fs::Permissions::from_mode(0o600)).unwrap();
+    let watcher = ground.watch(flags);
+    ground.until_idle();
+    assert_eq!(ground.arrived(), ["a.jpg=two"]);
+    assert!(ground.metric("last_success_timestamp_seconds") > Some(1e9));
+
+    fs::remove_file(ground.path("in/z.jpg")).unwrap();
+    ground.until_idle();
+    ground.write("z.jpg", "one", 1);
+    ground.until_idle();
+    fs::write(ground.path("in").join(std::ffi::OsStr::from_bytes(b"M\xfcller.jpg")), "new").unwrap();
+    ground.until_idle();
+    assert_eq!(ground.arrived(), ["z.jpg=one", "M%FCller.jpg=new"]);
+    end(watcher);
+    ground.helio("send in --to archive -r --include *.txt --include f.*  --exclude skip").ok();
+    assert_eq!(ground.arrived(), ["e.txt=one"]);
+}
+
+#[test]
+fn file_that_was_accepted_before_the_journal_said_so_is_not_sent_again_when_sessions_have_expired() {
+    let mut ground = Ground::new(&["session_idle_seconds = 1"]);
+    ground.helio("register archive --seal").ok();
+    ground.write("a.jpg", "one", 1);
+    let watcher = ground.watch("--label line=3");
+    ground.until_metric("accepted_total", 1);
+    watcher.kill().unwrap();
+    let journal = File::options().write(true).open(ground.path("journal/journal")).unwrap();
+    journal.set_len(journal.metadata().unwrap().len() - 1).unwrap();
+    let sessions = |count: u64| {
+        move |cluster: &mut Cluster| match cluster.status(1)?.sessions {
+            found if found == count => Ok(()),
+            found => Err(Problem(format!("{found} sessions"))),
+        }
+    };
+    ground.0.wait_for("only the track is left", PATIENCE, sessions(1)).unwrap();
+    let watcher = ground.watch("--remove");
+    ground.until("it is removed", |ground| ground.left("in").is_empty());
+    assert!(ground.said().contains("was accepted earlier"), "{}", ground.said());
+    assert_eq!(ground.arrived(), ["a.jpg=one"]);
+    end(watcher);
+    ground.0.wait_for("no track is left", PATIENCE, sessions(0)).unwrap();
+}
+
+#[test]
+fn half_of_a_file_never_arrives() {
+    let mut ground = Ground::new(&[]);
+    let mut writer = File::create(ground.path("in/open.jpg")).unwrap();
+    writer.write_all(b"half").unwrap();
+    let watcher = ground.watch("--remove --limit-rate 2M");
+    ground.until("some scans have passed", |ground| ground.metric("scans_total") > Some(4.0));
+    writer.write_all(b" and rest").unwrap();
+    drop(writer);
+    ground.until_idle();
+    assert_eq!(ground.arrived(), ["open.jpg=half and rest"]);
+
+    // More than the credit, so that its end is read when the first bytes have crossed the line.
+    let journal_bytes = |ground: &Ground| fs::metadata(ground.path("journal/journal")).unwrap().len();
+    let before = journal_bytes(&ground);
+    ground.write("large.jpg", &"x".repeat(40 << 20), 1);
+    ground.until("it is under way", |ground| journal_bytes(ground) > before);
+    ground.write("large.jpg", "small", 2);
+    ground.until_idle();
+    assert_eq!((ground.arrived(), ground.left("in")), (vec!["large.jpg=small".to_owned()], vec![]));
+    end(watcher);
+}
+
+#[test]
+fn limited_rate_is_kept() {
+    let ground = Ground::new(&[]);
+    ground.write("a.jpg", &"x".repeat(300 << 10), 1);
+    let since = Instant::now();
+    ground.helio("send in --to archive --limit-rate 100K --timeout 2").ok();
+    assert!(since.elapsed() > Duration::from_millis(2900));
+    assert!(ground.helio("send in --to archive --limit-rate 100").stderr.contains("at least 8K"));
+}
+
+#[test]
+fn full_inbox_and_absent_cluster_are_waited_for_and_unfit_files_are_passed_over() {
+    let mut ground = Ground::new(&["image_bytes_max = 1024"]);
+    ground.helio("register archive --max-images 1").ok();
+    ground.write("empty.jpg", "", 1);
+    ground.write("large.jpg", &"x".repeat(2000), 2);
+    ground.write("a/1.jpg", "one", 3);
+    let watcher = ground.watch("-r --move-to in/sent --timeout 1");
+    ground.until_metric("accepted_total", 1);
+    ground.write("a/1.jpg", "two", 4);
+    ground.until_metric("held_up", 1);
+    assert_eq!((ground.metric("passed_over_files"), ground.metric("oldest_timestamp_seconds")), (Some(2.0), Some(4.0)));
+    ground.helio("register archive --max-images 0").ok();
+    ground.until_idle();
+
+    ground.0.kill_together(&[1, 2, 3]).unwrap();
+    ground.write("new.jpg", "four", 6);
+    ground.until_metric("held_up", 1);
+    ground.write("old.jpg", "three", 5);
+    let scans = ground.metric("scans_total").unwrap();
+    ground.until("it has tried several times", |ground| ground.metric("scans_total") > Some(scans + 15.0));
+    ground.0.start_all().unwrap();
+    ground.until_idle();
+    let mut arrived = ground.arrived();
+    arrived.sort();
+    assert_eq!(arrived, ["a/1.jpg=one", "a/1.jpg=two", "new.jpg=four", "old.jpg=three"]);
+    assert_eq!(ground.left("in"), ["a", "empty.jpg", "large.jpg", "sent"]);
+    assert_eq!(ground.left("in/sent/a"), ["1.jpg", "1~4.jpg"]);
+    let said = ground.said();
+    for (part, count) in [("waiting, and", 2), ("takes images again", 2), ("passed over", 2)] {
+        assert_eq!(said.matches(part).count(), count, "{said}");
+    }
+    end(watcher);
+}
+
+#[test]
+fn folder_that_is_replaced_is_reported_and_its_files_are_remembered() {
+    let mut ground = Ground::new(&[]);
+    ground.write("a.jpg", "one", 1);
+    let watcher = ground.watch("");
+    ground.until_idle();
+    fs::rename(ground.path("in"), ground.path("away")).unwrap();
+    ground.until_metric("folder_missing", 1);
+    ground.write("b.jpg", "two", 2);
+    ground.until_idle();
+    fs::remove_dir_all(ground.path("in")).unwrap();
+    fs::rename(ground.path("away"), ground.path("in")).unwrap();
+    ground.until_idle();
+    assert_eq!(ground.arrived(), ["a.jpg=one", "b.jpg=two"]);
+    assert!(ground.said().contains("is gone") && ground.metric("folder_changes_total") == Some(2.0));
+    end(watcher);
+    ground.helio("send in out --watch --to archive").fails(2, "one directory");
+    ground.helio("send none --watch --to archive").fails(10, "cannot be watched");
+    ground.helio("send in --watch --to archive --journal journal --move-to in").fails(2, "choose another");
+    assert_eq!(ground.helio("send in --remove --to archive").code, 2);
+}

@@ -1,0 +1,145 @@
+//! The files that are still to be sent: they settle, then wait by their age, and are taken by the courier.
+
+use std::collections::{BTreeSet, HashMap};
+use std::ffi::OsStr;
+use std::time::Instant;
+
+use super::stamp::{Name, Stamp};
+
+/// One of them.
+#[derive(Clone, Debug)]
+pub struct Waiting {
+    pub stamp: Stamp,
+    /// The number of the scan at the time when it was last seen.
+    pub scan: u32,
+    /// When an event said that it was written to, unless a later one said that it was closed.
+    pub written_at: Option<Instant>,
+    /// Why it is passed over, as the user was told.
+    pub fault: Option<String>,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Until(Instant),
+    Ready,
+    Taken,
+}
+
+/// Each file is in the set of its stage.
+#[derive(Debug, Default)]
+pub struct Backlog {
+    files: HashMap<Name, Waiting>,
+    pausing: BTreeSet<(Instant, Name)>,
+    ready: BTreeSet<(i64, Name)>, // by their time
+    taken: BTreeSet<(i64, Name)>,
+    bytes: u64,
+    faults: usize,
+}
+
+/// For a monitor.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Without those that are passed over.
+    pub files: usize,
+    pub bytes: u64,
+    pub passed_over: usize,
+    /// Of the files that have settled.
+    pub oldest_ns: Option<i64>,
+}
+
+impl Backlog {
+    /// A file was seen. If it is new or has changed, it waits until `due`. One that is taken is looked at when it comes back.
+    pub fn see(&mut self, name: &OsStr, stamp: Stamp, scan: u32, due: impl FnOnce() -> Instant) {
+        match self.files.get_mut(name) {
+            Some(known) if known.stamp == stamp || known.stage == Stage::Taken => known.scan = scan,
+            _ => {
+                let written_at = self.remove(name).and_then(|(_, known)| known.written_at);
+                self.insert(name.into(), Waiting { stamp, scan, written_at, fault: None, stage: Stage::Until(due()) });
+            }
+        }
+    }
+
+    /// An event says that a file was written to, or closed.
+    pub fn on_written(&mut self, name: &OsStr, at: Option<Instant>) {
+        self.files.get_mut(name).into_iter().for_each(|known| known.written_at = at);
+    }
+
+    pub fn is_taken(&self, name: &OsStr) -> bool {
+        self.files.get(name).is_some_and(|known| known.stage == Stage::Taken)
+    }
+
+    /// The oldest file that has settled.
+    pub fn take(&mut self, now: Instant) -> Option<(Name, Waiting)> {
+        self.advance(now);
+        let name = self.ready.first()?.1.clone();
+        self.change(&name, |known| known.stage = Stage::Taken);
+        Some((name.clone(), self.files[&name].clone()))
+    }
+
+    /// Lets files be taken whose time has come.
+    pub fn advance(&mut self, now: Instant) {
+        while let Some((_, name)) = self.pausing.first().filter(|(due, _)| *due <= now).cloned() {
+            self.change(&name, |known| known.stage = Stage::Ready);
+        }
+    }
+
+    /// A file that was taken waits again. Returns the fault that it had before.
+    pub fn put_back(&mut self, name: &OsStr, until: Instant, mut fault: Option<String>) -> Option<String> {
+        self.change(name, |known| {
+            known.stage = Stage::Until(until);
+            std::mem::swap(&mut known.fault, &mut fault);
+        });
+        fault
+    }
+
+    /// When the next pause ends.
+    pub fn next_due(&self) -> Option<Instant> {
+        self.pausing.first().map(|(due, _)| *due)
+    }
+
+    /// Those that this scan has missed.
+    pub fn missed_by(&self, scan: u32) -> impl Iterator<Item = &Name> {
+        self.files.iter().filter(move |(_, known)| known.scan != scan).map(|(name, _)| name)
+    }
+
+    pub fn counts(&self) -> Counts {
+        let oldest_ns = [&self.ready, &self.taken].into_iter().filter_map(|set| Some(set.first()?.0)).min();
+        Counts { files: self.files.len() - self.faults, bytes: self.bytes, passed_over: self.faults, oldest_ns }
+    }
+
+    pub fn remove(&mut self, name: &OsStr) -> Option<(Name, Waiting)> {
+        let (name, known) = self.files.remove_entry(name)?;
+        let was_there = match known.stage {
+            Stage::Until(due) => self.pausing.remove(&(due, name.clone())),
+            Stage::Ready => self.ready.remove(&(known.stamp.modified_ns, name.clone())),
+            Stage::Taken => self.taken.remove(&(known.stamp.modified_ns, name.clone())),
+        };
+        assert!(was_there, "{name:?} is {known:?}");
+        match known.fault {
+            Some(_) => self.faults -= 1,
+            None => self.bytes -= known.stamp.bytes,
+        }
+        Some((name, known))
+    }
+
+    fn insert(&mut self, name: Name, known: Waiting) {
+        match known.stage {
+            Stage::Until(due) => self.pausing.insert((due, name.clone())),
+            Stage::Ready => self.ready.insert((known.stamp.modified_ns, name.clone())),
+            Stage::Taken => self.taken.insert((known.stamp.modified_ns, name.clone())),
+        };
+        match known.fault {
+            Some(_) => self.faults += 1,
+            None => self.bytes += known.stamp.bytes,
+        }
+        self.files.insert(name, known);
+    }
+
+    fn change(&mut self, name: &OsStr, change: impl FnOnce(&mut Waiting)) {
+        if let Some((name, mut known)) = self.remove(name) {
+            change(&mut known);
+            self.insert(name, known);
+        }
+    }
+}

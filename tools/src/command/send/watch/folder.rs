@@ -1,0 +1,221 @@
+//! Finds the files of the watched folder: at once by events, and for sure by scans.
+
+use std::collections::{HashMap, VecDeque};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use client::file_name::printable_path;
+use notify::event::{AccessKind, ModifyKind};
+use notify::{Config, Event, EventKind, EventKindMask, RecommendedWatcher, RecursiveMode, Watcher};
+use rustix::time::{ClockId, clock_gettime};
+
+use super::files::{Place, Shared};
+use super::scan::{Rules, Walk};
+use super::stamp::Name;
+
+/// More events than this are dropped, and a scan follows.
+const EVENTS_MAX: usize = 16_384;
+/// Events are gathered for this long: a file that is being written causes one for each write.
+const GATHER: Duration = Duration::from_millis(10);
+/// The longest wait of one step.
+const STEP_MAX: Duration = Duration::from_millis(250);
+/// A new folder is listed after this time, when its events have begun.
+const NEW_FOLDER_AFTER: Duration = Duration::from_millis(40);
+const SCAN_PAUSE: Duration = Duration::from_secs(5);
+/// The pause after a scan is at least this many times the processor time that it took.
+const SCAN_PAUSE_FACTOR: u32 = 100;
+
+/// For a monitor.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Standing {
+    /// How often the folder was unmounted or replaced.
+    pub changes: u64,
+    pub scans: u64,
+    /// What the last one took.
+    pub scan_time: Duration,
+}
+
+/// See the top of this file.
+pub struct Folder<'a> {
+    shared: &'a Shared,
+    rules: Rules,
+    scan_every: Option<Duration>,
+    watcher: Option<RecommendedWatcher>,
+    events: (SyncSender<Event>, Receiver<Event>),
+    has_missed: Arc<AtomicBool>,
+    new_folders: VecDeque<(Instant, PathBuf)>,
+    walk: Walk,
+    scan: Option<Scan>,
+    scan_at: Instant,
+    place_at: Instant, // when to look whether it is still the same folder
+    standing: Standing,
+}
+
+/// A walk through all of the folder.
+struct Scan {
+    began: Instant,
+    processor_time: Duration, // of this thread, when it began
+}
+
+impl<'a> Folder<'a> {
+    pub fn new(shared: &'a Shared, rules: Rules, scan_every: Option<Duration>) -> Folder<'a> {
+        let mut folder = Folder {
+            shared,
+            rules,
+            scan_every,
+            watcher: None,
+            events: sync_channel(EVENTS_MAX),
+            has_missed: Arc::default(),
+            new_folders: VecDeque::new(),
+            walk: Walk::default(),
+            scan: None,
+            scan_at: Instant::now(),
+            place_at: Instant::now(),
+            standing: Standing::default(),
+        };
+        folder.attach(Place::of(&shared.root));
+        folder
+    }
+
+    pub fn standing(&self) -> Standing {
+        self.standing
+    }
+
+    /// Does a little work, or waits briefly for some. Returns whether the backlog may have changed.
+    pub fn step(&mut self) -> bool {
+        let now = Instant::now();
+        if now >= self.place_at {
+            self.place_at = now + STEP_MAX;
+            self.check_place();
+        }
+        if self.scan.is_none() && (now >= self.scan_at || self.has_missed.swap(false, Ordering::Relaxed)) {
+            self.scan = Some(Scan { began: now, processor_time: processor_time() });
+            let mut files = self.shared.lock();
+            files.scan = files.scan.wrapping_add(1);
+            self.walk.add(PathBuf::new());
+        }
+        while let Some((_, folder)) = self.new_folders.pop_front_if(|(due, _)| *due <= now) {
+            self.walk.add(folder);
+        }
+        if self.walk.is_over() {
+            let until = self.new_folders.front().map_or(self.scan_at, |(due, _)| self.scan_at.min(*due));
+            let Ok(first) = self.events.1.recv_timeout(until.saturating_duration_since(now).min(STEP_MAX)) else {
+                return false;
+            };
+            thread::sleep(GATHER);
+            return self.take_events(Some(first));
+        }
+        self.walk.step(self.shared, &self.rules);
+        if let Some(scan) = self.scan.take_if(|_| self.walk.is_over()) {
+            self.end_scan(&scan);
+        }
+        self.take_events(None) || self.walk.is_over() || self.shared.lock().backlog.next_due().is_some()
+    }
+
+    fn take_events(&mut self, first: Option<Event>) -> bool {
+        // With each path: whether it was left open for writing, if an event says so.
+        let mut paths: HashMap<PathBuf, Option<bool>> = HashMap::new();
+        for event in first.into_iter().chain(self.events.1.try_iter().take(EVENTS_MAX)) {
+            let is_open = match event.kind {
+                EventKind::Modify(ModifyKind::Data(_)) => Some(true),
+                EventKind::Access(AccessKind::Close(_)) | EventKind::Modify(ModifyKind::Name(_)) => Some(false),
+                _ => None,
+            };
+            for path in event.paths {
+                let known = paths.entry(path).or_default();
+                *known = is_open.or(*known);
+            }
+        }
+        for (path, is_open) in &paths {
+            match path.strip_prefix(&self.shared.root) {
+                Ok(path) if path != Path::new("") => self.on_event(path, *is_open),
+                _ => self.place_at = Instant::now(),
+            }
+        }
+        !paths.is_empty()
+    }
+
+    fn on_event(&mut self, path: &Path, is_open: Option<bool>) {
+        let is_folder = if self.rules.reach(path, false) {
+            self.shared.look(path.as_os_str()).is_some_and(|metadata| metadata.is_dir())
+        } else {
+            self.shared.root.join(path).symlink_metadata().is_ok_and(|metadata| metadata.is_dir())
+        };
+        if let Some(is_open) = is_open {
+            self.shared.lock().backlog.on_written(path.as_os_str(), is_open.then(Instant::now));
+        }
+        if is_folder && self.rules.reach(path, true) && self.new_folders.len() < EVENTS_MAX {
+            self.new_folders.push_back((Instant::now() + NEW_FOLDER_AFTER, path.to_owned()));
+        }
+    }
+
+    /// Looks for each file that the scan has not met.
+    fn end_scan(&mut self, scan: &Scan) {
+        let missed: Vec<Name> = {
+            let files = self.shared.lock();
+            let known =
+                files.entries.iter().filter(|(_, entry)| entry.seen.is_some_and(|(_, scan)| scan != files.scan));
+            known.map(|(name, _)| name).chain(files.backlog.missed_by(files.scan)).cloned().collect()
+        };
+        missed.iter().for_each(|name| _ = self.shared.look(name));
+        let (now, mut files) = (Instant::now(), self.shared.lock());
+        if files.opens_at.is_none() {
+            // By then all files of this scan have settled, so that the oldest goes first.
+            let has_own_clock = files.place.is_some_and(|place| place.has_own_clock);
+            files.opens_at = Some(if has_own_clock { now } else { now + files.settle });
+        }
+        let taken = processor_time().saturating_sub(scan.processor_time);
+        self.scan_at = now + self.scan_every.unwrap_or(SCAN_PAUSE.max(taken * SCAN_PAUSE_FACTOR));
+        (self.standing.scans, self.standing.scan_time) = (self.standing.scans + 1, now - scan.began);
+    }
+
+    fn check_place(&mut self) {
+        let (place, known) = (Place::of(&self.shared.root), self.shared.lock().place);
+        if place == known {
+            return;
+        }
+        let text = match (known, place) {
+            (_, None) => "is gone or cannot be read; waiting for it",
+            (None, Some(_)) => "is there again",
+            (Some(_), Some(_)) => "was unmounted, mounted or replaced; watching what is there now",
+        };
+        note!("helio: {}: {text}", printable_path(&self.shared.root));
+        self.standing.changes += u64::from(known.is_some());
+        self.attach(place);
+    }
+
+    /// Nothing that was seen in another folder says anything about this one.
+    fn attach(&mut self, place: Option<Place>) {
+        let mut files = self.shared.lock();
+        files.place = place;
+        files.entries.values_mut().for_each(|entry| entry.seen = None);
+        drop(files);
+        (self.watcher, self.scan, self.scan_at) = (None, None, Instant::now());
+        if let Some(Err(error)) = place.map(|_| self.listen()) {
+            let root = printable_path(&self.shared.root);
+            note!("helio: {root}: not all changes can be noticed at once: {error}; scans will find them");
+        }
+    }
+
+    fn listen(&mut self) -> notify::Result<()> {
+        let (events, has_missed) = (self.events.0.clone(), self.has_missed.clone());
+        let on_event = move |event: notify::Result<Event>| {
+            // After any other error, the next scan is early enough.
+            if event.is_ok_and(|event| event.need_rescan() || events.try_send(event).is_err()) {
+                has_missed.store(true, Ordering::Relaxed);
+            }
+        };
+        let kinds = EventKindMask::CORE | EventKindMask::ACCESS_CLOSE;
+        let config = Config::default().with_follow_symlinks(false).with_event_kinds(kinds);
+        let mode = if self.rules.is_recursive { RecursiveMode::Recursive } else { RecursiveMode::NonRecursive };
+        self.watcher.insert(RecommendedWatcher::new(on_event, config)?).watch(&self.shared.root, mode)
+    }
+}
+
+fn processor_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+}

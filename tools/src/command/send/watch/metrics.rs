@@ -1,0 +1,100 @@
+//! The file from which a monitor reads how a watcher is doing, in the text format of Prometheus.
+
+use std::fmt::Write;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use client::file_name::printable_path;
+use sd_notify::NotifyState;
+
+use super::files::Shared;
+use super::folder::Standing;
+use crate::exit::{Cause, Failure};
+use crate::table::counted;
+
+const LOOK: Duration = Duration::from_millis(500);
+/// It is written this often without a change, too: its time shows that the watcher lives.
+const WRITE_AGAIN: Duration = Duration::from_secs(30);
+
+/// See the top of this file.
+pub struct Metrics {
+    path: PathBuf,
+    label: String,
+    text: String,
+    looked_at: Instant,
+    written_at: Instant,
+    has_failed: bool,
+}
+
+impl Metrics {
+    /// Fails unless the file can be written.
+    pub fn create(path: PathBuf, root: &Path) -> Result<Metrics, Failure> {
+        let unusable = |error| Failure::new(Cause::File, format!("--metrics-file {}: {error}", printable_path(&path)));
+        let path = replace(&path, "").and_then(|()| path.canonicalize()).map_err(unusable)?;
+        let (label, now) = (printable_path(root).replace('\\', r"\\").replace('"', "\\\""), Instant::now());
+        Ok(Metrics { path, label, text: String::new(), looked_at: now, written_at: now, has_failed: false })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// As `write`, unless that was a moment ago.
+    pub fn update(&mut self, shared: &Shared, standing: Standing) {
+        if self.looked_at.elapsed() >= LOOK {
+            self.write(shared, standing);
+        }
+    }
+
+    pub fn write(&mut self, shared: &Shared, standing: Standing) {
+        let (now, mut files) = (Instant::now(), shared.lock());
+        files.backlog.advance(now);
+        let (counts, is_held_up) = (files.backlog.counts(), files.is_held_up);
+        let oldest_s = counts.oldest_ns.unwrap_or(0) / 1_000_000_000;
+        let all = [
+            ("backlog_files", "Files that wait to be sent", counts.files as f64),
+            ("backlog_bytes", "Their bytes", counts.bytes as f64),
+            ("oldest_timestamp_seconds", "Time of the oldest one that is complete, or 0", oldest_s as f64),
+            ("passed_over_files", "Files that cannot be sent or removed", counts.passed_over as f64),
+            ("accepted_total", "Files that this process has sent", files.accepted as f64),
+            ("last_success_timestamp_seconds", "When a file was last accepted, or 0", files.success_s as f64),
+            ("held_up", "1 while the cluster takes no images", f64::from(is_held_up)),
+            ("folder_missing", "1 while the folder is gone", f64::from(files.place.is_none())),
+            ("folder_changes_total", "How often it was unmounted or replaced", standing.changes as f64),
+            ("scans_total", "Scans of the whole folder", standing.scans as f64),
+            ("scan_seconds", "What the last one took", standing.scan_time.as_secs_f64()),
+        ];
+        drop(files);
+        let mut text = String::new();
+        for (name, help, value) in all {
+            let (kind, label) = (if name.ends_with("_total") { "counter" } else { "gauge" }, &self.label);
+            let name = format!("heliograph_watch_{name}");
+            writeln!(text, "# HELP {name} {help}.\n# TYPE {name} {kind}\n{name}{{folder=\"{label}\"}} {value}")
+                .expect("a string has room");
+        }
+        self.looked_at = now;
+        if text == self.text && now < self.written_at + WRITE_AGAIN {
+            return;
+        }
+        let written = replace(&self.path, &text);
+        if let (Err(error), false) = (&written, self.has_failed) {
+            note!("helio: {}: cannot be written: {error}", printable_path(&self.path));
+        }
+        (self.text, self.written_at, self.has_failed) = (text, now, written.is_err());
+        let why = if is_held_up { "; the cluster takes none" } else { "" };
+        // Fails only if a service manager has gone.
+        let _ = sd_notify::notify(&[NotifyState::Status(&format!(
+            "{} to send{why}",
+            counted(counts.files as u64, "file")
+        ))]);
+    }
+}
+
+/// A reader sees the old text or the new one.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let new = path.with_added_extension("tmp");
+    fs::write(&new, text)?;
+    fs::rename(new, path)
+}

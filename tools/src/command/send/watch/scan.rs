@@ -1,0 +1,141 @@
+//! Which entries of a watched folder count, and the walk through it, a few at a time.
+
+use std::collections::{BTreeSet, HashSet};
+use std::fs::{self, DirEntry, ReadDir};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use client::file_name::printable_path;
+
+use super::files::Shared;
+use super::removal::{self, Removal};
+use crate::command::send::patterns::Patterns;
+
+/// Entries that one step looks at.
+const STEP_ENTRIES: usize = 256;
+/// So many paths are reported, each once.
+const TOLD_MAX: usize = 1000;
+/// Programs write under such names, and rename the file when it is complete.
+const TEMPORARY_ENDS: [&str; 9] =
+    [".tmp", ".temp", ".part", ".partial", ".filepart", ".crdownload", ".download", ".swp", "~"];
+const SYSTEM_NAMES: [&str; 6] =
+    ["lost+found", "System Volume Information", "$RECYCLE.BIN", "Thumbs.db", "desktop.ini", "@eaDir"];
+
+/// Which entries count.
+pub struct Rules {
+    pub is_recursive: bool,
+    pub has_hidden: bool,
+    pub patterns: Patterns,
+    /// What this command writes itself.
+    pub ignored: Vec<PathBuf>,
+    /// For files that an earlier run has set aside.
+    pub removal: Option<Removal>,
+}
+
+impl Rules {
+    /// Also asks about the folders above it.
+    pub fn reach(&self, path: &Path, is_folder: bool) -> bool {
+        let mut folders = path.ancestors().skip(1).filter(|folder| !folder.as_os_str().is_empty());
+        self.allow(path, is_folder) && folders.all(|folder| self.allow(folder, true))
+    }
+
+    fn allow(&self, path: &Path, is_folder: bool) -> bool {
+        let name = path.file_name().unwrap_or_default().as_encoded_bytes();
+        let ends_with =
+            |end: &&str| name.len() >= end.len() && name[name.len() - end.len()..].eq_ignore_ascii_case(end.as_bytes());
+        let is_temporary =
+            TEMPORARY_ENDS.iter().any(ends_with) || name.starts_with(b"~$") || name.starts_with(b".heliograph-");
+        (self.is_recursive || !is_folder)
+            && (self.has_hidden || !name.starts_with(b"."))
+            && !is_temporary
+            && !SYSTEM_NAMES.iter().any(|system| name.eq_ignore_ascii_case(system.as_bytes()))
+            && !self.ignored.iter().any(|ignored| ignored == path)
+            && self.patterns.allow(path, is_folder)
+    }
+}
+
+/// The folders that are still to be listed.
+#[derive(Default)]
+pub struct Walk {
+    folders: BTreeSet<PathBuf>,
+    open: Option<(PathBuf, ReadDir)>,
+    told: HashSet<PathBuf>,
+}
+
+impl Walk {
+    /// It is listed with all folders in it. The empty path is the watched folder.
+    pub fn add(&mut self, folder: PathBuf) {
+        self.folders.insert(folder);
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.open.is_none() && self.folders.is_empty()
+    }
+
+    pub fn step(&mut self, shared: &Shared, rules: &Rules) {
+        let mut found = Vec::new();
+        for _ in 0..STEP_ENTRIES {
+            let Some((path, entry)) = self.next(shared) else { break };
+            match entry.metadata() {
+                Ok(metadata) if metadata.is_file() && rules.allow(&path, false) => found.push((path, metadata)),
+                Ok(metadata) if metadata.is_file() => self.on_left_out(shared, rules, &path),
+                Ok(metadata) if metadata.is_dir() && rules.allow(&path, true) => self.add(path),
+                Ok(metadata) if metadata.is_dir() && !rules.is_recursive && rules.allow(&path, false) => {
+                    self.tell(shared, &path, "left out: it is a folder; add --recursive to send what is in it");
+                }
+                Ok(metadata) if !metadata.is_dir() && rules.allow(&path, false) => {
+                    self.tell(shared, &path, "left out: it is not a regular file");
+                }
+                Ok(_) => {}
+                Err(error) => self.on_error(shared, &path, &error),
+            }
+        }
+        let mut files = shared.lock();
+        found.iter().for_each(|(path, metadata)| files.see(path.as_os_str(), metadata));
+    }
+
+    fn next(&mut self, shared: &Shared) -> Option<(PathBuf, DirEntry)> {
+        loop {
+            let (folder, error) = match self.open.as_mut().and_then(|(folder, entries)| Some((folder, entries.next()?)))
+            {
+                Some((folder, Ok(entry))) => return Some((folder.join(entry.file_name()), entry)),
+                Some((folder, Err(error))) => (folder.clone(), error),
+                None => {
+                    self.open = None;
+                    let folder = self.folders.pop_first()?;
+                    match fs::read_dir(shared.root.join(&folder)) {
+                        Ok(entries) => {
+                            self.open = Some((folder, entries));
+                            continue;
+                        }
+                        Err(error) => (folder, error),
+                    }
+                }
+            };
+            self.open = None;
+            self.on_error(shared, &folder, &error);
+        }
+    }
+
+    fn on_left_out(&mut self, shared: &Shared, rules: &Rules, path: &Path) {
+        if let Err(error) = removal::recover(rules.removal.as_ref(), &shared.root, path) {
+            self.tell(
+                shared,
+                path,
+                &format!("an earlier run began to remove it, and that cannot be finished: {error}"),
+            );
+        }
+    }
+
+    fn on_error(&mut self, shared: &Shared, path: &Path, error: &io::Error) {
+        if error.kind() != ErrorKind::NotFound {
+            self.tell(shared, path, &format!("cannot be looked at: {error}; it is tried again at each scan"));
+        }
+    }
+
+    fn tell(&mut self, shared: &Shared, path: &Path, text: &str) {
+        if self.told.len() < TOLD_MAX && self.told.insert(path.to_owned()) {
+            note!("helio: {}: {text}", printable_path(&shared.root.join(path)));
+        }
+    }
+}

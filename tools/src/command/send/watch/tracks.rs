@@ -1,0 +1,93 @@
+//! Gives each image an id that was never used for another, and finds out what became of earlier ones.
+//!
+//! A track is free, or belongs to a file that is under way or in doubt. Only tracks that this process opened become free again:
+//! a copy of the journal on another machine must never use the same id for another file.
+
+use std::collections::BTreeSet;
+
+use client::{ClientError, SendError, Sender, Track};
+
+use super::journal::{Journal, Record};
+
+/// What an image is to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Way {
+    Send(Track),
+    /// The cluster cannot tell whether its earlier id was accepted.
+    SendPerhapsAgain(Track),
+    /// Its earlier id was accepted.
+    Accepted(Track),
+}
+
+/// See the top of this file.
+#[derive(Default)]
+pub struct Tracks {
+    free: Vec<Track>, // each with its next id
+    own: BTreeSet<u128>,
+}
+
+impl Tracks {
+    /// A way for each image, given the id under which it was begun before. Asks the cluster at most twice.
+    pub fn find(
+        &mut self,
+        sender: &Sender,
+        journal: &mut Journal,
+        doubts: &[Option<Track>],
+    ) -> Result<Vec<Way>, SendError> {
+        let asked =
+            doubts.iter().flatten().map(|track| sender.open_track(track.name)).collect::<Result<Vec<_>, _>>()?;
+        let fresh = (self.free.len()..doubts.len()).map(|_| sender.open_track(random_name()?));
+        for pending in fresh.collect::<Result<Vec<_>, _>>()? {
+            let track = pending.wait()?.next;
+            journal.add(Record::Open(track));
+            self.own.insert(track.name);
+            self.free.push(track);
+        }
+        let mut states = asked.into_iter().map(|pending| pending.wait()).collect::<Result<Vec<_>, _>>()?.into_iter();
+        let way = |doubt: &Option<Track>| {
+            let mut fresh = || self.free.pop().expect("one was opened for each");
+            let Some(track) = *doubt else { return Way::Send(fresh()) };
+            let state = states.next().expect("one was asked for each");
+            let (own, next) = (track.image, state.next.image);
+            if state.accepted == Some(own) {
+                Way::Accepted(track)
+            } else if next.session != own.session || next.sequence > track.following().image.sequence {
+                journal.add(Record::Open(state.next));
+                Way::SendPerhapsAgain(fresh())
+            } else if next.sequence > own.sequence {
+                Way::Send(fresh()) // It was refused.
+            } else {
+                Way::Send(track) // It may still be accepted, so only this id is safe.
+            }
+        };
+        Ok(doubts.iter().map(way).collect())
+    }
+
+    /// The image on this track was accepted. Returns whether the track is used again.
+    pub fn release(&mut self, track: Track) -> bool {
+        let is_own = self.own.contains(&track.name);
+        self.free.extend(is_own.then(|| track.following()));
+        is_own
+    }
+
+    /// Closes all that are neither free nor `held` by a file. The journal must have no uncommitted record.
+    pub fn close_others(&mut self, sender: &Sender, journal: &mut Journal, mut held: BTreeSet<u128>) {
+        held.extend(self.free.iter().map(|track| track.name));
+        for track in journal.tracks().filter(|track| !held.contains(&track.name)).collect::<Vec<_>>() {
+            sender.close_track(track);
+            journal.add(Record::Closed(track));
+            self.own.remove(&track.name);
+        }
+    }
+
+    /// None is free any more. The next connection may lead to another cluster.
+    pub fn give_up(&mut self) {
+        *self = Tracks::default();
+    }
+}
+
+fn random_name() -> Result<u128, ClientError> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(|error| ClientError::Resources(std::io::Error::other(error.to_string())))?;
+    Ok(u128::from_le_bytes(bytes))
+}
