@@ -283,6 +283,8 @@ pub const REQUEST_HOPS: u8 = 2;
 pub const IDLE_WORKERS_MAX: usize = 16_384;
 /// The leader forgets one after this long without a repetition of its request.
 pub const IDLE_LAPSE_US: u64 = 2 * REQUEST_RETRY_US;
+/// A worker that finishes an image and asks for the next waits so long, and for the next tick, before the first is recorded alone.
+pub const DONE_WAIT_US: u64 = 20_000;
 /// Inboxes with limits that the leader looks at per tick.
 pub const TIDY_LOOKS_MAX: usize = 256;
 /// For so long the leader believes that a receiver is connected.

@@ -14,6 +14,7 @@ use crate::group::leader::undecided::Asker;
 use crate::group::leader::workers::Idle;
 use crate::group::state::{Outcome, State};
 use crate::seam::io::{Effect, Now};
+use crate::seam::limits::DONE_WAIT_US;
 
 impl LeaderDesk<'_> {
     /// Proposes a change unless it would change nothing. A worker waits until there is an image.
@@ -30,11 +31,17 @@ impl LeaderDesk<'_> {
         let known = match change.body {
             InboxAction::Tidy { .. } => return refuse(self.out, asker, Refusal::BadRequest, "only the leader tidies"),
             InboxAction::Lease { lease, .. } if state.knows_lease(inbox, lease) => None,
-            InboxAction::Lease { done, .. } if state.is_out((inbox, done)) => None,
+            InboxAction::Lease { done, place, wait_ms, .. }
+                if state.is_out((inbox, done)) && (place.0 > 0 || wait_ms == 0) =>
+            {
+                None
+            }
             InboxAction::Lease { place, .. } if place.0 > 0 => (!state.is_waiting(inbox, place)).then_some(nothing),
-            InboxAction::Lease { lease, wait_ms: wait_ms @ 1.., .. } => {
+            InboxAction::Lease { lease, done, wait_ms: wait_ms @ 1.., .. } => {
+                // In a busy pool the next image comes in a moment, and one record does for both.
+                let wait_us = if state.is_out((inbox, done)) { DONE_WAIT_US } else { u64::from(wait_ms) * 1000 };
                 let heard_us = self.now.mono_us;
-                let idle = Idle { asker, change, lease, until_us: heard_us + u64::from(wait_ms) * 1000, heard_us };
+                let idle = Idle { asker, change, lease, until_us: heard_us + wait_us, heard_us };
                 if !self.admission.workers.add(idle) {
                     return refuse(self.out, asker, Refusal::Busy, "too many workers wait for images; try again");
                 }
@@ -83,6 +90,10 @@ impl Admission {
     /// Time passes: serves and answers workers, ends leases, and keeps limits.
     pub fn look_after_inboxes(&mut self, out: &mut Vec<Effect>, state: &State, now: Now) {
         for Idle { asker, change, .. } in self.workers.take_due(now.mono_us) {
+            if matches!(change.body, InboxAction::Lease { done, .. } if done.0 > 0) {
+                self.propose_change(asker, change);
+                continue;
+            }
             answer(
                 out,
                 asker,
