@@ -73,6 +73,9 @@ pub fn run(arguments: &WatchArguments) -> Result<(), String> {
             let (since, mut sending) =
                 (Instant::now(), ground.send(&source, &format!("journal-{round}-{}", flags.len()), flags)?);
             sending.wait_for(arguments.files)?;
+            while flags.contains(&"--remove") && has_files(&source) && since.elapsed() < PATIENCE {
+                sleep(Duration::from_millis(1));
+            }
             // The first round prepares files, connections and caches.
             rates.extend((round > 0).then(|| arguments.files as f64 / since.elapsed().as_secs_f64()));
             ground.empty_inbox(arguments.files)?;
@@ -232,4 +235,10 @@ fn number_in(file: &Path, start: &str, word: usize) -> Option<f64> {
         .nth(word)?
         .parse()
         .ok()
+}
+
+/// Whether a subfolder has any.
+fn has_files(source: &Path) -> bool {
+    let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
+    entries(source).any(|folder| entries(&folder.path()).next().is_some())
 }

@@ -81,6 +81,15 @@ impl Tally<'_> {
         }
     }
 
+    /// Reports an image whose acceptance was not heard of at the time.
+    pub fn accepted_earlier(&self, subject: &Subject, image: proto::ids::ImageId) {
+        if self.arguments.json {
+            say!("{}", subject.added_to(json!({ "accepted": true, "image": image.to_string() })));
+        } else {
+            say!("{subject}: was accepted earlier, as {image}");
+        }
+    }
+
     /// Reports what was not sent, or not accepted.
     pub fn failed(&mut self, subject: &Subject, failure: &Failure) {
         self.failed += 1;

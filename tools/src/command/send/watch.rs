@@ -12,6 +12,7 @@ mod folder;
 mod journal;
 mod metrics;
 mod removal;
+mod returning;
 mod scan;
 mod stamp;
 mod tracks;
@@ -71,7 +72,7 @@ pub fn run(arguments: &SendArguments, given: Details) -> Result<(), Failure> {
     let stop = signals::on_stop(Arc::new(AtomicBool::new(false)), Second::Exits)?;
     let courier = thread::spawn({
         let (arguments, shared, stop) = (arguments.clone(), shared.clone(), stop.clone());
-        move || Courier::new(&arguments, given, &shared, journal, removal).run(&stop)
+        move || Courier::new(&arguments, given, &shared, journal).run(removal.as_ref(), &stop)
     });
     let mut folder = Folder::new(&shared, rules, options.scan_every);
     // Fails only if a service manager has gone.

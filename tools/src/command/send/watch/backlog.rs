@@ -44,6 +44,7 @@ pub struct Counts {
     pub files: usize,
     pub bytes: u64,
     pub passed_over: usize,
+    pub ready: usize,
     /// Of the files that have settled.
     pub oldest_ns: Option<i64>,
 }
@@ -105,7 +106,13 @@ impl Backlog {
 
     pub fn counts(&self) -> Counts {
         let oldest_ns = [&self.ready, &self.taken].into_iter().filter_map(|set| Some(set.first()?.0)).min();
-        Counts { files: self.files.len() - self.faults, bytes: self.bytes, passed_over: self.faults, oldest_ns }
+        Counts {
+            files: self.files.len() - self.faults,
+            bytes: self.bytes,
+            passed_over: self.faults,
+            ready: self.ready.len(),
+            oldest_ns,
+        }
     }
 
     pub fn remove(&mut self, name: &OsStr) -> Option<(Name, Waiting)> {

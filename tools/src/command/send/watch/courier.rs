@@ -7,6 +7,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,10 +19,11 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use client::{Description, Details, PendingImage, Receipt, SendError, Sender, Track};
 use proto::error::Refusal;
 
-use super::examining::{self, Parcel, Verdict, subject_of};
+use super::examining::{self, Parcel, Verdict};
 use super::files::Shared;
 use super::journal::{Entry, Journal, Record};
 use super::removal::Removal;
+use super::returning::{Removers, UNFIT_AGAIN, look_again, put_back, start_removers};
 use super::stamp::{Name, Version};
 use super::tracks::{Tracks, Way};
 use crate::command::send::arguments::SendArguments;
@@ -40,8 +42,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The cluster is looked at after this long without progress.
 const QUIET: Duration = Duration::from_secs(3);
 const OPEN_AGAIN: Duration = Duration::from_millis(250);
-/// A file that is passed over is tried again after this long, or when it changes.
-const UNFIT_AGAIN: Duration = Duration::from_secs(300);
 /// Deleted files leave the journal in batches.
 const FORGET_EVERY: Duration = Duration::from_millis(500);
 /// Entries of files that vanished while nobody watched. They may be on a drive that comes back.
@@ -53,7 +53,7 @@ pub struct Courier<'a> {
     given: Details,
     shared: &'a Shared,
     journal: Journal,
-    removal: Option<Removal>,
+    removers: Option<Removers>,
     tally: Tally<'a>,
     tracks: Tracks,
     flying: VecDeque<Flight>,
@@ -95,19 +95,13 @@ impl Wake for Unpark {
 }
 
 impl<'a> Courier<'a> {
-    pub fn new(
-        arguments: &'a SendArguments,
-        given: Details,
-        shared: &'a Shared,
-        journal: Journal,
-        removal: Option<Removal>,
-    ) -> Courier<'a> {
+    pub fn new(arguments: &'a SendArguments, given: Details, shared: &'a Shared, journal: Journal) -> Courier<'a> {
         Courier {
             arguments,
             given,
             shared,
             journal,
-            removal,
+            removers: None,
             tally: Tally::new(arguments),
             tracks: Tracks::default(),
             flying: VecDeque::new(),
@@ -121,7 +115,19 @@ impl<'a> Courier<'a> {
     }
 
     /// Works until `stop` is set. Whoever sets it, or adds to the backlog, unparks this thread.
-    pub fn run(mut self, stop: &AtomicBool) -> Result<(), Failure> {
+    pub fn run(mut self, removal: Option<&Removal>, stop: &AtomicBool) -> Result<(), Failure> {
+        thread::scope(|scope| {
+            self.removers = removal.map(|removal| start_removers(scope, self.arguments, self.shared, removal));
+            // Also after a panic, or the scope would wait for them for ever.
+            let outcome = catch_unwind(AssertUnwindSafe(|| self.keep_connected(stop)));
+            self.removers = None;
+            outcome.unwrap_or_else(|panic| resume_unwind(panic))
+        })?;
+        self.forget();
+        self.journal.commit()
+    }
+
+    fn keep_connected(&mut self, stop: &AtomicBool) -> Result<(), Failure> {
         while !stop.load(Ordering::Relaxed) {
             if let Some(pause) = self.hold.as_ref().and_then(|hold| hold.until.checked_duration_since(Instant::now())) {
                 thread::park_timeout(pause);
@@ -134,8 +140,7 @@ impl<'a> Courier<'a> {
                 Err(failure) => self.hold_up(&failure),
             }
         }
-        self.forget();
-        self.journal.commit()
+        Ok(())
     }
 
     fn work(&mut self, sender: &Sender, stop: &AtomicBool) -> Result<(), Failure> {
@@ -241,9 +246,11 @@ impl<'a> Courier<'a> {
         match verdict {
             Verdict::Send(_) => unreachable!("the caller sends it"),
             Verdict::Sent(version) => self.on_sent(Done { name: name.clone(), version, news: None }),
-            Verdict::Changed => self.look_again(name),
-            Verdict::Open(fault) => self.put_back(name, OPEN_AGAIN, fault),
-            Verdict::Unfit(fault) => self.put_back(name, UNFIT_AGAIN, Some(format!("passed over: {fault}"))),
+            Verdict::Changed => look_again(self.shared, name),
+            Verdict::Open(fault) => put_back(self.shared, &self.tally, name, OPEN_AGAIN, fault),
+            Verdict::Unfit(fault) => {
+                put_back(self.shared, &self.tally, name, UNFIT_AGAIN, Some(format!("passed over: {fault}")))
+            }
         }
     }
 
@@ -261,7 +268,7 @@ impl<'a> Courier<'a> {
         for (parcel, way) in parcels.into_iter().zip(ways) {
             let track = match way {
                 Way::Accepted(track) => {
-                    self.tally.warn(&parcel.image.subject, &format!("was accepted earlier, as {}", track.image));
+                    self.tally.accepted_earlier(&parcel.image.subject, track.image);
                     self.on_accepted(parcel, track, None);
                     continue;
                 }
@@ -272,7 +279,7 @@ impl<'a> Courier<'a> {
                 }
                 Way::Send(track) => track,
             };
-            if self.shared.lock().leaving.contains(&parcel.name) {
+            if self.shared.lock().leaving.contains_key(&parcel.name) {
                 self.forget();
             }
             self.journal.add(Record::Begun(&parcel.name, parcel.version, track));
@@ -341,7 +348,7 @@ impl<'a> Courier<'a> {
                         | SendError::Refused { refusal: Refusal::SessionUnknown, .. }
                 );
                 self.hold_up(&send_failure(error));
-                return self.put_back(name, Duration::ZERO, None);
+                return put_back(self.shared, &self.tally, name, Duration::ZERO, None);
             }
         };
         self.on_verdict(name, verdict);
@@ -352,34 +359,16 @@ impl<'a> Courier<'a> {
         if let Some((image, description, receipt)) = news {
             self.tally.accepted(&image.subject, description.details(), receipt);
         }
-        match self.removal.as_ref().map(|removal| removal.remove(&self.shared.root, Path::new(&name), version.stamp)) {
-            Some(Err(error)) => {
-                let fault = format!("was sent, but cannot be removed: {error}");
-                return self.put_back(&name, UNFIT_AGAIN, Some(fault));
-            }
-            Some(Ok(true)) => self.shared.lock().forget(&name),
-            Some(Ok(false)) | None => {}
-        }
-        self.look_again(&name);
-    }
-
-    fn look_again(&self, name: &Name) {
-        self.shared.lock().backlog.remove(name);
-        self.shared.look(name);
-    }
-
-    /// A fault is told once.
-    fn put_back(&self, name: &Name, pause: Duration, fault: Option<String>) {
-        let told = self.shared.lock().backlog.put_back(name, Instant::now() + pause, fault.clone());
-        if let Some(fault) = fault.filter(|fault| Some(fault) != told.as_ref()) {
-            self.tally.passed_over(&subject_of(self.shared, name), &Failure::new(Cause::File, fault));
+        match &self.removers {
+            Some(removers) => removers.send((name, version.stamp)).expect("they outlive the courier's work"),
+            None => look_again(self.shared, &name),
         }
     }
 
     /// Takes deleted files out of the journal. If their deletion were lost in a power cut after that, they would be sent again.
     fn forget(&mut self) {
         let leaving = std::mem::take(&mut self.shared.lock().leaving);
-        let folders: BTreeSet<&Path> = leaving.iter().filter_map(|name| Path::new(name).parent()).collect();
+        let folders: BTreeSet<&Path> = leaving.keys().filter_map(|name| Path::new(name).parent()).collect();
         for folder in folders {
             // Not every filesystem can sync.
             let _ = folder
@@ -387,38 +376,27 @@ impl<'a> Courier<'a> {
                 .find_map(|folder| File::open(self.shared.root.join(folder)).ok())
                 .map(|folder| folder.sync_all());
         }
-        leaving.iter().for_each(|name| self.journal.add(Record::Forgotten(name)));
+        self.has_idle_tracks |= leaving.values().any(|entry| entry.doubt.is_some());
+        leaving.keys().for_each(|name| self.journal.add(Record::Forgotten(name)));
         self.forgot_at = Instant::now();
     }
 
-    /// Closes tracks that nobody needs, and keeps the journal small.
+    /// Closes tracks that nobody needs, and keeps the journal small. All records must be committed.
     fn tidy(&mut self, sender: &Sender) -> Result<(), Failure> {
         let mut files = self.shared.lock();
-        // A file that has left may still be in doubt in the journal.
-        if !files.leaving.is_empty() {
-            drop(files);
-            if self.has_idle_tracks || self.journal.is_bloated(self.shared.lock().entries.len()) {
-                self.forget();
-                self.journal.commit()?;
-            }
-            files = self.shared.lock();
-        }
-        if !files.leaving.is_empty() {
-            return Ok(());
-        }
         if files.opens_at.is_some() && self.journal.is_bloated(files.entries.len()) {
             let mut excess =
                 files.entries.values().filter(|entry| entry.seen.is_none()).count().saturating_sub(AWAY_MAX);
             files
                 .entries
                 .retain(|_, entry| entry.seen.is_some() || excess.checked_sub(1).map(|left| excess = left).is_none());
-            self.journal.restate(&files.entries);
+            self.journal.restate(files.in_journal());
             drop(files);
             self.has_idle_tracks = true;
             return self.journal.replace();
         }
         if !self.is_cut_off && std::mem::take(&mut self.has_idle_tracks) {
-            let held = files.entries.values().filter_map(|entry| Some(entry.doubt.as_ref()?.name)).collect();
+            let held = files.in_journal().filter_map(|(_, entry)| Some(entry.doubt.as_ref()?.name)).collect();
             drop(files);
             self.tracks.close_others(sender, &mut self.journal, held);
         }

@@ -4,13 +4,13 @@ use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::file_name::name_as_text;
 use client::{ImageSource, Track};
 
 use super::backlog::Waiting;
-use super::files::{Shared, unchanged_for};
+use super::files::{Shared, TICK, unchanged_for};
 use super::stamp::{Name, Opened, Version};
 use crate::command::send::image::{Image, Origin, Subject};
 use crate::command::send::writing;
@@ -21,6 +21,8 @@ const OPEN_BY_EVENTS: Duration = Duration::from_secs(120);
 const OPEN_REPORTED: Duration = Duration::from_secs(60);
 /// The kernel has written older files to the disk by itself.
 const MAYBE_UNSYNCED: Duration = Duration::from_secs(120);
+/// With so many files ready, one sync of their filesystem is faster than one for each.
+const SYNC_ALL_FILES: usize = 64;
 
 /// A file that is to be sent.
 pub struct Parcel {
@@ -76,10 +78,7 @@ pub fn examine(shared: &Shared, name: &Name, waiting: &Waiting, bytes_max: u64) 
         Some(None) => return Ok(Verdict::Sent(version)),
         doubt => doubt.flatten().map(|track| *track),
     };
-    // A power cut could otherwise leave a part of it, which would look like a new file. Not every filesystem can sync.
-    if quiet < MAYBE_UNSYNCED {
-        let _ = opened.file.sync_all();
-    }
+    make_durable(shared, &opened);
     let subject = subject_of(shared, name);
     let path = Path::new(name).iter().map(name_as_text).collect::<Vec<_>>().join("/");
     let image = Image {
@@ -90,6 +89,19 @@ pub fn examine(shared: &Shared, name: &Name, waiting: &Waiting, bytes_max: u64) 
         subject,
     };
     Ok(Verdict::Send(Box::new(Parcel { name: name.clone(), image, opened: Arc::new(opened), version, doubt })))
+}
+
+/// A power cut could otherwise leave a part of the file, which would look like a new one. Not every filesystem can sync.
+fn make_durable(shared: &Shared, opened: &Opened) {
+    let mut files = shared.lock();
+    let (quiet, has_own_clock) = (unchanged_for(&opened.metadata), files.has_own_clock(&opened.metadata));
+    if quiet >= MAYBE_UNSYNCED || has_own_clock && files.synced_at.is_some_and(|at| at.elapsed() + TICK < quiet) {
+        return;
+    }
+    let is_for_all = has_own_clock && files.backlog.counts().ready >= SYNC_ALL_FILES;
+    files.synced_at = is_for_all.then(Instant::now).or(files.synced_at);
+    drop(files);
+    let _ = if is_for_all { rustix::fs::syncfs(&opened.file) } else { rustix::fs::fsync(&opened.file) };
 }
 
 /// How messages name a file.

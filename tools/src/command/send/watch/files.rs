@@ -1,6 +1,5 @@
 //! What both threads know about the files, and what it means when one is seen or missing.
 
-use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{self, Metadata};
 use std::io::ErrorKind;
@@ -10,13 +9,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::backlog::Backlog;
-use super::journal::Entries;
+use super::journal::{Entries, Entry};
 use super::stamp::{Name, Stamp};
 
 /// ext4, XFS, Btrfs, F2FS, ZFS and tmpfs take the time of a change from this machine's clock, and let nobody set it.
 const OWN_CLOCK: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1, 0x0102_1994];
 /// The kernel's time stamps lag behind the clock by up to one tick.
-const TICK: Duration = Duration::from_millis(10);
+pub const TICK: Duration = Duration::from_millis(10);
 
 /// See the top of this file.
 pub struct Shared {
@@ -29,12 +28,14 @@ pub struct Files {
     /// As the journal has them, or will after its next commit.
     pub entries: Entries,
     /// Entries that were removed. The journal keeps them until it is sure that the file cannot come back.
-    pub leaving: BTreeSet<Name>,
+    pub leaving: Entries,
     pub backlog: Backlog,
     /// The folder that is watched, unless it is missing.
     pub place: Option<Place>,
     /// Files may be taken from then on. Until the first scan is over, nobody knows the oldest.
     pub opens_at: Option<Instant>,
+    /// When the last sync of its whole filesystem began.
+    pub synced_at: Option<Instant>,
     /// The number of the latest scan.
     pub scan: u32,
     /// Files that this process has sent.
@@ -70,10 +71,11 @@ impl Shared {
     pub fn new(root: PathBuf, settle: Duration, removes: bool, entries: Entries) -> Shared {
         let files = Files {
             entries,
-            leaving: BTreeSet::new(),
+            leaving: Entries::new(),
             backlog: Backlog::default(),
             place: None,
             opens_at: None,
+            synced_at: None,
             scan: 0,
             accepted: 0,
             success_s: 0,
@@ -136,15 +138,25 @@ impl Files {
                 return;
             }
         }
-        let has_own_clock = self.place.is_some_and(|place| place.has_own_clock && place.device == metadata.dev());
+        let has_own_clock = self.has_own_clock(metadata);
         self.backlog.see(name, stamp, self.scan, || {
             let quiet = if has_own_clock { unchanged_for(metadata).saturating_sub(TICK) } else { Duration::ZERO };
             Instant::now() + self.settle.saturating_sub(quiet)
         });
     }
 
+    /// Whether a file's change time can be trusted.
+    pub fn has_own_clock(&self, metadata: &Metadata) -> bool {
+        self.place.is_some_and(|place| place.has_own_clock && place.device == metadata.dev())
+    }
+
     pub fn forget(&mut self, name: &OsStr) {
-        self.leaving.extend(self.entries.remove_entry(name).map(|(name, _)| name));
+        self.leaving.extend(self.entries.remove_entry(name));
+    }
+
+    /// The entries that the journal must keep.
+    pub fn in_journal(&self) -> impl Iterator<Item = (&Name, &Entry)> {
+        self.entries.iter().chain(&self.leaving)
     }
 }
 

@@ -191,7 +191,7 @@ impl<'a> Folder<'a> {
     /// Nothing that was seen in another folder says anything about this one.
     fn attach(&mut self, place: Option<Place>) {
         let mut files = self.shared.lock();
-        files.place = place;
+        (files.place, files.synced_at) = (place, None);
         files.entries.values_mut().for_each(|entry| entry.seen = None);
         drop(files);
         (self.watcher, self.scan, self.scan_at) = (None, None, Instant::now());

@@ -138,7 +138,7 @@ impl Journal {
     }
 
     /// Begins a journal that has only these entries. `replace` makes it the real one.
-    pub fn restate(&mut self, entries: &Entries) {
+    pub fn restate<'a>(&mut self, entries: impl IntoIterator<Item = (&'a Name, &'a Entry)>) {
         assert!(self.frame.is_empty(), "all records are committed");
         self.records = 0;
         for (name, Entry { version, doubt, .. }) in entries {

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{PoisonError, RwLock};
 
 use proto::checksum::crc64;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -21,8 +21,8 @@ const TAG_BYTES: usize = 17;
 /// Of a name in the usual filesystems.
 const NAME_BYTES_MAX: usize = 255;
 
-/// Held while a file is aside.
-static WORKING: Mutex<()> = Mutex::new(());
+/// Shared by those who have a file aside. What is aside when nobody holds it was left by an earlier run.
+static WORKING: RwLock<()> = RwLock::new(());
 
 /// What happens to a file that was sent.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ pub enum Removal {
 impl Removal {
     /// Removes the file at `path` below `root` if it has this stamp, and nobody writes to it. Returns whether it did.
     pub fn remove(&self, root: &Path, path: &Path, stamp: Stamp) -> io::Result<bool> {
-        let (_working, own) = (WORKING.lock().unwrap_or_else(PoisonError::into_inner), root.join(path));
+        let (_working, own) = (WORKING.read().unwrap_or_else(PoisonError::into_inner), root.join(path));
         let metadata = match fs::symlink_metadata(&own) {
             Ok(metadata) if Stamp::of(&metadata) == stamp => metadata,
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
@@ -79,7 +79,7 @@ pub fn recover(removal: Option<&Removal>, root: &Path, path: &Path) -> io::Resul
     let rest = path.file_name().unwrap_or_default().as_bytes().strip_prefix(ASIDE.as_bytes());
     let Some((tag, name)) = rest.and_then(|rest| rest.split_at_checked(TAG_BYTES)) else { return Ok(()) };
     let (aside, path) = (root.join(path), path.with_file_name(OsStr::from_bytes(name)));
-    let Ok(_working) = WORKING.try_lock() else { return Ok(()) };
+    let Ok(_working) = WORKING.try_write() else { return Ok(()) };
     if !aside.exists() || removal.map(|removal| removal.finish(&aside, &path, tag)).transpose()? == Some(true) {
         return Ok(());
     }

@@ -1,0 +1,73 @@
+//! Where a file goes when the courier is done with it: back into the backlog, or out of the folder.
+
+use std::path::Path;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::Scope;
+use std::time::{Duration, Instant};
+
+use super::examining::subject_of;
+use super::files::Shared;
+use super::removal::Removal;
+use super::stamp::{Name, Stamp};
+use crate::command::send::arguments::SendArguments;
+use crate::command::send::tally::Tally;
+use crate::exit::{Cause, Failure};
+
+/// A file that is passed over is tried again after this long, or when it changes.
+pub const UNFIT_AGAIN: Duration = Duration::from_secs(300);
+/// Deleting a file waits for the disk, often longer than sending it takes.
+const REMOVERS: usize = 8;
+const QUEUE_FILES: usize = 64;
+
+/// Takes the files that the journal has as sent.
+pub type Removers = SyncSender<(Name, Stamp)>;
+
+/// The threads end when the result is dropped.
+pub fn start_removers<'s>(
+    scope: &'s Scope<'s, '_>,
+    arguments: &'s SendArguments,
+    shared: &'s Shared,
+    removal: &'s Removal,
+) -> Removers {
+    let (removers, queue) = sync_channel(QUEUE_FILES);
+    let queue: Arc<Mutex<Receiver<(Name, Stamp)>>> = Arc::new(Mutex::new(queue));
+    for queue in std::iter::repeat_n(queue, REMOVERS) {
+        scope.spawn(move || {
+            let tally = Tally::new(arguments);
+            for (name, stamp) in std::iter::from_fn(|| queue.lock().unwrap_or_else(PoisonError::into_inner).recv().ok())
+            {
+                match removal.remove(&shared.root, Path::new(&name), stamp) {
+                    Ok(is_removed) => {
+                        if is_removed {
+                            shared.lock().forget(&name);
+                        }
+                        look_again(shared, &name);
+                    }
+                    Err(error) => put_back(
+                        shared,
+                        &tally,
+                        &name,
+                        UNFIT_AGAIN,
+                        Some(format!("was sent, but cannot be removed: {error}")),
+                    ),
+                }
+            }
+        });
+    }
+    removers
+}
+
+/// Whatever is under that name now is judged anew.
+pub fn look_again(shared: &Shared, name: &Name) {
+    shared.lock().backlog.remove(name);
+    shared.look(name);
+}
+
+/// The file waits again. A fault is told once.
+pub fn put_back(shared: &Shared, tally: &Tally<'_>, name: &Name, pause: Duration, fault: Option<String>) {
+    let told = shared.lock().backlog.put_back(name, Instant::now() + pause, fault.clone());
+    if let Some(fault) = fault.filter(|fault| Some(fault) != told.as_ref()) {
+        tally.passed_over(&subject_of(shared, name), &Failure::new(Cause::File, fault));
+    }
+}
