@@ -64,6 +64,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--other", type=parse_program, metavar="FILE", help="the second program, for --against helio")
     add("--cases", type=parse_cases, metavar="LIST", help="sizes and images in flight, such as 4Kx64,1Mx1")
     add("--workers", type=int, default=0, metavar="N", help="a pool with N workers, against N consumers of a queue")
+    add("--door", action="store_true", help="with --against s3: Heliograph gets the same requests, at its S3 door")
     add("--rounds", type=int, default=3, metavar="N", help="turns of each system in each case (default: 3)")
     add("--seconds", type=float, default=3, metavar="S", help="sending time of a turn (default: 3)")
     add("--dir", type=Path, default=TARGET, help="a folder on the disk to measure (default: cargo's target folder)")
@@ -77,6 +78,10 @@ def parse_arguments() -> argparse.Namespace:
         parser.error(f"only these cases have a bar: {', '.join(map(str, BARS))}")
     if not 0 <= arguments.workers <= 256 or (arguments.workers and (arguments.bars or arguments.against != "rabbit")):
         parser.error("--workers takes at most 256, against RabbitMQ and without --bars")
+    if arguments.door and arguments.against != "s3":
+        parser.error("--door needs --against s3")
+    # With workers a turn lasts until the last image is taken, and order does not count.
+    arguments.workers = arguments.workers or int(arguments.door)
     if arguments.rounds < 1 or not 0 < arguments.seconds <= 3600:
         parser.error("--rounds must be at least 1, and --seconds above 0 and at most 3600")
     return arguments
@@ -139,7 +144,8 @@ def run_case(case: Case, ours: Servers, theirs: Servers, disk: Disk | None, argu
 
 def compare(arguments: argparse.Namespace, helio: Path, stack: contextlib.ExitStack) -> list[Result]:
     folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="peers-", dir=arguments.dir.absolute())))
-    ours, theirs = Servers("helio", folder / "ours"), Servers(arguments.against, folder / "theirs")
+    ours = Servers("s3" if arguments.door else "helio", folder / "ours")
+    theirs = Servers(arguments.against, folder / "theirs")
     stack.callback(ours.stop)
     stack.callback(theirs.stop)
     servers.start_helio(ours, helio)

@@ -107,13 +107,18 @@ class Servers:
 
 
 def start_helio(servers: Servers, program: Path) -> None:
-    ports = free_ports(6)
+    """If the system is S3, clients get the port of the first node's door."""
+    door, *ports = free_ports(7)
     servers.ports, peer_ports = ports[:3], ports[3:]
     members = [f"--member={at + 1}=127.0.0.1:{servers.ports[at]},127.0.0.1:{peer_ports[at]}" for at in MEMBERS]
     for at in MEMBERS:
-        servers.spawn(program, "node", f"--id={at + 1}", f"--data={servers.folder}/node{at}", *members)
+        flags = [f"--s3=127.0.0.1:{door}"] if servers.system == "s3" and at == 0 else []
+        servers.spawn(program, "node", f"--id={at + 1}", f"--data={servers.folder}/node{at}", *members, *flags)
     servers.wait_for_ports()
     servers.wait_until(lambda: servers.succeeds(program, "status", "--nodes", servers.addresses()))
+    if servers.system == "s3":
+        servers.wait_until(lambda: servers.succeeds(program, "register", "images", "--pool", "--nodes", servers.addresses()))
+        servers.ports = [door]
 
 
 def start_rabbit(servers: Servers) -> None:

@@ -78,6 +78,9 @@ pub enum CheckError {
     /// The path of an image does not end with its name.
     #[error("the path does not end with the file name")]
     Path,
+    /// A slip has no ETag.
+    #[error("the ETag is not made of hex digits and dashes")]
+    Etag,
     /// A list has an item twice.
     #[error("{field}: item {second} repeats item {first}")]
     Twice {

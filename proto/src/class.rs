@@ -54,6 +54,8 @@ pub enum Right<'a> {
     SendTo(&'a [String]),
     /// To send to all of these, and to receive for that pool.
     SendResult(&'a [String], &'a str),
+    /// To send under the first name to the second.
+    SendAsTo(&'a str, &'a String),
     /// To send to each of these, or to receive for it.
     SendToOrReceive(&'a [String]),
     /// To receive for this name.
@@ -92,6 +94,9 @@ impl ClientRequest {
             }
             Self::Peek { request, name, .. } => (Some(request), Query(CommittedIfAbsent), Right::Receive(name)),
             Self::Seals { request, names } => (Some(request), Query(Committed), Right::SendToOrReceive(names)),
+            Self::Slip { request, sender, name, .. } => {
+                (Some(request), Query(Committed), Right::SendAsTo(sender, name))
+            }
             Self::Links { request, is_fresh } => (Some(request), query(*is_fresh, Applied), Right::Administer),
             // Whoever revokes the keys of a name must find all of them.
             Self::Grants { request, after: None } => (Some(request), Query(CommittedIfLed), Right::Administer),

@@ -264,6 +264,18 @@ pub enum ClientRequest {
         /// What.
         change: InboxChange,
     },
+    /// Asks for the slip of an image, when everything is applied that was committed before. Needs `Version::SLIPS`.
+    #[wire(kind = 0x011a)]
+    Slip {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// Who sent it.
+        sender: String,
+        /// To whom.
+        name: String,
+        /// Under which path.
+        path: String,
+    },
 }
 
 /// See `ClientRequest::Begin`.
@@ -555,6 +567,14 @@ pub enum ClientReply {
         #[wire(with = text)]
         text: String,
     },
+    /// Answers `Slip`, if the receiver is registered.
+    #[wire(kind = 0x021c)]
+    Slip {
+        /// From the request.
+        request: RequestId,
+        /// If there is one.
+        slip: Option<crate::slips::Slip>,
+    },
     /// Answers `ChangeInbox`.
     #[wire(kind = 0x021b)]
     InboxChanged {
@@ -599,6 +619,7 @@ impl ClientReply {
             | ClientReply::Grants { .. }
             | ClientReply::Waiting { .. }
             | ClientReply::Seals { .. }
+            | ClientReply::Slip { .. }
             | ClientReply::Peeked { .. }
             | ClientReply::Head(_)
             | ClientReply::Guide(_)

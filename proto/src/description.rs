@@ -8,7 +8,8 @@ use std::time::{Duration, SystemTime};
 use wire_derive::Wire;
 
 use crate::limits::{
-    CONTENT_TYPE_BYTES_MAX, FILE_NAME_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX,
+    CONTENT_TYPE_BYTES_MAX, ETAG_BYTES_MAX, FILE_NAME_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX,
+    PATH_BYTES_MAX,
 };
 use crate::name::{check_file_name, check_name};
 
@@ -91,6 +92,7 @@ pub(crate) struct Fields {
     content_type: Option<String>,
     #[wire(with = sparse)]
     labels: Vec<String>, // "key=value", ascending by key
+    etag: Option<String>,
 }
 
 /// Why details are refused.
@@ -127,6 +129,9 @@ pub enum DetailsError {
     /// There are too many labels, or they are too long.
     #[error("an image has at most {LABELS_MAX} labels, with {LABEL_BYTES_MAX} bytes in all their keys and values")]
     Labels,
+    /// The text is no ETag.
+    #[error("an ETag has 1 to {ETAG_BYTES_MAX} hex digits and dashes")]
+    Etag,
 }
 
 impl Details {
@@ -194,6 +199,17 @@ impl Details {
             return Err(DetailsError::ContentType);
         }
         Ok(self.change(|fields| fields.content_type = Some(text.to_owned())))
+    }
+
+    /// What S3 tools know the image by, if it came from one: its MD5 in hex, or that of its parts' with their number.
+    pub fn etag(&self) -> Option<&str> {
+        self.0.as_ref()?.etag.as_deref()
+    }
+
+    /// With this ETag. The cluster then keeps a slip of the image: see `slips`.
+    pub fn with_etag(self, text: &str) -> Result<Details, DetailsError> {
+        check_etag(text)?;
+        Ok(self.change(|fields| fields.etag = Some(text.to_owned())))
     }
 
     /// Keys and values, ascending by key.
@@ -294,6 +310,9 @@ impl Details {
         if let Some(text) = fields.content_type {
             details = details.with_content_type(&text)?;
         }
+        if let Some(text) = fields.etag {
+            details = details.with_etag(&text)?;
+        }
         fields.labels.iter().try_fold(details, |details, label| details.with_label_text(label))
     }
 
@@ -311,6 +330,11 @@ impl Details {
         change(Arc::make_mut(&mut fields));
         Details(Some(fields).filter(|fields| **fields != Fields::default()))
     }
+}
+
+pub(crate) fn check_etag(text: &str) -> Result<(), DetailsError> {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    if is_plain && (1..=ETAG_BYTES_MAX).contains(&text.len()) { Ok(()) } else { Err(DetailsError::Etag) }
 }
 
 #[cfg(test)]

@@ -78,6 +78,8 @@ refusals! {
     NotWaiting = 24,
     /// The image is not sealed for the keys that its receivers have now.
     WrongSeal = 25,
+    /// The same image was accepted a short while ago, and arrives once: see `slips`.
+    Repeated = 26 (Version::SLIPS, AlreadyFinished),
 }
 
 impl Refusal {

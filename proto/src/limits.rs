@@ -51,8 +51,11 @@ pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
 pub const LABELS_MAX: usize = 32;
 /// Bytes of all their keys and values.
 pub const LABEL_BYTES_MAX: usize = 2048;
+/// Bytes of an ETag.
+pub const ETAG_BYTES_MAX: usize = 40;
 /// Bytes of all details of an image when they are encoded.
-pub const DETAILS_BYTES_MAX: usize = PATH_BYTES_MAX + CONTENT_TYPE_BYTES_MAX + LABEL_BYTES_MAX + LABELS_MAX * 13 + 96;
+pub const DETAILS_BYTES_MAX: usize =
+    PATH_BYTES_MAX + CONTENT_TYPE_BYTES_MAX + ETAG_BYTES_MAX + LABEL_BYTES_MAX + LABELS_MAX * 13 + 112;
 /// Bytes of the public key with which images for a receiver are sealed.
 pub const SEAL_BYTES_MAX: usize = 128;
 /// Bytes of an address, "host:port".

@@ -116,6 +116,8 @@ pub enum InboxAction {
     Discard {
         /// At most `PLACES_MAX`.
         places: Vec<InboxSeq>,
+        /// They count as received, not as dropped.
+        is_received: bool,
     },
     /// Only by the leader: ends leases whose time is over, and deletes what the inbox's limits do not allow.
     Tidy {
@@ -127,8 +129,8 @@ pub enum InboxAction {
 impl InboxAction {
     /// Whether workers ask for that with each image.
     pub fn is_work(&self) -> bool {
-        use InboxAction::{Done, GiveBack, Lease, Renew};
-        matches!(self, Lease { .. } | Renew { .. } | Done { .. } | GiveBack { .. })
+        use InboxAction::{Discard, Done, GiveBack, Lease, Renew};
+        matches!(self, Lease { .. } | Renew { .. } | Done { .. } | GiveBack { .. } | Discard { is_received: true, .. })
     }
 }
 

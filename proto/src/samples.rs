@@ -317,6 +317,12 @@ pub fn client_requests() -> Vec<ClientRequest> {
     ]
     .into_iter()
     .chain(pools::changes(INBOX, SEAL).map(|change| ClientRequest::ChangeInbox { request: REQUEST, change }))
+    .chain([ClientRequest::Slip {
+        request: REQUEST,
+        sender: "camera".into(),
+        name: "detect".into(),
+        path: "a/b.jpg".into(),
+    }])
     .collect()
 }
 
@@ -417,7 +423,24 @@ pub fn client_replies() -> Vec<ClientReply> {
             request: REQUEST,
             page: WaitingPage { inbox: pools::status(inbox_status("detect")), images: Vec::new() },
         },
+        ClientReply::Slip { request: REQUEST, slip: Some(slip()) },
+        ClientReply::SessionOpened {
+            request: REQUEST,
+            session: SessionId(4711),
+            next: Sequence(3),
+            accepted: Sequence(2),
+        },
     ]
+}
+
+fn slip() -> crate::slips::Slip {
+    let fingerprint = Fingerprint { length: 9, checksum: 8 };
+    crate::slips::Slip {
+        place: InboxSeq(7),
+        fingerprint,
+        etag: "0123456789abcdef0123456789abcdef-2".into(),
+        accepted_ms: 6,
+    }
 }
 
 fn inbox_status(name: &str) -> InboxStatus {
@@ -906,7 +929,15 @@ pub fn pieces() -> Vec<Piece> {
             undelivered: vec![UndeliveredItem { description: described(details().remove(0)), ..undelivered.clone() }],
             ..Piece::default()
         },
-        pools::piece(inbox, undelivered),
+        pools::piece(inbox, undelivered.clone()),
+        Piece {
+            undelivered: vec![UndeliveredItem {
+                description: described(details().remove(0).with_etag(&slip().etag).expect("it is one")),
+                ..undelivered
+            }],
+            slips: vec![crate::snapshot::SlipItem { key: 5, content: 4, log_ms: 3, slip: slip() }],
+            ..Piece::default()
+        },
     ]
 }
 

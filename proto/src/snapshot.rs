@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! head; grants by key; inboxes by id; sessions by id; images that sessions remember, by id;
-//! images of pools that are not fresh, by place; spent leases by id; undelivered images by record
+//! images of pools that are not fresh, by place; spent leases by id; slips by key; undelivered images by record
 //! ```
 //! A piece has items of one or more of these lists. The images that wait in an inbox are not listed again: they are the
 //! undelivered images for that inbox whose record is above `acked_record`, in order.
@@ -53,6 +53,9 @@ pub struct Piece {
     /// Leases that have ended before their time.
     #[wire(with = sparse)]
     pub spent: Vec<SpentItem>,
+    /// Slips, ascending by key.
+    #[wire(with = sparse)]
+    pub slips: Vec<SlipItem>,
 }
 
 /// See `Piece::head`.
@@ -232,6 +235,20 @@ pub struct OutItem {
     pub since_ms: u64,
     /// Whether it had failed before that lease, which named its place.
     pub was_failed: bool,
+}
+
+/// The last image with an ETag from one sender to one receiver under one path.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = snapshot::Slip)]
+pub struct SlipItem {
+    /// A hash of those three.
+    pub key: u128,
+    /// As in `ImageItem`.
+    pub content: u64,
+    /// When it was accepted, by log time.
+    pub log_ms: u64,
+    /// What its sender may learn.
+    pub slip: crate::slips::Slip,
 }
 
 /// A lease that has no image any more. Until its time is over, a late request must not give it another.

@@ -24,6 +24,8 @@ impl Version {
     pub const POOLS: Version = Version(8);
     /// The first one that has tracks.
     pub const TRACKS: Version = Version(8);
+    /// The first one that keeps slips.
+    pub const SLIPS: Version = Version(8);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

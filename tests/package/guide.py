@@ -157,6 +157,8 @@ def three_nodes(own: Machine, nodes: list[Machine]) -> None:
     own.run("helio register gallery archive")
     follow_block(own, "keys client camera-1")
     own.run("helio send cat.png --to gallery --key camera-1.pem; helio inbox gallery --out first --key gallery.pem")
+    follow_block(own, "keys client scanner")
+    own.run("grep '^aws_access_key_id = scanner[.]' scanner.s3")
     assert "camera-1" in follow(own, "helio keys list")
     follow(own, "helio keys revoke camera-1")
     own.until("! helio send cat.png --to gallery --key camera-1.pem")

@@ -76,7 +76,10 @@ impl Store {
             }
         };
         let (host, length) = (&self.server, body.len());
-        let head = format!("{method} /{BUCKET}/{id}.img HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\n");
+        // Each turn has keys of its own: the same bytes under the same key would be a repetition.
+        let turn = std::process::id();
+        let head =
+            format!("{method} /{BUCKET}/{turn}-{id}.img HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\n");
         stream.write_all(head.as_bytes()).await?;
         stream.write_all(body).await?;
 

@@ -179,6 +179,12 @@ pub struct NodeConfig {
     /// Refuse plain HTTP from this machine, too. Probes are still answered.
     #[arg(long)]
     pub https_only: bool,
+    /// Address for S3 tools, with the certificates of HTTPS [default: none]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub s3: String,
+    /// The file s3.secret of `helio keys`, which the S3 door of a cluster with keys needs
+    #[arg(long, value_name = "FILE")]
+    pub s3_secret: PathBuf,
     /// So many inboxes get metrics of their own. Any key can then read their names; 0 means 100, or none with --key
     #[arg(long, value_name = "COUNT")]
     pub metrics_inboxes: u16,
@@ -287,6 +293,8 @@ impl Default for NodeConfig {
             http_names: Vec::new(),
             https_cert: PathBuf::new(),
             https_key: PathBuf::new(),
+            s3: String::new(),
+            s3_secret: PathBuf::new(),
             https_only: false,
             metrics_inboxes: 0,
             insecure: false,

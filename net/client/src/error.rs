@@ -300,6 +300,7 @@ fn refusal_words(refusal: Refusal) -> (&'static str, &'static str) {
         Refusal::LinkInvalid => ("the link cannot be changed like that", "see `helio link list`"),
         Refusal::NotPermitted => ("not permitted", "ask an administrator for a key that allows it"),
         Refusal::NotWaiting => ("no such image waits", "list the inbox to see which images do"),
+        Refusal::Repeated => ("it was accepted a short while ago", "it arrives once; nothing needs to be done"),
         Refusal::WrongSeal => ("not sealed for its receivers", "send it again, with a client that seals images"),
         Refusal::NotMember => ("not a member of the cluster", "check the node's address"),
     }

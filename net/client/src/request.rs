@@ -60,6 +60,8 @@ pub enum Question {
     Watch(String, InboxSeq, u32),
     /// Changes the rules of an inbox, or works on a pool. Only for a cluster that has enabled `Version::POOLS`.
     ChangeInbox(InboxChange),
+    /// The slip for a sender, a receiver and a path. Only for a cluster that has enabled `Version::SLIPS`.
+    Slip(String, String, String),
 }
 
 /// The answer to a question.
@@ -91,6 +93,8 @@ pub enum Answer {
     Deleted(u32, u32),
     /// To `ChangeInbox`.
     InboxChanged(InboxChanged),
+    /// To `Slip`.
+    Slip(Option<proto::slips::Slip>),
 }
 
 /// An input of a request session.
@@ -239,6 +243,7 @@ impl RequestSession {
                 | Question::ChangeInbox(InboxChange { name, .. })
                 | Question::Waiting(name, ..)
                 | Question::Watch(name, ..)
+                | Question::Slip(_, name, _)
                 | Question::Peek(name, ..),
                 _,
             ) => check_inner_name(name).err().map(invalid),
@@ -290,6 +295,7 @@ impl RequestSession {
             ClientReply::Dropped { request, dropped } => self.on_answer(request, Answer::Dropped(dropped), actions),
             ClientReply::Grants { request, page } => self.on_answer(request, Answer::Grants(page), actions),
             ClientReply::Seals { request, seals } => self.on_answer(request, Answer::Seals(seals), actions),
+            ClientReply::Slip { request, slip } => self.on_answer(request, Answer::Slip(slip), actions),
             ClientReply::Links { request, links } => self.on_answer(request, Answer::Links(links), actions),
             ClientReply::Received { request, missing, deleted } => {
                 let answer = if deleted == 0 { Answer::Received(missing) } else { Answer::Deleted(missing, deleted) };
@@ -323,6 +329,7 @@ impl RequestSession {
                     | (Question::Drop(_), Answer::Dropped(_))
                     | (Question::Waiting(..) | Question::Watch(..), Answer::Waiting(_))
                     | (Question::Peek(..), Answer::Peeked)
+                    | (Question::Slip(..), Answer::Slip(_))
                     | (Question::Received(..), Answer::Received(_) | Answer::Deleted(..))
                     | (Question::ChangeInbox(_), Answer::InboxChanged(_))
             )
@@ -412,6 +419,9 @@ impl RequestSession {
                 },
                 Question::Peek(name, seq, offset) => {
                     ClientRequest::Peek { request, name: name.clone(), seq: *seq, offset: *offset }
+                }
+                Question::Slip(sender, name, path) => {
+                    ClientRequest::Slip { request, sender: sender.clone(), name: name.clone(), path: path.clone() }
                 }
                 Question::Drop(drop) => ClientRequest::Drop { request, drop: drop.clone() },
                 Question::Received(records, wait_ms) => {

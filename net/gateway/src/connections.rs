@@ -13,7 +13,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -27,6 +26,7 @@ use tokio_rustls::TlsAcceptor;
 use self::crowd::Crowd;
 use self::line::{Line, Socket};
 use self::request::Arrival;
+pub use self::request::Doors;
 use crate::limits::{ACCEPT_AGAIN, BUFFER_BYTES, LINGER, LINGER_MALFORMED};
 
 /// Who may speak HTTP without TLS.
@@ -42,7 +42,7 @@ pub enum Plain {
 
 /// What all connections of a gateway share.
 pub struct Server {
-    pub routes: Router,
+    pub doors: Doors,
     pub tls: Option<TlsAcceptor>,
     pub plain: Plain,
     pub has_keys: bool,
@@ -51,16 +51,17 @@ pub struct Server {
 }
 
 impl Server {
-    /// Serves those who connect to `listener`, and the connections of other gateways that the node passes on. Never returns.
-    pub async fn run(self, listener: TcpListener, mut passed: mpsc::Receiver<std::net::TcpStream>) {
+    /// Serves those who connect to a door, and the connections of other gateways that the node passes on. Never returns.
+    pub async fn run(self, [http, s3]: [Option<TcpListener>; 2], mut passed: mpsc::Receiver<std::net::TcpStream>) {
         let mut crowd = Crowd::new(self.connections_max);
         let server = Arc::new(self);
         loop {
             let next = tokio::select! {
-                accepted = listener.accept() => accepted.map(|(stream, _)| (stream, false)),
-                Some(stream) = passed.recv() => TcpStream::from_std(stream).map(|stream| (stream, true)),
+                accepted = accept(http.as_ref()) => accepted.map(|stream| (stream, false, false)),
+                accepted = accept(s3.as_ref()) => accepted.map(|stream| (stream, false, true)),
+                Some(stream) = passed.recv() => TcpStream::from_std(stream).map(|stream| (stream, true, false)),
             };
-            let (stream, is_passed) = match next {
+            let (stream, is_passed, is_s3) = match next {
                 Ok(next) => next,
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
                 Err(error) => {
@@ -72,7 +73,7 @@ impl Server {
             let allows_plain = server.allows_plain(&stream, is_passed);
             let line = Arc::new(Line::new(stream, server.silence));
             let place = crowd.admit(&line).await;
-            let arrival = Arrival { is_passed, is_surplus: place.is_surplus, needs_tls: !allows_plain };
+            let arrival = Arrival { is_passed, is_surplus: place.is_surplus, needs_tls: !allows_plain, is_s3 };
             let server = server.clone();
             tokio::spawn(async move {
                 let outcome = tokio::select! {
@@ -122,7 +123,7 @@ impl Server {
         line: &Arc<Line>,
         arrival: Arrival,
     ) -> hyper::Result<()> {
-        let service = service_fn(|request| request::answer(self.routes.clone(), line.clone(), arrival, request));
+        let service = service_fn(|request| request::answer(self.doors.clone(), line.clone(), arrival, request));
         http1::Builder::new()
             // Some clients close their half after the request. With this, hyper also reads only when it needs more from the client.
             .half_close(true)
@@ -132,5 +133,12 @@ impl Server {
             .max_header_size(BUFFER_BYTES)
             .serve_connection(TokioIo::new(stream), service)
             .await
+    }
+}
+
+async fn accept(listener: Option<&TcpListener>) -> io::Result<TcpStream> {
+    match listener {
+        Some(listener) => listener.accept().await.map(|(stream, _)| stream),
+        None => std::future::pending().await,
     }
 }

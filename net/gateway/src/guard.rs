@@ -69,6 +69,15 @@ pub async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next
     }
 }
 
+/// For a door that takes only signed requests: any page may use it.
+pub async fn allow(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+    if request.headers().contains_key(header::ORIGIN) {
+        guard.answer_friend(request, next).await
+    } else {
+        next.run(request).await
+    }
+}
+
 impl Guard {
     /// `names` are allowed as hosts and as other sites, those in the certificates only as hosts.
     pub fn new(names: &[String], certificates: Arc<Certificates>, has_keys: bool) -> Guard {

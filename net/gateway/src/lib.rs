@@ -31,6 +31,7 @@ mod relay;
 mod results;
 mod resumable;
 mod rules;
+mod s3;
 mod send;
 mod spool;
 mod turn;
@@ -55,7 +56,7 @@ use utoipa_axum::router::OpenApiRouter;
 
 use crate::callers::Callers;
 pub use crate::connections::Plain;
-use crate::connections::Server;
+use crate::connections::{Doors, Server};
 use crate::door::Door;
 pub use crate::door::{Metrics, Report};
 use crate::guard::Guard;
@@ -65,6 +66,7 @@ use crate::probes::Readiness;
 use crate::problem::Problem;
 pub use crate::relay::MARK as RELAY_MARK;
 use crate::resumable::Resumables;
+pub use crate::s3::{S3Secret, S3SecretError};
 
 /// What a gateway needs to know.
 pub struct Gateway {
@@ -93,6 +95,18 @@ pub struct Settings {
     pub connections_max: usize,
     /// A client that keeps the gateway waiting for so long, while no byte moves, loses its connection.
     pub silence: Duration,
+    /// The S3 door, if there is to be one.
+    pub s3: Option<S3Door>,
+}
+
+/// A second port, which speaks S3. It has the same certificates and bounds.
+pub struct S3Door {
+    /// Where.
+    pub listener: TcpListener,
+    /// If the cluster has keys. Without it, requests are not verified, and such a cluster admits none.
+    pub secret: Option<S3Secret>,
+    /// An upload in parts is deleted when it was not used for this long.
+    pub upload_idle: Duration,
 }
 
 /// Gives a gateway a connection of another gateway, which came through the node's port for clients. It never blocks.
@@ -115,7 +129,7 @@ impl Settings {
     /// The defaults: plain HTTP for anybody, and HTTPS if the key in `options` is a node's.
     pub fn of(options: &Options) -> Settings {
         let certificates = Certificates::of_key(options.key.as_ref());
-        Settings { certificates, plain: Plain::Anybody, connections_max: CONNECTIONS_MAX, silence: SILENCE }
+        Settings { certificates, plain: Plain::Anybody, connections_max: CONNECTIONS_MAX, silence: SILENCE, s3: None }
     }
 }
 
@@ -127,20 +141,34 @@ pub fn serve(listener: TcpListener, gateway: Gateway) -> Result<Running, StartEr
 
 /// Like `serve`, with other settings than the defaults.
 pub fn serve_with(listener: TcpListener, gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
-    let Settings { certificates, plain, connections_max, silence } = settings;
+    start(Some(listener), gateway, settings)
+}
+
+/// Like `serve_with`, with no other door than that of `Settings::s3`.
+pub fn serve_s3(gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
+    start(None, gateway, settings)
+}
+
+fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
+    let Settings { certificates, plain, connections_max, silence, s3 } = settings;
+    let (s3_listener, s3) = s3.map(|door| (door.listener, (door.secret, door.upload_idle))).unzip();
+    let listeners = [listener, s3_listener];
     let Gateway { options, spool, names, report, node, metrics } = gateway;
-    let address = listener.local_addr()?;
+    let address =
+        listeners.iter().flatten().next().ok_or_else(|| std::io::Error::other("no port is named"))?.local_addr()?;
     let resumables = Resumables::new(node.map_or(0, |node| node.0), address.port());
-    listener.set_nonblocking(true)?;
+    listeners.iter().flatten().try_for_each(|listener| listener.set_nonblocking(true))?;
     let watches = Arc::new(Semaphore::new(WATCHES_MAX));
     let (certificates, has_keys) = (Arc::new(certificates), options.key.is_some());
     let (callers, guard) =
-        (Callers::new(options.clone(), connections_max), Guard::new(&names, certificates.clone(), has_keys));
+        (Callers::new(options.clone(), connections_max), Arc::new(Guard::new(&names, certificates.clone(), has_keys)));
     let readiness = Readiness::new(options.clone(), report.clone(), node.is_some());
-    let door = Door { callers, spool, options, node, watches, resumables, report, metrics };
-    let (routes, tls) = (routes(door, guard, readiness), certificates.acceptor());
+    let door = Arc::new(Door { callers, spool, options, node, watches, resumables, report, metrics });
+    let (s3, sweep) = s3.map(|(secret, idle)| s3::routes(door.clone(), secret, (idle, connections_max))).unzip();
+    let s3 = guarded(s3.unwrap_or_default(), guard.clone(), readiness.clone(), has_keys);
+    let (doors, tls) = (Doors { http: routes(door, guard, readiness), s3 }, certificates.acceptor());
     let is_reloading = tls.is_some();
-    let server = Server { routes, tls, plain, has_keys, silence, connections_max };
+    let server = Server { doors, tls, plain, has_keys, silence, connections_max };
     let (entrance, passed) = mpsc::channel(PASSED_MAX);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(THREADS)
@@ -149,14 +177,16 @@ pub fn serve_with(listener: TcpListener, gateway: Gateway, settings: Settings) -
         .enable_time()
         .build()?;
     let (stop, stopped) = oneshot::channel::<()>();
-    let listener = {
+    let [http, s3] = listeners.map(|listener| {
         let _inside = runtime.enter();
-        tokio::net::TcpListener::from_std(listener)?
-    };
+        listener.map(tokio::net::TcpListener::from_std).transpose()
+    });
+    let listeners = [http?, s3?];
+    drop(sweep.map(|sweep| runtime.spawn(sweep)));
     let thread = thread::Builder::new().name("http".to_owned()).spawn(move || {
         runtime.block_on(async {
             tokio::select! {
-                () = server.run(listener, passed) => {}
+                () = server.run(listeners, passed) => {}
                 () = certificates.follow(), if is_reloading => {}
                 _ = stopped => {}
             }
@@ -191,7 +221,18 @@ impl Drop for Running {
     }
 }
 
-fn routes(door: Door, guard: Guard, readiness: Arc<Readiness>) -> Router {
+/// The routes of the S3 door, with the probes.
+fn guarded(s3: Router, guard: Arc<Guard>, readiness: Arc<Readiness>, has_keys: bool) -> Router {
+    let routes = s3.merge(Router::from(probes::routes().with_state(readiness)));
+    let routes = match has_keys {
+        true => routes.layer(middleware::from_fn_with_state(guard, guard::allow)),
+        false => routes.layer(middleware::from_fn_with_state(guard, guard::check)),
+    };
+    routes
+        .layer(SetResponseHeaderLayer::overriding(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")))
+}
+
+fn routes(door: Arc<Door>, guard: Arc<Guard>, readiness: Arc<Readiness>) -> Router {
     let routes = OpenApiRouter::new()
         .merge(send::routes())
         .merge(inboxes::routes())
@@ -212,7 +253,7 @@ fn routes(door: Door, guard: Guard, readiness: Arc<Readiness>) -> Router {
         })
         // `send` counts by itself, against the cluster's limit.
         .layer(DefaultBodyLimit::disable())
-        .layer(middleware::from_fn_with_state(Arc::new(guard), guard::check))
+        .layer(middleware::from_fn_with_state(guard, guard::check))
         .layer(SetResponseHeaderLayer::overriding(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")))
-        .with_state(Arc::new(door))
+        .with_state(door)
 }

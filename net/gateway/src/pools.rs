@@ -304,6 +304,6 @@ async fn discard(
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Changed>, Problem> {
-    let action = InboxAction::Discard { places: vec![InboxSeq(path.place)] };
+    let action = InboxAction::Discard { places: vec![InboxSeq(path.place)], is_received: false };
     Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
 }

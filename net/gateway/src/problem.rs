@@ -34,6 +34,10 @@ impl Problem {
         Problem::new(StatusCode::BAD_REQUEST, detail)
     }
 
+    pub fn detail(&self) -> &str {
+        &self.detail
+    }
+
     /// Says first what the problem is a part of.
     pub fn within(mut self, context: &str) -> Problem {
         self.detail = format!("{context}: {}", self.detail);
@@ -149,6 +153,7 @@ fn status_of(refusal: Refusal) -> StatusCode {
         Refusal::ImageEmpty | Refusal::NameInvalid | Refusal::BadRequest => StatusCode::BAD_REQUEST,
         Refusal::DifferentBytes => StatusCode::UNPROCESSABLE_ENTITY,
         Refusal::WrongSeal => StatusCode::CONFLICT,
+        Refusal::Repeated => StatusCode::ALREADY_REPORTED,
         Refusal::NotPermitted => StatusCode::FORBIDDEN,
         Refusal::NoSpace => StatusCode::INSUFFICIENT_STORAGE,
         _ => StatusCode::SERVICE_UNAVAILABLE,

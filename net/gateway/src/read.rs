@@ -18,7 +18,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::reader::Reader;
+pub use self::reader::{Reader, open};
 use crate::door::{Door, Shared};
 use crate::openapi::{Binary, Name};
 use crate::problem::{Notes, Path, Problem, Query};
@@ -66,8 +66,7 @@ async fn read(
 ) -> Result<Response, Problem> {
     let mut viewer = Viewer { caller: door.callers.of(guard::token(&asked)?)?, name, meant };
     // A client that probably has the image needs none of its bytes.
-    let opened =
-        if asked.contains_key(header::IF_NONE_MATCH) { None } else { reader::open(&mut viewer, place).await? };
+    let opened = if asked.contains_key(header::IF_NONE_MATCH) { None } else { open(&mut viewer, place).await? };
     let (image, chunk) = match opened {
         Some((image, chunk)) => (Some(image), Some(chunk)),
         None => (viewer.find(place).await?, None),
@@ -119,7 +118,7 @@ async fn read(
 
 /// The start and the end of the bytes that a request asks for; if there are no such bytes, the start is not before the end. `None` for the
 /// whole image, which is also the answer to several ranges.
-fn range_of(asked: &HeaderMap, tag: &ETag, length: u64) -> Option<(u64, u64)> {
+pub fn range_of(asked: &HeaderMap, tag: &ETag, length: u64) -> Option<(u64, u64)> {
     // A range of another image would not fit. Neither may one under a condition that cannot be read.
     if asked.typed_try_get::<IfRange>().ok()?.is_some_and(|known| known.is_modified(Some(tag), None)) {
         return None;

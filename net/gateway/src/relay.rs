@@ -56,6 +56,10 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// Marks a request that was passed once. Gateways that dial the port for HTTP say so only by this header.
 const PASSED: HeaderName = HeaderName::from_static("heliograph-passed");
 
+/// Has the host and the address of a request to the S3 door, which are signed.
+const OF_S3: [HeaderName; 2] =
+    [HeaderName::from_static("heliograph-s3-host"), HeaderName::from_static("heliograph-s3-address")];
+
 /// Marks a request that came through the port for clients.
 #[derive(Clone)]
 pub struct Passed;
@@ -63,6 +67,25 @@ pub struct Passed;
 /// Whether a request may come through the port for clients.
 pub fn admits<B>(request: &axum::http::Request<B>) -> bool {
     request.uri().path().strip_prefix("/v1/uploads/").is_some_and(|name| !name.is_empty())
+}
+
+/// As `pass`, to the S3 door of that node, which checks the signature again.
+pub async fn pass_s3(caller: Arc<Caller>, node: NodeId, mut request: Request) -> Result<Response, Problem> {
+    let host = request.headers().get(header::HOST).cloned().unwrap_or(HeaderValue::from_static("localhost"));
+    let address = request.uri().path_and_query().map_or("/", |address| address.as_str());
+    let address = HeaderValue::try_from(address).map_err(Problem::bad)?;
+    request.headers_mut().extend(OF_S3.into_iter().zip([host, address]).map(|(name, value)| (Some(name), value)));
+    pass(caller, node, request).await
+}
+
+/// Makes a request that `pass_s3` sent what it was. Returns whether it is one.
+pub fn restore_s3(request: &mut Request) -> bool {
+    let [Some(host), Some(address)] = OF_S3.map(|name| request.headers_mut().remove(name)) else { return false };
+    let uri = Uri::try_from(address.as_bytes())
+        .ok()
+        .filter(|uri| uri.query().is_some_and(|query| query.contains("uploadId=")));
+    request.headers_mut().insert(header::HOST, host);
+    uri.map(|uri| *request.uri_mut() = uri).is_some()
 }
 
 /// Passes the request to the gateway of `node`. 409 if that is not possible: the client begins again, at a gateway that lives.

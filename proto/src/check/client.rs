@@ -28,6 +28,11 @@ impl ClientRequest {
                 receiver_name("name", name)?;
                 seal(public)
             }
+            ClientRequest::Slip { request: _, sender, name, path } => {
+                inner_name("sender", sender)?;
+                inner_name("name", name)?;
+                length("path", path.len(), 0, crate::limits::PATH_BYTES_MAX)
+            }
             ClientRequest::Seals { request: _, names } => receiver_names(names, false),
             ClientRequest::OpenSession { request: _, sender, key: _ } => inner_name("sender", sender),
             ClientRequest::Find { name } => inner_name("name", name),
@@ -153,6 +158,7 @@ impl ClientReply {
                 inbox(placed.inbox)?;
                 placed.image.check()
             }
+            ClientReply::Slip { request: _, slip } => slip.iter().try_for_each(crate::slips::Slip::check),
             ClientReply::Seals { request: _, seals } => {
                 length("seals", seals.len(), 1, RECEIVERS_MAX)?;
                 seals.iter().try_for_each(|public| seal(public))

@@ -26,7 +26,7 @@ impl InboxChange {
             InboxAction::GiveBack { lease, how: _, reason } => {
                 at_least_one("lease", *lease).and(length("reason", reason.len(), 0, REASON_BYTES_MAX))
             }
-            InboxAction::Done { places } | InboxAction::Revive { places } | InboxAction::Discard { places } => {
+            InboxAction::Done { places } | InboxAction::Revive { places } | InboxAction::Discard { places, .. } => {
                 length("places", places.len(), 1, PLACES_MAX)
             }
             InboxAction::Tidy { may_drop: _ } => Ok(()),

@@ -7,6 +7,12 @@ use super::{
 use crate::limits::{HOLDERS_MAX, IMAGE_BYTES_MAX, LINKS_MAX, NODES_MAX, NODES_REMOVED_MAX, READY_INBOXES_MAX};
 use crate::snapshot::{Head, ImageItem, InboxItem, PIECE_ITEMS_MAX, Piece, SessionItem, UndeliveredItem};
 
+impl crate::slips::Slip {
+    pub(crate) fn check(&self) -> Result<(), CheckError> {
+        crate::description::check_etag(&self.etag).map_err(|_| CheckError::Etag)
+    }
+}
+
 impl Piece {
     /// The number of items in all its lists.
     pub fn items(&self) -> usize {
@@ -16,6 +22,7 @@ impl Piece {
             + self.sessions.len()
             + self.images.len()
             + self.undelivered.len()
+            + self.slips.len()
             + of_pools
     }
 
@@ -27,6 +34,7 @@ impl Piece {
         self.inboxes.iter().try_for_each(InboxItem::check)?;
         self.sessions.iter().try_for_each(SessionItem::check)?;
         self.images.iter().try_for_each(ImageItem::check)?;
+        self.slips.iter().try_for_each(|item| item.slip.check())?;
         self.outs.iter().try_for_each(|out| out.work.check())?;
         self.undelivered.iter().try_for_each(UndeliveredItem::check)
     }

@@ -3027,6 +3027,156 @@ impl ::core::fmt::Debug for Peek<'_> {
       ds.finish()
   }
 }
+pub enum SlipOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Slip<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Slip<'a> {
+  type Inner = Slip<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Slip<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_SENDER: ::flatbuffers::VOffsetT = 6;
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 8;
+  pub const VT_PATH: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Slip { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SlipArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Slip<'bldr>> {
+    let mut builder = SlipBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.path { builder.add_path(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    if let Some(x) = args.sender { builder.add_sender(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Slip::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn sender(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Slip::VT_SENDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Slip::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn path(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Slip::VT_PATH, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Slip<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("sender", Self::VT_SENDER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("path", Self::VT_PATH, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SlipArgs<'a> {
+    pub request: u64,
+    pub sender: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub path: Option<::flatbuffers::WIPOffset<&'a str>>,
+}
+impl<'a> Default for SlipArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    SlipArgs {
+      request: 0,
+      sender: None, // required field
+      name: None, // required field
+      path: None, // required field
+    }
+  }
+}
+
+pub struct SlipBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SlipBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Slip::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_sender(&mut self, sender: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Slip::VT_SENDER, sender);
+  }
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Slip::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_path(&mut self, path: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Slip::VT_PATH, path);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SlipBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SlipBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Slip<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Slip::VT_SENDER,"sender");
+    self.fbb_.required(o, Slip::VT_NAME,"name");
+    self.fbb_.required(o, Slip::VT_PATH,"path");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Slip<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Slip");
+      ds.field("request", &self.request());
+      ds.field("sender", &self.sender());
+      ds.field("name", &self.name());
+      ds.field("path", &self.path());
+      ds.finish()
+  }
+}
 pub enum SealsOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -8459,6 +8609,119 @@ impl ::core::fmt::Debug for Peeked<'_> {
     let mut ds = f.debug_struct("Peeked");
       ds.field("request", &self.request());
       ds.field("placed", &self.placed());
+      ds.finish()
+  }
+}
+pub enum SlipOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Slip<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Slip<'a> {
+  type Inner = Slip<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Slip<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_SLIP: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Slip { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SlipArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Slip<'bldr>> {
+    let mut builder = SlipBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.slip { builder.add_slip(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Slip::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn slip(&self) -> Option<super::ids::Slip<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Slip>>(Slip::VT_SLIP, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Slip<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Slip>>("slip", Self::VT_SLIP, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SlipArgs<'a> {
+    pub request: u64,
+    pub slip: Option<::flatbuffers::WIPOffset<super::ids::Slip<'a>>>,
+}
+impl<'a> Default for SlipArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    SlipArgs {
+      request: 0,
+      slip: None,
+    }
+  }
+}
+
+pub struct SlipBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SlipBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Slip::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_slip(&mut self, slip: ::flatbuffers::WIPOffset<super::ids::Slip<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Slip>>(Slip::VT_SLIP, slip);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SlipBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SlipBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Slip<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Slip<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Slip");
+      ds.field("request", &self.request());
+      ds.field("slip", &self.slip());
       ds.finish()
   }
 }

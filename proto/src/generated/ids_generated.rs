@@ -938,6 +938,7 @@ impl<'a> Details<'a> {
   pub const VT_MODIFIED_NS: ::flatbuffers::VOffsetT = 6;
   pub const VT_CONTENT_TYPE: ::flatbuffers::VOffsetT = 8;
   pub const VT_LABELS: ::flatbuffers::VOffsetT = 10;
+  pub const VT_ETAG: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -950,6 +951,7 @@ impl<'a> Details<'a> {
   ) -> ::flatbuffers::WIPOffset<Details<'bldr>> {
     let mut builder = DetailsBuilder::new(_fbb);
     if let Some(x) = args.modified_ns { builder.add_modified_ns(x); }
+    if let Some(x) = args.etag { builder.add_etag(x); }
     if let Some(x) = args.labels { builder.add_labels(x); }
     if let Some(x) = args.content_type { builder.add_content_type(x); }
     if let Some(x) = args.path { builder.add_path(x); }
@@ -985,6 +987,13 @@ impl<'a> Details<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Details::VT_LABELS, None)}
   }
+  #[inline]
+  pub fn etag(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Details::VT_ETAG, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Details<'_> {
@@ -997,6 +1006,7 @@ impl ::flatbuffers::Verifiable for Details<'_> {
      .visit_field::<i64>("modified_ns", Self::VT_MODIFIED_NS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("content_type", Self::VT_CONTENT_TYPE, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("labels", Self::VT_LABELS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("etag", Self::VT_ETAG, false)?
      .finish();
     Ok(())
   }
@@ -1006,6 +1016,7 @@ pub struct DetailsArgs<'a> {
     pub modified_ns: Option<i64>,
     pub content_type: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub labels: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub etag: Option<::flatbuffers::WIPOffset<&'a str>>,
 }
 impl<'a> Default for DetailsArgs<'a> {
   #[inline]
@@ -1015,6 +1026,7 @@ impl<'a> Default for DetailsArgs<'a> {
       modified_ns: None,
       content_type: None,
       labels: None,
+      etag: None,
     }
   }
 }
@@ -1041,6 +1053,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DetailsBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Details::VT_LABELS, labels);
   }
   #[inline]
+  pub fn add_etag(&mut self, etag: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Details::VT_ETAG, etag);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DetailsBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     DetailsBuilder {
@@ -1062,6 +1078,156 @@ impl ::core::fmt::Debug for Details<'_> {
       ds.field("modified_ns", &self.modified_ns());
       ds.field("content_type", &self.content_type());
       ds.field("labels", &self.labels());
+      ds.field("etag", &self.etag());
+      ds.finish()
+  }
+}
+pub enum SlipOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Slip<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Slip<'a> {
+  type Inner = Slip<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Slip<'a> {
+  pub const VT_PLACE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_FINGERPRINT: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ETAG: ::flatbuffers::VOffsetT = 8;
+  pub const VT_ACCEPTED_MS: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Slip { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SlipArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Slip<'bldr>> {
+    let mut builder = SlipBuilder::new(_fbb);
+    builder.add_accepted_ms(args.accepted_ms);
+    builder.add_place(args.place);
+    if let Some(x) = args.etag { builder.add_etag(x); }
+    if let Some(x) = args.fingerprint { builder.add_fingerprint(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn place(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Slip::VT_PLACE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn fingerprint(&self) -> &'a Fingerprint {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<Fingerprint>(Slip::VT_FINGERPRINT, None).unwrap()}
+  }
+  #[inline]
+  pub fn etag(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Slip::VT_ETAG, None).unwrap()}
+  }
+  #[inline]
+  pub fn accepted_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Slip::VT_ACCEPTED_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Slip<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("place", Self::VT_PLACE, false)?
+     .visit_field::<Fingerprint>("fingerprint", Self::VT_FINGERPRINT, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("etag", Self::VT_ETAG, true)?
+     .visit_field::<u64>("accepted_ms", Self::VT_ACCEPTED_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SlipArgs<'a> {
+    pub place: u64,
+    pub fingerprint: Option<&'a Fingerprint>,
+    pub etag: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub accepted_ms: u64,
+}
+impl<'a> Default for SlipArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    SlipArgs {
+      place: 0,
+      fingerprint: None, // required field
+      etag: None, // required field
+      accepted_ms: 0,
+    }
+  }
+}
+
+pub struct SlipBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SlipBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_place(&mut self, place: u64) {
+    self.fbb_.push_slot::<u64>(Slip::VT_PLACE, place, 0);
+  }
+  #[inline]
+  pub fn add_fingerprint(&mut self, fingerprint: &Fingerprint) {
+    self.fbb_.push_slot_always::<&Fingerprint>(Slip::VT_FINGERPRINT, fingerprint);
+  }
+  #[inline]
+  pub fn add_etag(&mut self, etag: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Slip::VT_ETAG, etag);
+  }
+  #[inline]
+  pub fn add_accepted_ms(&mut self, accepted_ms: u64) {
+    self.fbb_.push_slot::<u64>(Slip::VT_ACCEPTED_MS, accepted_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SlipBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SlipBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Slip<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Slip::VT_FINGERPRINT,"fingerprint");
+    self.fbb_.required(o, Slip::VT_ETAG,"etag");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Slip<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Slip");
+      ds.field("place", &self.place());
+      ds.field("fingerprint", &self.fingerprint());
+      ds.field("etag", &self.etag());
+      ds.field("accepted_ms", &self.accepted_ms());
       ds.finish()
   }
 }
@@ -4694,6 +4860,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Discard<'a> {
 
 impl<'a> Discard<'a> {
   pub const VT_PLACES: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RECEIVED: ::flatbuffers::VOffsetT = 6;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -4706,6 +4873,7 @@ impl<'a> Discard<'a> {
   ) -> ::flatbuffers::WIPOffset<Discard<'bldr>> {
     let mut builder = DiscardBuilder::new(_fbb);
     if let Some(x) = args.places { builder.add_places(x); }
+    builder.add_received(args.received);
     builder.finish()
   }
 
@@ -4717,6 +4885,13 @@ impl<'a> Discard<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Discard::VT_PLACES, None).unwrap()}
   }
+  #[inline]
+  pub fn received(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Discard::VT_RECEIVED, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Discard<'_> {
@@ -4726,18 +4901,21 @@ impl ::flatbuffers::Verifiable for Discard<'_> {
   ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
     v.visit_table(pos)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("places", Self::VT_PLACES, true)?
+     .visit_field::<bool>("received", Self::VT_RECEIVED, false)?
      .finish();
     Ok(())
   }
 }
 pub struct DiscardArgs<'a> {
     pub places: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub received: bool,
 }
 impl<'a> Default for DiscardArgs<'a> {
   #[inline]
   fn default() -> Self {
     DiscardArgs {
       places: None, // required field
+      received: false,
     }
   }
 }
@@ -4750,6 +4928,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DiscardBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_places(&mut self, places: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Discard::VT_PLACES, places);
+  }
+  #[inline]
+  pub fn add_received(&mut self, received: bool) {
+    self.fbb_.push_slot::<bool>(Discard::VT_RECEIVED, received, false);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DiscardBuilder<'a, 'b, A> {
@@ -4771,6 +4953,7 @@ impl ::core::fmt::Debug for Discard<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Discard");
       ds.field("places", &self.places());
+      ds.field("received", &self.received());
       ds.finish()
   }
 }

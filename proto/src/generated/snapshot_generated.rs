@@ -2251,6 +2251,155 @@ impl ::core::fmt::Debug for Spent<'_> {
       ds.finish()
   }
 }
+pub enum SlipOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Slip<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Slip<'a> {
+  type Inner = Slip<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Slip<'a> {
+  pub const VT_KEY: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CONTENT: ::flatbuffers::VOffsetT = 6;
+  pub const VT_LOG_MS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_SLIP: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Slip { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SlipArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Slip<'bldr>> {
+    let mut builder = SlipBuilder::new(_fbb);
+    builder.add_log_ms(args.log_ms);
+    builder.add_content(args.content);
+    if let Some(x) = args.slip { builder.add_slip(x); }
+    if let Some(x) = args.key { builder.add_key(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn key(&self) -> &'a super::ids::U128 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::U128>(Slip::VT_KEY, None).unwrap()}
+  }
+  #[inline]
+  pub fn content(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Slip::VT_CONTENT, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn log_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Slip::VT_LOG_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn slip(&self) -> super::ids::Slip<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Slip>>(Slip::VT_SLIP, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Slip<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<super::ids::U128>("key", Self::VT_KEY, true)?
+     .visit_field::<u64>("content", Self::VT_CONTENT, false)?
+     .visit_field::<u64>("log_ms", Self::VT_LOG_MS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Slip>>("slip", Self::VT_SLIP, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SlipArgs<'a> {
+    pub key: Option<&'a super::ids::U128>,
+    pub content: u64,
+    pub log_ms: u64,
+    pub slip: Option<::flatbuffers::WIPOffset<super::ids::Slip<'a>>>,
+}
+impl<'a> Default for SlipArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    SlipArgs {
+      key: None, // required field
+      content: 0,
+      log_ms: 0,
+      slip: None, // required field
+    }
+  }
+}
+
+pub struct SlipBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SlipBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_key(&mut self, key: &super::ids::U128) {
+    self.fbb_.push_slot_always::<&super::ids::U128>(Slip::VT_KEY, key);
+  }
+  #[inline]
+  pub fn add_content(&mut self, content: u64) {
+    self.fbb_.push_slot::<u64>(Slip::VT_CONTENT, content, 0);
+  }
+  #[inline]
+  pub fn add_log_ms(&mut self, log_ms: u64) {
+    self.fbb_.push_slot::<u64>(Slip::VT_LOG_MS, log_ms, 0);
+  }
+  #[inline]
+  pub fn add_slip(&mut self, slip: ::flatbuffers::WIPOffset<super::ids::Slip<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Slip>>(Slip::VT_SLIP, slip);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SlipBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SlipBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Slip<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Slip::VT_KEY,"key");
+    self.fbb_.required(o, Slip::VT_SLIP,"slip");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Slip<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Slip");
+      ds.field("key", &self.key());
+      ds.field("content", &self.content());
+      ds.field("log_ms", &self.log_ms());
+      ds.field("slip", &self.slip());
+      ds.finish()
+  }
+}
 pub enum PieceOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -2275,6 +2424,7 @@ impl<'a> Piece<'a> {
   pub const VT_GRANTS: ::flatbuffers::VOffsetT = 14;
   pub const VT_OUTS: ::flatbuffers::VOffsetT = 16;
   pub const VT_SPENT: ::flatbuffers::VOffsetT = 18;
+  pub const VT_SLIPS: ::flatbuffers::VOffsetT = 20;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2286,6 +2436,7 @@ impl<'a> Piece<'a> {
     args: &'args PieceArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Piece<'bldr>> {
     let mut builder = PieceBuilder::new(_fbb);
+    if let Some(x) = args.slips { builder.add_slips(x); }
     if let Some(x) = args.spent { builder.add_spent(x); }
     if let Some(x) = args.outs { builder.add_outs(x); }
     if let Some(x) = args.grants { builder.add_grants(x); }
@@ -2354,6 +2505,13 @@ impl<'a> Piece<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Spent>>>>(Piece::VT_SPENT, None)}
   }
+  #[inline]
+  pub fn slips(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Slip<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Slip>>>>(Piece::VT_SLIPS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Piece<'_> {
@@ -2370,6 +2528,7 @@ impl ::flatbuffers::Verifiable for Piece<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Grant>>>>("grants", Self::VT_GRANTS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Out>>>>("outs", Self::VT_OUTS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Spent>>>>("spent", Self::VT_SPENT, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Slip>>>>("slips", Self::VT_SLIPS, false)?
      .finish();
     Ok(())
   }
@@ -2383,6 +2542,7 @@ pub struct PieceArgs<'a> {
     pub grants: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Grant<'a>>>>>,
     pub outs: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Out<'a>>>>>,
     pub spent: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Spent<'a>>>>>,
+    pub slips: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Slip<'a>>>>>,
 }
 impl<'a> Default for PieceArgs<'a> {
   #[inline]
@@ -2396,6 +2556,7 @@ impl<'a> Default for PieceArgs<'a> {
       grants: None,
       outs: None,
       spent: None,
+      slips: None,
     }
   }
 }
@@ -2438,6 +2599,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PieceBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_SPENT, spent);
   }
   #[inline]
+  pub fn add_slips(&mut self, slips: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Slip<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_SLIPS, slips);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PieceBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PieceBuilder {
@@ -2463,6 +2628,7 @@ impl ::core::fmt::Debug for Piece<'_> {
       ds.field("grants", &self.grants());
       ds.field("outs", &self.outs());
       ds.field("spent", &self.spent());
+      ds.field("slips", &self.slips());
       ds.finish()
   }
 }

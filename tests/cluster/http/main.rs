@@ -11,6 +11,7 @@ mod ground;
 mod images;
 mod pools;
 mod reading;
+mod s3;
 mod server;
 #[allow(dead_code)] // The other process tests use the rest.
 #[path = "../cases/setup.rs"]

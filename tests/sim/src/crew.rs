@@ -235,9 +235,9 @@ impl Worker {
             .map_or(InboxSeq(1), |(place, _)| place.1);
         let lease = |lease, place| InboxAction::Lease { lease, lease_ms: 0, place, done: InboxSeq(0), wait_ms: 500 };
         let (action, doing) = match if common.is_ending { 99 } else { common.random.within(0, 24) } {
-            99 if !failed.is_empty() => (InboxAction::Discard { places: failed }, Doing::Telling),
+            99 if !failed.is_empty() => (InboxAction::Discard { places: failed, is_received: false }, Doing::Telling),
             0 => (InboxAction::Revive { places: vec![some] }, Doing::Telling),
-            1 => (InboxAction::Discard { places: vec![some] }, Doing::Telling),
+            1 => (InboxAction::Discard { places: vec![some], is_received: some.0.is_multiple_of(2) }, Doing::Telling),
             2 => (InboxAction::Done { places: vec![some] }, Doing::Telling),
             // As if the network had delayed them.
             3 | 4 => (lease(self.former, InboxSeq(0)), Doing::Telling),

@@ -120,7 +120,7 @@ impl PoolChecks {
         match action {
             InboxAction::Done { places } => places.contains(&place.1) && image.work.is_some(),
             InboxAction::Lease { done, .. } => *done == place.1 && image.work.is_some(),
-            InboxAction::Discard { places } => places.contains(&place.1) && !self.is_held(image, now_ms),
+            InboxAction::Discard { places, .. } => places.contains(&place.1) && !self.is_held(image, now_ms),
             InboxAction::Tidy { .. } => {
                 let is_old = rules.keep_ms.is_some_and(|keep_ms| now_ms >= image.accepted_ms + keep_ms);
                 let left = state.inbox_status(place.0).map(|status| status.images);

@@ -67,7 +67,7 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
         findings.extend(check_drives(&config));
     } else {
         findings.extend(node::obstacles(&config));
-        let keys = [&config.key, &config.https_cert, &config.https_key];
+        let keys = [&config.key, &config.https_cert, &config.https_key, &config.s3_secret];
         findings.extend(keys.into_iter().filter_map(|path| check_key_reader(&config, path)));
         findings.extend(check_http(&config));
     }

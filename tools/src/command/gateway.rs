@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
-use ::gateway::{Certificates, Gateway, Plain, Running, Settings, serve_with};
+use ::gateway::{Certificates, Gateway, Plain, Running, S3Door, S3Secret, Settings, serve_s3, serve_with};
 use clap::Args;
 use client::{KeySource, Options};
 use disk::descriptors;
@@ -21,6 +21,8 @@ use crate::survey;
 
 /// Ports that are tried if the user names none.
 const PORTS: std::ops::RangeInclusive<u16> = 7480..=7499;
+/// In place of an address.
+const OFF: &str = "off";
 /// How often a gateway looks whether it is to end.
 const LOOK: Duration = Duration::from_millis(100);
 /// Descriptors of the process for each connection that a gateway on its own serves: a socket, a file, and a share of the connections to
@@ -42,6 +44,12 @@ pub struct GatewayArguments {
     /// Where to listen [default: the first free port of 127.0.0.1 from 7480 to 7499]
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<String>,
+    /// Also serve S3 tools, at this address
+    #[arg(long, value_name = "HOST:PORT")]
+    pub s3: Option<String>,
+    /// The file s3.secret of `helio keys`, which the S3 door of a cluster with keys needs
+    #[arg(long, value_name = "FILE")]
+    pub s3_secret: Option<PathBuf>,
     /// Host names under which browsers may use it, beside addresses
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub http_names: Vec<String>,
@@ -67,6 +75,9 @@ struct Port<'a> {
     address: &'a str, // empty for one of `PORTS`
     certificate: Option<&'a Path>,
     private: Option<&'a Path>,
+    s3: &'a str, // empty for none
+    s3_secret: Option<&'a Path>,
+    upload_idle: Duration,
     is_https_only: bool,
     is_insecure: bool,
     has_node: bool,
@@ -82,6 +93,9 @@ pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
         address: arguments.http.as_deref().unwrap_or_default(),
         certificate: arguments.https_cert.as_deref(),
         private: arguments.https_key.as_deref(),
+        s3: arguments.s3.as_deref().unwrap_or_default(),
+        s3_secret: arguments.s3_secret.as_deref(),
+        upload_idle: Duration::from_secs(NodeConfig::default().upload_idle_seconds),
         is_https_only: arguments.https_only,
         is_insecure: arguments.insecure,
         has_node: false,
@@ -100,7 +114,7 @@ pub fn open(address: &str, options: Options, spool: PathBuf) -> Result<Running, 
 
 /// The gateway of a node, unless it is to have none.
 pub fn beside(config: &NodeConfig) -> Result<Option<Running>, Failure> {
-    if config.http == "off" {
+    if config.http == OFF && config.s3.is_empty() {
         return Ok(None);
     }
     if config.client.ends_with(":0") {
@@ -109,10 +123,12 @@ pub fn beside(config: &NodeConfig) -> Result<Option<Running>, Failure> {
     }
     let options = options_of(config);
     let (listener, settings) = Port::of(config).open(&options)?;
-    let Some(listener) = listener else {
+    if listener.is_none() && config.http != OFF {
         tracing::warn!("HTTP is off: {}", no_port().text);
+    }
+    if listener.is_none() && settings.s3.is_none() {
         return Ok(None);
-    };
+    }
     let own = options.clone();
     let mut gateway = gateway(options, config.data.clone(), config.http_names.clone());
     gateway.node = Some(config.node_id());
@@ -124,7 +140,7 @@ pub fn beside(config: &NodeConfig) -> Result<Option<Running>, Failure> {
 
 /// Fails as `beside` would, and starts nothing. Returns what it would warn of.
 pub(super) fn rehearse(config: &NodeConfig) -> Result<Option<String>, Failure> {
-    if config.http == "off" {
+    if config.http == OFF && config.s3.is_empty() {
         return Ok(None);
     }
     let (_, settings) = Port::of(config).open(&options_of(config))?;
@@ -133,7 +149,10 @@ pub(super) fn rehearse(config: &NodeConfig) -> Result<Option<String>, Failure> {
 
 fn alone(port: &Port<'_>, gateway: Gateway) -> Result<Running, Failure> {
     let (listener, settings) = port.open(&gateway.options)?;
-    start(listener.ok_or_else(no_port)?, gateway, settings)
+    if listener.is_none() && settings.s3.is_none() {
+        return Err(if port.address == OFF { usage("--http off needs --s3") } else { no_port() });
+    }
+    start(listener, gateway, settings)
 }
 
 fn no_port() -> Failure {
@@ -152,7 +171,7 @@ fn gateway(options: Options, spool: PathBuf, names: Vec<String>) -> Gateway {
     Gateway { options, spool, names, report: Arc::new(move || survey::report(&asked)), node: None, metrics: None }
 }
 
-fn start(listener: TcpListener, gateway: Gateway, mut settings: Settings) -> Result<Running, Failure> {
+fn start(listener: Option<TcpListener>, gateway: Gateway, mut settings: Settings) -> Result<Running, Failure> {
     let each = if gateway.node.is_some() { DESCRIPTORS_BESIDE } else { DESCRIPTORS_ALONE };
     let limit = descriptors::raise().or_else(|_| descriptors::limit()).unwrap_or(u64::MAX);
     let fitting = usize::try_from(limit / each).unwrap_or(usize::MAX).max(1);
@@ -161,13 +180,21 @@ fn start(listener: TcpListener, gateway: Gateway, mut settings: Settings) -> Res
         tracing::info!("the limit of open files is {limit}, so {fitting} clients may use HTTP at a time");
     }
     let (has_tls, plain) = (!settings.certificates.is_empty(), settings.plain);
-    let running = serve_with(listener, gateway, settings).map_err(|error| Failure::new(Cause::Port, error))?;
-    let address = running.address();
-    if plain == Plain::Anybody || plain == Plain::Loopback && address.ip().is_loopback() {
-        tracing::info!("serving HTTP at http://{address}");
-    }
-    if has_tls {
-        tracing::info!("serving HTTPS at https://{address}");
+    let ports = [(["HTTP", "HTTPS"], listener.as_ref()), (["S3"; 2], settings.s3.as_ref().map(|door| &door.listener))];
+    let ports: Vec<_> =
+        ports.into_iter().filter_map(|(names, listener)| Some((names, listener?.local_addr().ok()?))).collect();
+    let running = match listener {
+        Some(listener) => serve_with(listener, gateway, settings),
+        None => serve_s3(gateway, settings),
+    };
+    let running = running.map_err(|error| Failure::new(Cause::Port, error))?;
+    for ([name, encrypted], address) in ports {
+        if plain == Plain::Anybody || plain == Plain::Loopback && address.ip().is_loopback() {
+            tracing::info!("serving {name} at http://{address}");
+        }
+        if has_tls {
+            tracing::info!("serving {encrypted} at https://{address}");
+        }
     }
     Ok(running)
 }
@@ -179,13 +206,16 @@ impl<'a> Port<'a> {
             address: &config.http,
             certificate: named(&config.https_cert),
             private: named(&config.https_key),
+            s3: &config.s3,
+            s3_secret: named(&config.s3_secret),
+            upload_idle: Duration::from_secs(config.upload_idle_seconds),
             is_https_only: config.https_only,
             is_insecure: config.insecure,
             has_node: true,
         }
     }
 
-    /// Reads the certificates and listens. There is no listener if all the usual ports are taken.
+    /// Reads the certificates and listens. There is no listener for HTTP if that is off, or all the usual ports are taken.
     fn open(&self, options: &Options) -> Result<(Option<TcpListener>, Settings), Failure> {
         let mut settings = Settings::of(options);
         settings.certificates = self.certificates(settings.certificates)?;
@@ -201,16 +231,35 @@ impl<'a> Port<'a> {
         if self.is_https_only && !has_tls {
             return Err(usage("--https-only needs a certificate: name one with --https-cert"));
         }
-        if self.address.is_empty() {
-            return Ok((PORTS.clone().find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()), settings));
+        if !self.s3.is_empty() {
+            let secret = has_keys.then(|| self.secret()).transpose()?;
+            settings.s3 = Some(S3Door {
+                listener: self.listen((self.s3, "S3"), has_keys, has_tls)?,
+                secret,
+                upload_idle: self.upload_idle,
+            });
         }
-        let address = self.address;
-        let failed = |error| Failure::new(Cause::Port, format!("cannot listen at {address} for HTTP: {error}"));
+        let listener = match self.address {
+            OFF => None,
+            "" => PORTS.clone().find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()),
+            address => Some(self.listen((address, "HTTP"), has_keys, has_tls)?),
+        };
+        Ok((listener, settings))
+    }
+
+    fn secret(&self) -> Result<S3Secret, Failure> {
+        let missing = "in a cluster with keys, --s3 needs --s3-secret: the file s3.secret that `helio keys client NAME --s3` makes";
+        let path = self.s3_secret.ok_or_else(|| usage(missing))?;
+        S3Secret::load(path).map_err(|error| usage(format!("--s3-secret {}: {error}", path.display())))
+    }
+
+    fn listen(&self, (address, what): (&str, &str), has_keys: bool, has_tls: bool) -> Result<TcpListener, Failure> {
+        let failed = |error| Failure::new(Cause::Port, format!("cannot listen at {address} for {what}: {error}"));
         let found: Vec<IpAddr> = address.to_socket_addrs().map_err(failed)?.map(|socket| socket.ip()).collect();
         let is_guarded = !self.is_insecure && !found.iter().all(IpAddr::is_loopback);
         if is_guarded && !has_keys {
             return Err(usage(format!(
-                "without keys, whoever reaches {address} can read and delete all images, so HTTP is served only on this machine. \
+                "without keys, whoever reaches {address} can read and delete all images, so {what} is served only on this machine. \
                  Use a key from `helio keys`, or add --insecure"
             )));
         }
@@ -220,7 +269,7 @@ impl<'a> Port<'a> {
                  with --https-cert, or add --insecure"
             )));
         }
-        Ok((Some(TcpListener::bind(address).map_err(failed)?), settings))
+        TcpListener::bind(address).map_err(failed)
     }
 
     fn certificates(&self, of_key: Certificates) -> Result<Certificates, Failure> {

@@ -1,6 +1,7 @@
 //! `helio keys`: who may use a cluster.
 
 mod arguments;
+mod s3;
 mod twin;
 
 use std::path::{Path, PathBuf};
@@ -49,6 +50,7 @@ fn init(dir: &Path, nodes: u64, hosts: &[String], days: u32) -> Result<(), Failu
     }
     let administrator = folder.make_administrator(days)?;
     tell(&administrator);
+    s3::make_secret(&dir.join("s3.secret"))?;
     let dir = dir.display();
     say!(
         "\nCopy each node's file to its machine, and name it there with `key` in node.toml, or --key.\nThen, as administrator:\n  \
@@ -119,7 +121,8 @@ fn administrator(nodes: &Nodes) -> Result<(Options, Credentials), Failure> {
 
 /// Records a new token in the cluster, and writes the client's key file.
 fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
-    let KeysClientArguments { name, send_as, send_to, receive, link, admin, days, out, nodes } = arguments;
+    let KeysClientArguments { name, send_as, send_to, receive, link, admin, days, s3, s3_secret, out, nodes } =
+        arguments;
     check_name(name).map_err(|reason| Failure::new(Cause::Usage, format!("{name:?} is not a valid name: {reason}")))?;
     let mut token = [0; 32];
     getrandom::fill(&mut token)
@@ -148,12 +151,21 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
         )
     })?;
     let (options, own) = administrator(nodes)?;
+    let credentials = s3.then(|| s3::credentials(s3_secret, &grant, &token)).transpose()?;
     let mut administrator = Client::new(options.clone())?;
     administrator.change_cluster(change)?;
     let path = out.clone().unwrap_or_else(|| format!("{name}.pem").into());
     write_secret(&path, &client_file(name, &token, own.authorities()))?;
     say!("{}: the key of {name}, who {}", path.display(), rights(&grant));
     say!("Copy it to ~/.config/heliograph/key.pem on the client's machine, or name it there in HELIO_KEY.");
+    if let Some(text) = credentials {
+        let path = path.with_extension("s3");
+        write_secret(&path, &text)?;
+        say!(
+            "{}: its credentials for S3 tools, with the same rights. `helio keys revoke {name}` ends both.",
+            path.display()
+        );
+    }
     Ok(())
 }
 

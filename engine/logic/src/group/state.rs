@@ -25,6 +25,7 @@ mod pool_items;
 mod pools;
 mod rebuild;
 mod sessions;
+mod slips;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -160,6 +161,7 @@ pub struct State {
     deleting: BTreeSet<InboxId>,    // those whose rules delete images
     deleted: Deleted,
     outs: Outs,
+    slips: slips::Slips,
     sessions: BTreeMap<SessionId, Session>,
     session_keys: BTreeMap<u128, SessionId>,
     readies: BTreeMap<LogIndex, ReadyState>,
@@ -176,6 +178,7 @@ impl State {
         assert!(is_new, "record {index:?} applied again or out of order, applied {:?}", self.applied);
         self.applied = index;
         self.log_time_ms = self.log_time_ms.max(record.time_ms);
+        self.sweep_slips();
         match &record.body {
             RecordBody::Genesis { cluster, members, copies, image_bytes_max } => {
                 self.found(index, *cluster, members, *copies, *image_bytes_max)

@@ -60,6 +60,9 @@ pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
         Right::SendResult(names, pool) => {
             fault(grant, Right::SendTo(names)).or_else(|| fault(grant, Right::Receive(pool)))
         }
+        Right::SendAsTo(sender, name) => {
+            fault(grant, Right::SendTo(std::slice::from_ref(name))).or_else(|| fault(grant, Right::SendAs(sender)))
+        }
         Right::SendToOrReceive(names) => {
             names.iter().find(|name| !may(&grant.send_to, name) && !may(&grant.receive, name)).map(may_not_send_to)
         }

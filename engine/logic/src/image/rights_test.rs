@@ -53,6 +53,15 @@ fn key_allows_what_its_grant_names() {
     let seals = |receivers: &[&str]| ClientRequest::Seals { request, names: names(receivers) };
     check(&seals(&["gallery"]), [true, true, true]);
     check(&seals(&["gallery", "other"]), [false, false, true]);
+    let slip = |sender: &str, name: &str| ClientRequest::Slip {
+        request,
+        sender: sender.into(),
+        name: name.into(),
+        path: "a".into(),
+    };
+    check(&slip("camera-1", "gallery"), [true, false, false]);
+    check(&slip("camera-1", "other"), [false; 3]);
+    check(&slip("other", "gallery"), [false; 3]);
     check(&register("gallery"), [false, true, false]);
     check(&register("camera-1"), [false, false, false]);
     check(&open("gallery"), [false, true, false]);

@@ -233,6 +233,21 @@ impl Client {
         Ok((self.peek(name, seq, offset)?, self.placed.take().map(|placed| *placed)))
     }
 
+    /// What the cluster remembers of the last image with an ETag that `sender` sent to `name` under that path: see `proto::slips`.
+    pub fn slip(&mut self, sender: &str, name: &str, path: &str) -> Result<Option<proto::slips::Slip>, ClientError> {
+        let invalid = |reason| ClientError::NameInvalid { name: sender.to_owned(), reason };
+        proto::name::check_name(sender).map_err(invalid)?;
+        if self.enabled < Version::SLIPS && self.ask_enabled()? < Version::SLIPS {
+            let text = "this needs a newer version on all nodes: upgrade those that `helio status` names".to_owned();
+            return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
+        }
+        // No image has a longer one, or an empty one.
+        let path = if path.len() > proto::limits::PATH_BYTES_MAX { "" } else { path };
+        let question = Question::Slip(sender.to_owned(), name.to_owned(), path.to_owned());
+        let Answer::Slip(slip) = self.ask("asking for an image", question)? else { unmatched() };
+        Ok(slip)
+    }
+
     /// The status of the inbox of `name`, from the leader.
     pub fn inbox(&mut self, name: &str) -> Result<InboxStatus, ClientError> {
         Ok(self.ask_about_inbox(InboxRequest::LookUp(name))?.left)

@@ -405,6 +405,7 @@ impl Connection {
             }
             other @ (ClientRequest::ChangeLink { .. }
             | ClientRequest::ChangeInbox { .. }
+            | ClientRequest::Slip { .. }
             | ClientRequest::ChangeCluster { .. }
             | ClientRequest::Links { .. }
             | ClientRequest::Peek { .. }

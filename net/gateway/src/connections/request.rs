@@ -16,7 +16,7 @@ use tower::ServiceExt;
 
 use super::line::Line;
 use crate::problem::Problem;
-use crate::{probes, relay};
+use crate::{probes, relay, s3};
 
 const TUS_RESUMABLE: HeaderName = HeaderName::from_static("tus-resumable");
 
@@ -29,6 +29,15 @@ pub struct Arrival {
     pub is_surplus: bool,
     /// Without TLS, from somebody who must use it.
     pub needs_tls: bool,
+    /// At the port of the S3 door.
+    pub is_s3: bool,
+}
+
+/// The routes of both doors.
+#[derive(Clone)]
+pub struct Doors {
+    pub http: Router,
+    pub s3: Router,
 }
 
 /// A body that tells whether it was read to its end.
@@ -39,9 +48,9 @@ struct Tracked {
 
 /// The answer to a request.
 pub async fn answer(
-    routes: Router,
+    doors: Doors,
     line: Arc<Line>,
-    arrival: Arrival,
+    mut arrival: Arrival,
     request: Request<Incoming>,
 ) -> Result<Response, Infallible> {
     line.on_request();
@@ -50,7 +59,9 @@ pub async fn answer(
     let speaks_tus = request.headers().contains_key(TUS_RESUMABLE);
     if arrival.is_passed {
         request.extensions_mut().insert(relay::Passed);
+        arrival.is_s3 = relay::restore_s3(&mut request);
     }
+    let routes = if arrival.is_s3 { doors.s3 } else { doors.http };
     probes::translate(&mut request);
     let mut response = match arrival.refusal(&request) {
         Some(problem) => problem.into_response(),
@@ -63,6 +74,9 @@ pub async fn answer(
         response.headers_mut().remove(header::CONTENT_LENGTH);
         response.headers_mut().extend(head.headers);
     }
+    if arrival.is_s3 {
+        response = s3::in_its_words(response).await;
+    }
     let headers = response.headers_mut();
     // The rest of a body stands in the way of the next request.
     if arrival.is_surplus || arrival.needs_tls || !is_read.load(Ordering::Relaxed) {
@@ -72,14 +86,14 @@ pub async fn answer(
         headers.entry(TUS_RESUMABLE).or_insert(HeaderValue::from_static("1.0.0"));
     }
     let kind = headers.get(header::CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
-    line.on_answer(kind.starts_with(b"text/event-stream"));
+    line.on_answer(!arrival.is_s3 && kind.starts_with(b"text/event-stream"));
     Ok(response)
 }
 
 impl Arrival {
     /// Why this request is not served on such a connection.
     fn refusal(self, request: &Request<Body>) -> Option<Problem> {
-        if self.is_passed && !relay::admits(request) {
+        if self.is_passed && !self.is_s3 && !relay::admits(request) {
             return Some(Problem::new(StatusCode::NOT_FOUND, "this port takes only uploads that a gateway passes on"));
         }
         if probes::is_probe(request) {

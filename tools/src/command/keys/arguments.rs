@@ -157,6 +157,12 @@ pub struct KeysClientArguments {
     /// How long the key is valid [default: until it is revoked]
     #[arg(long, value_name = "DAYS", value_parser = units::whole::<u32>(DAYS, 1..=36500))]
     pub days: Option<u32>,
+    /// Also write credentials for S3 tools, beside the key, as NAME.s3
+    #[arg(long, conflicts_with = "link")]
+    pub s3: bool,
+    /// The secret of the S3 doors. It is made if its folder has none
+    #[arg(long, requires = "s3", default_value = "heliograph-keys/s3.secret", value_name = "FILE")]
+    pub s3_secret: PathBuf,
     /// The file for the key [default: NAME.pem]
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,

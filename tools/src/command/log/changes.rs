@@ -23,7 +23,9 @@ pub fn text_of(change: &InboxChange) -> String {
         InboxAction::Done { places } => format!("done at place {}", list(places)),
         InboxAction::GiveBack { lease, how, reason } => format!("lease {lease:016x} gives back ({how:?}): {reason:?}"),
         InboxAction::Revive { places } => format!("new attempts for place {}", list(places)),
-        InboxAction::Discard { places } => format!("deleted at place {}", list(places)),
+        InboxAction::Discard { places, is_received } => {
+            format!("{} at place {}", if *is_received { "received" } else { "deleted" }, list(places))
+        }
         InboxAction::Tidy { .. } => "leases end whose time is over, and limits are kept".to_owned(),
     };
     format!("inbox {:?}: {what}", change.name)
@@ -47,7 +49,9 @@ pub fn json_of(change: &InboxChange) -> Value {
             json!({ "action": "give-back", "lease": id(lease), "how": format!("{how:?}").to_lowercase(), "reason": reason })
         }
         InboxAction::Revive { places } => of_places("revive", places),
-        InboxAction::Discard { places } => of_places("discard", places),
+        InboxAction::Discard { places, is_received } => {
+            of_places(if *is_received { "receive" } else { "discard" }, places)
+        }
         InboxAction::Tidy { may_drop } => json!({ "action": "tidy", "may_drop": may_drop }),
     };
     (body["name"], body["inbox"]) = (json!(change.name), json!(change.inbox.0));

@@ -348,6 +348,7 @@ fn text_of(refusal: Refusal, image: ImageId) -> String {
             )
         }
         Refusal::NotWaiting => format!("the input of image {image} has another result already, or was deleted"),
+        Refusal::Repeated => format!("image {image} repeats one that was accepted a short while ago"),
         Refusal::WrongSeal => format!("image {image} was not sealed for the keys of its receivers"),
         Refusal::ImageTooLarge => format!("image {image} is larger than this cluster accepts (image_bytes_max)"),
         other => format!("image {image} was refused: {other:?}"),

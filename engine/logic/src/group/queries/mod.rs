@@ -204,6 +204,10 @@ impl Queries {
                 }
                 Err(refusal) => asker.refuse(cx, request, refusal, &text_of_absent(name, seq)),
             },
+            ClientRequest::Slip { request, sender, name, path } => match state.slip(&sender, &name, &path) {
+                Ok(slip) => asker.tell(cx, ClientReply::Slip { request, slip }),
+                Err(refusal) => asker.refuse(cx, request, refusal, &text_of_unregistered(&name)),
+            },
             ClientRequest::Seals { request, names } => {
                 let seals = names.iter().map(|name| state.seal_of(name).to_owned()).collect();
                 asker.tell(cx, ClientReply::Seals { request, seals });

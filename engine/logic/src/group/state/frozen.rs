@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use proto::grants::KeyId;
 use proto::ids::{ImageId, InboxId, LogIndex, Sequence, SessionId};
-use proto::snapshot::{ExtraItem, Head, ImageItem, InboxItem, OutItem, SessionItem, SpentItem};
+use proto::snapshot::{ExtraItem, Head, ImageItem, InboxItem, OutItem, SessionItem, SlipItem, SpentItem};
 
 use super::items::{Decided, Extra, Inbox, ReadyState, Session};
 use super::pool_items::{LeaseId, Place};
@@ -30,6 +30,7 @@ pub(super) enum Cursor {
     Images(ImageId),
     Outs(Place),
     Spent(LeaseId),
+    Slips(u128),
     Undelivered(LogIndex),
 }
 
@@ -51,6 +52,7 @@ pub(super) struct Frozen {
     // Their keys do not tell when these were created. `None` stands for one that did not exist.
     pub outs: BTreeMap<Place, Option<OutItem>>,
     pub spent: BTreeMap<LeaseId, Option<SpentItem>>,
+    pub slips: BTreeMap<u128, Option<SlipItem>>,
 }
 
 impl Frozen {
@@ -101,6 +103,13 @@ impl Frozen {
     pub fn keep_spent(&mut self, lease: LeaseId, spent: Option<SpentItem>) {
         if self.keeps(0, Cursor::Spent(lease)) {
             self.spent.entry(lease).or_insert(spent);
+        }
+    }
+
+    /// The same for a slip.
+    pub fn keep_slip(&mut self, key: u128, slip: Option<&SlipItem>) {
+        if self.keeps(0, Cursor::Slips(key)) {
+            self.slips.entry(key).or_insert_with(|| slip.cloned());
         }
     }
 

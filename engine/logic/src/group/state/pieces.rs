@@ -50,6 +50,7 @@ impl State {
             readies: BTreeMap::new(),
             outs: BTreeMap::new(),
             spent: BTreeMap::new(),
+            slips: BTreeMap::new(),
         }));
     }
 
@@ -96,7 +97,11 @@ impl State {
             }
             Cursor::Spent(after) => {
                 let last = take_changing(&self.outs.spent, &mut frozen.spent, after, &mut piece.spent);
-                frozen.cursor = last.map_or(Cursor::Undelivered(LogIndex(0)), Cursor::Spent);
+                frozen.cursor = last.map_or(Cursor::Slips(0), Cursor::Spent);
+            }
+            Cursor::Slips(after) => {
+                let last = take_changing(&self.slips.items, &mut frozen.slips, after, &mut piece.slips);
+                frozen.cursor = last.map_or(Cursor::Undelivered(LogIndex(0)), Cursor::Slips);
             }
             Cursor::Undelivered(after) => {
                 self.take_undelivered(frozen, after, &mut piece);

@@ -112,7 +112,9 @@ impl State {
             InboxAction::Revive { ref places } => {
                 changed.images = places.iter().filter(|&&place| self.revive((inbox, place))).count() as u64;
             }
-            InboxAction::Discard { ref places } => self.discard(&mut changed, places, &mut freed),
+            InboxAction::Discard { ref places, is_received } => {
+                self.discard(&mut changed, places, is_received, &mut freed)
+            }
             InboxAction::Tidy { may_drop } => {
                 self.end_leases();
                 changed.images = self.keep_limits(inbox, may_drop, wall_ms, &mut freed);
@@ -248,13 +250,16 @@ impl State {
         true
     }
 
-    fn discard(&mut self, changed: &mut InboxChanged, places: &[InboxSeq], freed: &mut Vec<Freed>) {
+    fn discard(&mut self, changed: &mut InboxChanged, places: &[InboxSeq], is_received: bool, freed: &mut Vec<Freed>) {
         let inbox = changed.inbox;
         let last = places.iter().filter(|place| **place <= self.inboxes[&inbox].last()).max();
         changed.is_unfinished = last.is_some_and(|last| !self.move_out(inbox, last.0));
         for &place in places {
             if self.outs.images.get(&(inbox, place)).is_some_and(|out| out.work.stage != Stage::Leased) {
-                self.delete((inbox, place), Deletion::Dropped, freed);
+                match is_received {
+                    true => _ = self.finish_out((inbox, place), freed),
+                    false => self.delete((inbox, place), Deletion::Dropped, freed),
+                }
                 changed.images += 1;
             }
         }

@@ -224,7 +224,10 @@ fn named_place_moves_a_bounded_number_of_images_and_takes_no_leased_one() {
 fn discarding_skips_leased_images() {
     let mut feed = Feed::pool(3);
     feed.lease(1);
-    assert_eq!(feed.change(InboxAction::Discard { places: vec![InboxSeq(1), InboxSeq(3)] }).images, 1);
+    assert_eq!(
+        feed.change(InboxAction::Discard { places: vec![InboxSeq(1), InboxSeq(3)], is_received: false }).images,
+        1
+    );
     assert_eq!(feed.places(), [1, 2]);
 }
 

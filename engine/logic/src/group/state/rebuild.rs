@@ -77,6 +77,7 @@ impl Rebuild {
         piece.images.into_iter().try_for_each(|item| self.add_image(item))?;
         piece.outs.into_iter().try_for_each(|item| self.add_out(item))?;
         piece.spent.into_iter().try_for_each(|item| self.add_spent(item))?;
+        piece.slips.into_iter().for_each(|item| self.state.set_slip(item.key, Some(item)));
         piece.undelivered.into_iter().try_for_each(|item| self.add_undelivered(item))
     }
 

@@ -206,13 +206,18 @@ impl State {
             return Outcome::Ignored;
         };
         let is_input_gone = record.input.is_some_and(|input| !self.is_out(input));
-        if is_input_gone && !Mutant::SecondResult.is_planted() {
-            let refusal = Some(Refusal::NotWaiting);
+        let named = inboxes.iter().map(|inbox| &*inbox.name).filter(|name| !is_outbox(name));
+        let content = with_input(content_of(&record.description, named, record.origin.as_ref()), record.input);
+        let slip = self.slip_of(record, content, wall_ms);
+        let refusal = match &slip {
+            _ if is_input_gone && !Mutant::SecondResult.is_planted() => Some(Refusal::NotWaiting),
+            Some(slip) if self.is_repeated(slip) => Some(Refusal::Repeated),
+            _ => None,
+        };
+        if refusal.is_some() {
             self.decide(record.image, Decided { fingerprint: record.fingerprint, content: 0, index, refusal });
             return Outcome::Refused;
         }
-        let named = inboxes.iter().map(|inbox| &*inbox.name).filter(|name| !is_outbox(name));
-        let content = with_input(content_of(&record.description, named, record.origin.as_ref()), record.input);
         let queues = record.receivers.iter().zip(&inboxes).filter(|(_, inbox)| inbox.is_queue());
         let queues: Vec<InboxId> = queues.map(|(id, _)| *id).collect();
         let session =
@@ -229,6 +234,7 @@ impl State {
             log_ms: self.acceptance_ms(),
         };
         self.readies.insert(index, state);
+        slip.into_iter().for_each(|slip| self.set_slip(slip.key, Some(slip)));
         for inbox in &queues {
             let inbox = self.inboxes.get_mut(inbox).expect("looked at above");
             inbox.waiting.push_back(index);

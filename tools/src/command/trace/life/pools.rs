@@ -41,7 +41,7 @@ impl Life {
         let what = match record {
             RecordBody::Ready(ready) => What::Done { receiver, result: Some(ready.image) },
             RecordBody::ChangeInbox(InboxChange {
-                body: InboxAction::Tidy { .. } | InboxAction::Discard { .. },
+                body: InboxAction::Tidy { .. } | InboxAction::Discard { is_received: false, .. },
                 ..
             }) => What::Deleted { receiver },
             _ => What::Done { receiver, result: None },

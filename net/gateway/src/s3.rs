@@ -1,0 +1,98 @@
+//! The S3 door: a bucket is a receiver, and an object is an image that waits for it. See docs/design/s3.md.
+//!
+//! ```text
+//! signature: who asks? --call--> put, multipart: body --spool--> cluster
+//!                                get, list, delete: shelf, the inbox by key <-- cluster
+//! ```
+
+mod buckets;
+mod call;
+mod chunks;
+mod delete;
+mod fault;
+mod get;
+mod list;
+mod multipart;
+mod payload;
+mod put;
+mod secret;
+mod shelf;
+mod signature;
+mod sums;
+mod uploads;
+mod xml;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::Method;
+use axum::response::{IntoResponse, Response};
+
+use self::call::{Call, S3};
+use self::fault::Fault;
+pub use self::fault::in_its_words;
+pub use self::secret::{S3Secret, S3SecretError};
+use self::uploads::Uploads;
+use crate::door::Door;
+use crate::relay;
+
+/// How often abandoned uploads and unused shelves are looked for.
+const SWEEP: Duration = Duration::from_secs(1);
+
+/// The routes, and the work beside them, which never ends. Each part of an upload may keep a file open.
+pub fn routes(
+    door: Arc<Door>,
+    secret: Option<S3Secret>,
+    (upload_idle, parts_max): (Duration, usize),
+) -> (Router, impl Future<Output = ()>) {
+    let uploads = Uploads::new(door.node, upload_idle, parts_max);
+    let s3 = Arc::new(S3 { door, secret, shelves: shelf::Shelves::default(), uploads });
+    let router = Router::new().fallback(serve).with_state(s3.clone());
+    let sweep = async move {
+        loop {
+            tokio::time::sleep(SWEEP).await;
+            let s3 = s3.clone();
+            // Freeing large files and maps takes a while. A panic was reported.
+            let _ = tokio::task::spawn_blocking(move || (s3.uploads.sweep(), s3.shelves.sweep())).await;
+        }
+    };
+    (router, sweep)
+}
+
+async fn serve(State(s3): State<Arc<S3>>, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    match Call::of(s3, head) {
+        Ok(call) => answer(call, body).await.into_response(),
+        Err(fault) => fault.into_response(),
+    }
+}
+
+async fn answer(call: Call, body: Body) -> Result<Response, Fault> {
+    let upload = call.parameter("uploadId").map(str::to_owned);
+    if let Some(node) = upload.as_deref().and_then(|id| call.s3.uploads.other_node_of(id)) {
+        let (caller, request) = (call.caller.clone(), Request::from_parts(call.head, body));
+        return relay::pass_s3(caller, node, request).await.map_err(|problem| Fault::unavailable(problem.detail()));
+    }
+    let has = |name| call.parameter(name).is_some();
+    match (call.head.method.clone(), call.bucket.is_empty(), call.key.is_empty(), upload) {
+        (Method::GET, true, true, None) => buckets::list(call).await,
+        (Method::PUT, false, true, None) => buckets::create(call).await,
+        (Method::HEAD, false, true, None) => buckets::head(call).await,
+        (Method::GET, false, true, None) if has("location") => buckets::location(call).await,
+        (Method::GET, false, true, None) => list::list(call).await,
+        (Method::POST, false, true, None) if has("delete") => delete::many(call, body).await,
+        (Method::GET, false, false, None) => get::get(call).await,
+        (Method::HEAD, false, false, None) => get::head(call).await,
+        (Method::PUT, false, false, None) => put::put(call, body).await,
+        (Method::DELETE, false, false, None) => delete::one(call).await,
+        (Method::POST, false, false, None) if has("uploads") => multipart::begin(call).await,
+        (Method::PUT, false, false, Some(id)) => multipart::add_part(call, &id, body).await,
+        (Method::GET, false, false, Some(id)) => multipart::list_parts(&call, &id),
+        (Method::POST, false, false, Some(id)) => multipart::complete(call, &id, body).await,
+        (Method::DELETE, false, false, Some(id)) => multipart::abort(&call, &id),
+        _ => Err(Fault::not_offered("this request")),
+    }
+}

@@ -1,0 +1,77 @@
+//! A bucket is a receiver.
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use client::Rules;
+use proto::ids::InboxSeq;
+use proto::name::{check_prefix, check_receiver};
+
+use super::call::Call;
+use super::fault::Fault;
+use super::put;
+use super::xml::{Xml, moment};
+
+const BUCKETS_MAX: usize = 10_000;
+
+/// Those that the key may read.
+pub async fn list(call: Call) -> Result<Response, Fault> {
+    call.takes_only(&["bucket-region", "continuation-token", "max-buckets", "prefix"])?;
+    let [prefix, mut after] =
+        ["prefix", "continuation-token"].map(|name| call.parameter(name).unwrap_or_default().to_owned());
+    check_prefix(&prefix).and(check_prefix(&after)).map_err(Fault::invalid)?;
+    let (count, mut names, mut has_more) =
+        (call.number("max-buckets")?.unwrap_or(BUCKETS_MAX).clamp(1, BUCKETS_MAX), Vec::new(), true);
+    // A node may not have applied yet what another has confirmed.
+    call.caller.ask_in_turn(|client| client.probe(&[])).await?;
+    while has_more && names.len() <= count {
+        let asked = (prefix.clone(), after.clone());
+        let page = call.caller.ask_in_turn(move |client| client.inboxes(&asked.0, &asked.1)).await?;
+        has_more = page.more && !page.inboxes.is_empty();
+        after = page.inboxes.last().map_or(after, |last| last.name.clone());
+        names.extend(page.inboxes.into_iter().map(|inbox| inbox.name).filter(|name| check_receiver(name).is_ok()));
+    }
+    let mut xml = Xml::new("ListAllMyBucketsResult");
+    xml.group("Owner", |xml| xml.add("ID", call.sender())).group("Buckets", |xml| {
+        names
+            .iter()
+            .take(count)
+            .fold(xml, |xml, name| xml.group("Bucket", |xml| xml.add("Name", name).add("CreationDate", moment(0))))
+    });
+    if names.len() > count {
+        xml.add("ContinuationToken", &names[count - 1]);
+    }
+    Ok(xml.finish())
+}
+
+/// Registers a pool. Tools do that before every upload, so it succeeds for any receiver that the key may use.
+pub async fn create(call: Call) -> Result<Response, Fault> {
+    call.takes_only(&[])?;
+    put::check_wishes(&call)?;
+    match check(&call).await {
+        Err(fault) if fault.status == StatusCode::NOT_FOUND => {
+            let name = call.bucket.clone();
+            call.caller.ask_in_turn(move |client| client.configure(&name, true, Rules::default(), "")).await?;
+        }
+        checked => checked?,
+    }
+    Ok(StatusCode::OK.into_response())
+}
+
+pub async fn head(call: Call) -> Result<Response, Fault> {
+    call.takes_only(&[])?;
+    check(&call).await.map(|()| StatusCode::OK.into_response())
+}
+
+/// No text means the region us-east-1. Signatures for any other are taken, too.
+pub async fn location(call: Call) -> Result<Response, Fault> {
+    call.takes_only(&["location"])?;
+    check(&call).await.map(|()| Xml::new("LocationConstraint").finish())
+}
+
+/// Whether it exists, and the key may send to it or read it.
+async fn check(call: &Call) -> Result<(), Fault> {
+    match call.slip().await {
+        Err(fault) if fault.is_denied() => Ok(call.viewer().page(InboxSeq(u64::MAX), true).await.map(drop)?),
+        asked => asked.map(drop),
+    }
+}

@@ -1,0 +1,89 @@
+//! Errors as S3 tools expect them. They decide by the code whether to try again.
+
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde_json::Value;
+
+use super::xml::Xml;
+use crate::problem::Problem;
+
+/// A problem document of this gateway has less.
+const PROBLEM_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Debug)]
+pub struct Fault {
+    pub status: StatusCode,
+    pub code: &'static str,
+    pub message: String,
+}
+
+impl Fault {
+    /// The message names the remedy.
+    pub fn new(status: StatusCode, code: &'static str, message: impl ToString) -> Fault {
+        Fault { status, code, message: message.to_string() }
+    }
+
+    pub fn bad(code: &'static str, message: impl ToString) -> Fault {
+        Fault::new(StatusCode::BAD_REQUEST, code, message)
+    }
+
+    pub fn invalid(message: impl ToString) -> Fault {
+        Fault::bad("InvalidArgument", message)
+    }
+
+    pub fn denied(code: &'static str, message: impl ToString) -> Fault {
+        Fault::new(StatusCode::FORBIDDEN, code, message)
+    }
+
+    pub fn unavailable(message: impl ToString) -> Fault {
+        Fault::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
+    }
+
+    pub fn not_offered(what: &str) -> Fault {
+        let text = format!("{what} is not offered: Heliograph delivers images, and is no object store. See docs/s3.md");
+        Fault::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", text)
+    }
+
+    pub fn is_denied(&self) -> bool {
+        self.status == StatusCode::FORBIDDEN
+    }
+
+    fn of(status: StatusCode, detail: &str) -> Fault {
+        match status {
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Fault::denied("AccessDenied", detail),
+            StatusCode::NOT_FOUND => Fault::new(status, "NoSuchBucket", detail),
+            StatusCode::REQUEST_TIMEOUT => Fault::bad("RequestTimeout", detail),
+            StatusCode::PAYLOAD_TOO_LARGE => Fault::bad("EntityTooLarge", detail),
+            StatusCode::INSUFFICIENT_STORAGE => Fault::new(StatusCode::SERVICE_UNAVAILABLE, "SlowDown", detail),
+            StatusCode::GATEWAY_TIMEOUT => {
+                Fault::unavailable("the cluster did not confirm it in time; try again, it arrives once")
+            }
+            StatusCode::INTERNAL_SERVER_ERROR => Fault::new(status, "InternalError", detail),
+            _ if status.is_server_error() => Fault::unavailable(detail),
+            _ => Fault::bad("InvalidRequest", detail),
+        }
+    }
+}
+
+impl From<Problem> for Fault {
+    fn from(problem: Problem) -> Fault {
+        Fault::of(problem.status, problem.detail())
+    }
+}
+
+impl IntoResponse for Fault {
+    fn into_response(self) -> Response {
+        (self.status, Xml::new("Error").add("Code", self.code).add("Message", self.message).finish()).into_response()
+    }
+}
+
+/// Rewrites a refusal of the parts that both doors share.
+pub async fn in_its_words(response: Response) -> Response {
+    let kind = response.headers().get(header::CONTENT_TYPE);
+    if response.status().is_success() || kind.is_none_or(|kind| kind != "application/problem+json") {
+        return response;
+    }
+    let (status, bytes) = (response.status(), axum::body::to_bytes(response.into_body(), PROBLEM_BYTES_MAX).await);
+    let problem: Value = bytes.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+    Fault::of(status, problem["detail"].as_str().unwrap_or_default()).into_response()
+}

@@ -1,0 +1,121 @@
+//! ListObjects, in both versions.
+
+use axum::response::Response;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use percent_encoding::utf8_percent_encode;
+
+use super::call::Call;
+use super::fault::Fault;
+use super::shelf::{Images, etag_of};
+use super::signature::ESCAPED;
+use super::xml::{Xml, moment};
+
+const KEYS_MAX: usize = 1000;
+const KNOWN: [&str; 9] = [
+    "continuation-token",
+    "delimiter",
+    "encoding-type",
+    "fetch-owner",
+    "list-type",
+    "marker",
+    "max-keys",
+    "prefix",
+    "start-after",
+];
+
+/// A key that may only send finds the bucket empty. Tools list it before they copy.
+pub async fn list(call: Call) -> Result<Response, Fault> {
+    call.takes_only(&KNOWN)?;
+    let text = |name| call.parameter(name).unwrap_or_default();
+    let (is_second, count) = (text("list-type") == "2", call.number("max-keys")?.unwrap_or(KEYS_MAX).min(KEYS_MAX));
+    let after = match text("continuation-token") {
+        "" => text(if is_second { "start-after" } else { "marker" }).to_owned(),
+        token => {
+            let key = URL_SAFE_NO_PAD.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+            key.ok_or_else(|| Fault::invalid("the continuation token is not one of this server's"))?
+        }
+    };
+    let mut shelf = call.shelf();
+    match shelf.refresh(call.viewer(), true).await {
+        Err(fault) if fault.is_denied() || call.bucket.contains('@') => {
+            shelf = call.slip().await.map(|_| Default::default())?
+        }
+        refreshed => drop(refreshed?),
+    }
+    let shown = |key: &str| {
+        if text("encoding-type") == "url" { utf8_percent_encode(key, ESCAPED).to_string() } else { key.to_owned() }
+    };
+    let (images, mut xml) = (shelf.images(), Xml::new("ListBucketResult"));
+    let mut entries = entries(&images, text("prefix"), text("delimiter"), &after);
+    let page: Vec<(&str, bool)> = entries.by_ref().take(count).collect();
+    let next = page.last().map(|(key, _)| *key).filter(|_| entries.next().is_some());
+    xml.add("Name", &call.bucket)
+        .add("Prefix", shown(text("prefix")))
+        .add("MaxKeys", count)
+        .add("IsTruncated", next.is_some());
+    let repeated = [
+        ("Delimiter", "delimiter"),
+        ("EncodingType", "encoding-type"),
+        ("Marker", "marker"),
+        ("StartAfter", "start-after"),
+        ("ContinuationToken", "continuation-token"),
+    ];
+    for (element, parameter) in repeated.into_iter().filter(|(_, parameter)| !text(parameter).is_empty()) {
+        xml.add(element, shown(text(parameter)));
+    }
+    if is_second {
+        xml.add("KeyCount", page.len());
+    }
+    next.into_iter().for_each(|key| {
+        _ = if is_second {
+            xml.add("NextContinuationToken", URL_SAFE_NO_PAD.encode(key))
+        } else {
+            xml.add("NextMarker", shown(key))
+        }
+    });
+    for (key, image) in
+        page.iter().filter(|(_, is_folder)| !is_folder).filter_map(|(key, _)| Some((key, images.newest(key)?)))
+    {
+        xml.group("Contents", |xml| {
+            xml.add("Key", shown(key))
+                .add("LastModified", moment(image.accepted_ms))
+                .add("ETag", format!("\"{}\"", etag_of(image)));
+            xml.add("Size", image.fingerprint.length).add("StorageClass", "STANDARD")
+        });
+    }
+    for (folder, _) in page.iter().filter(|(_, is_folder)| *is_folder) {
+        xml.group("CommonPrefixes", |xml| xml.add("Prefix", shown(folder)));
+    }
+    Ok(xml.finish())
+}
+
+/// Keys and common prefixes in their order, each with whether it is such a prefix.
+fn entries<'a>(
+    images: &'a Images,
+    prefix: &'a str,
+    delimiter: &'a str,
+    after: &'a str,
+) -> impl Iterator<Item = (&'a str, bool)> {
+    let mut from = prefix.max(after).to_owned();
+    let next = move || {
+        let key = images.first_from(&from).filter(|key| key.starts_with(prefix))?;
+        let end = key[prefix.len()..]
+            .find(delimiter)
+            .filter(|_| !delimiter.is_empty())
+            .map(|at| prefix.len() + at + delimiter.len());
+        let entry = &key[..end.unwrap_or(key.len())];
+        // Past all keys with that prefix, or just past this key.
+        from = format!(
+            "{}\0",
+            if end.is_some() { key.to_owned().max(format!("{entry}{}", char::MAX)) } else { key.to_owned() }
+        );
+        Some((entry, end.is_some()))
+    };
+    let mut last = after;
+    std::iter::from_fn(next).filter(move |&(entry, _)| {
+        let is_new = entry > last;
+        last = last.max(entry);
+        is_new
+    })
+}

@@ -1,0 +1,222 @@
+//! Uploads in parts. They wait at the gateway where they began, and become one image when they are complete.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use client::ImageSource;
+use proto::checksum::{CRC64_EMPTY, crc64_combine};
+use proto::ids::Fingerprint;
+use proto::limits::CHUNK_BYTES_MAX;
+use serde::Deserialize;
+
+use super::call::Call;
+use super::fault::Fault;
+use super::payload::{self, Checksums};
+use super::put;
+use super::sums::{self, Sum};
+use super::uploads::{Part, Subject, Upload, no_such_upload};
+use super::xml::{Xml, hex};
+use crate::blocking::blocking;
+use crate::spool::{self, Spooled};
+
+const NUMBER_MAX: u16 = 10_000;
+/// Of one upload. S3 wants parts of 5 MiB, so the largest image needs 205.
+const PARTS_MAX: usize = 1024;
+
+#[derive(Deserialize)]
+struct Completion {
+    /// Each with its `PartNumber`, its `ETag`, and perhaps checksums.
+    #[serde(rename = "Part", default)]
+    parts: Vec<BTreeMap<String, String>>,
+}
+
+/// The parts, one after the other.
+struct Joined(Vec<Arc<Part>>);
+
+pub async fn begin(call: Call) -> Result<Response, Fault> {
+    call.takes_only(&["uploads"])?;
+    let details = put::details_of(&call)?;
+    call.slip().await?; // Fails if the image would be refused for its sender or receiver.
+    put::check_not_sealed(&call).await?;
+    let id = call.s3.uploads.begin(subject_of(&call), details)?;
+    Ok(Xml::new("InitiateMultipartUploadResult")
+        .add("Bucket", &call.bucket)
+        .add("Key", &call.key)
+        .add("UploadId", id)
+        .finish())
+}
+
+pub async fn add_part(call: Call, id: &str, body: Body) -> Result<Response, Fault> {
+    call.takes_only(&["uploadId", "partNumber"])?;
+    put::check_wishes(&call)?;
+    let number = call
+        .number("partNumber")?
+        .and_then(|number| u16::try_from(number).ok())
+        .filter(|number| (1..=NUMBER_MAX).contains(number));
+    let number = number.ok_or_else(|| Fault::invalid(format!("partNumber must be 1 to {NUMBER_MAX}")))?;
+    let (uploads, subject, bytes_max) = (&call.s3.uploads, subject_of(&call), call.caller.image_bytes_max().await?);
+    let check = |upload: &Upload, bytes: u64| match upload {
+        Upload { finished: Some(_), .. } => Err(no_such_upload()),
+        _ if upload.bytes_without(number) + bytes > bytes_max => Err(spool::too_large(bytes_max).into()),
+        _ if upload.parts.len() >= PARTS_MAX && !upload.parts.contains_key(&number) => {
+            Err(Fault::bad("EntityTooSmall", format!("an upload has at most {PARTS_MAX} parts: make them larger")))
+        }
+        _ => Ok(()),
+    };
+    let _held = uploads.with(id, &subject, |upload| check(upload, 1).map(|()| upload.hold()))?;
+    let room = uploads.room_for_part()?;
+    let (bytes, sums) = payload::spool(&call, body, bytes_max).await?;
+    let (answer, part) = (put::confirm(&call, &sums), Arc::new(Part { bytes, sums, _room: room }));
+    uploads.with(id, &subject, |upload| {
+        check(upload, part.bytes.fingerprint.length).map(|()| upload.parts.insert(number, part))
+    })?;
+    Ok(answer)
+}
+
+pub fn list_parts(call: &Call, id: &str) -> Result<Response, Fault> {
+    call.takes_only(&["uploadId", "max-parts", "part-number-marker"])?;
+    let (after, count) =
+        (call.number("part-number-marker")?.unwrap_or(0), call.number("max-parts")?.unwrap_or(usize::MAX).min(400));
+    call.s3.uploads.with(id, &subject_of(call), |upload| {
+        let (mut xml, mut parts) =
+            (Xml::new("ListPartsResult"), upload.parts.iter().filter(|(number, _)| usize::from(**number) > after));
+        let mut last = after;
+        for (&number, part) in parts.by_ref().take(count) {
+            let (etag, bytes) = (format!("\"{}\"", hex(&part.sums["md5"])), part.bytes.fingerprint.length);
+            xml.group("Part", |xml| xml.add("PartNumber", number).add("ETag", etag).add("Size", bytes));
+            last = number.into();
+        }
+        xml.add("Bucket", &call.bucket).add("Key", &call.key).add("UploadId", id).add("MaxParts", count);
+        Ok(xml.add("NextPartNumberMarker", last).add("IsTruncated", parts.next().is_some()).finish())
+    })
+}
+
+pub async fn complete(call: Call, id: &str, body: Body) -> Result<Response, Fault> {
+    call.takes_only(&["uploadId"])?;
+    put::check_wishes(&call)?;
+    let (uploads, subject) = (&call.s3.uploads, subject_of(&call));
+    let _held = uploads.with(id, &subject, |upload| Ok(upload.hold()))?;
+    let listed: Completion = payload::document(&call, body, Checksums::OfObject).await?;
+    let (details, parts, finished) = uploads
+        .with(id, &subject, |upload| Ok((upload.details.clone(), upload.parts.clone(), upload.finished.clone())))?;
+    let etag = match finished {
+        Some(etag) => etag,
+        None => {
+            let joined = Arc::new(Joined(choose(&listed, &parts)?));
+            let etag = format!("{}-{}", hex(&joined.sum_of_sums("md5")?.expect("each part has one")), joined.0.len());
+            check_whole(&call, &joined).await?;
+            put::send(&call, details, Spooled { fingerprint: joined.fingerprint(), source: joined }, &etag).await?;
+            // If it was aborted meanwhile, it is accepted all the same.
+            let _ = uploads.with(id, &subject, |upload| {
+                Ok((upload.finished.replace(etag.clone()), std::mem::take(&mut upload.parts)))
+            });
+            etag
+        }
+    };
+    let mut xml = Xml::new("CompleteMultipartUploadResult");
+    Ok(xml.add("Bucket", &call.bucket).add("Key", &call.key).add("ETag", format!("\"{etag}\"")).finish())
+}
+
+pub fn abort(call: &Call, id: &str) -> Result<Response, Fault> {
+    call.takes_only(&["uploadId"])?;
+    call.s3
+        .uploads
+        .with(id, &subject_of(call), |upload| if upload.finished.is_some() { Err(no_such_upload()) } else { Ok(()) })?;
+    call.s3.uploads.remove(id);
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+fn subject_of(call: &Call) -> Subject {
+    (call.owner.clone(), call.bucket.clone(), call.key.clone())
+}
+
+fn choose(listed: &Completion, parts: &BTreeMap<u16, Arc<Part>>) -> Result<Vec<Arc<Part>>, Fault> {
+    let (mut chosen, mut last) = (Vec::new(), 0);
+    for fields in &listed.parts {
+        let number = fields.get("PartNumber").and_then(|text| text.trim().parse::<u16>().ok());
+        let number = number.ok_or_else(|| Fault::bad("MalformedXML", "a part has no number"))?;
+        if number <= std::mem::replace(&mut last, number) {
+            return Err(Fault::bad("InvalidPartOrder", "the numbers of the parts must ascend"));
+        }
+        let is_meant = |part: &&Arc<Part>| {
+            let mut claims = fields
+                .iter()
+                .filter(|(_, claim)| !claim.is_empty())
+                .filter_map(|(name, claim)| Some((name.strip_prefix("Checksum")?.to_lowercase(), claim)));
+            fields.get("ETag").is_some_and(|etag| etag.trim().trim_matches('"') == hex(&part.sums["md5"]))
+                && claims
+                    .all(|(algorithm, claim)| part.sums.get(&algorithm).is_some_and(|sum| sums::text_of(sum) == *claim))
+        };
+        let wrong = || Fault::bad("InvalidPart", format!("part {number} was not uploaded with that ETag and checksum"));
+        chosen.push(parts.get(&number).filter(is_meant).ok_or_else(wrong)?.clone());
+    }
+    if chosen.is_empty() { Err(Fault::bad("MalformedXML", "no part is named")) } else { Ok(chosen) }
+}
+
+/// A checksum of the whole may be that of all bytes, or that of the parts' checksums.
+async fn check_whole(call: &Call, joined: &Arc<Joined>) -> Result<(), Fault> {
+    if call.header("x-amz-mp-object-size")?.is_some_and(|bytes| bytes.parse() != Ok(joined.length())) {
+        return Err(Fault::bad("InvalidRequest", "the parts do not have the size that x-amz-mp-object-size names"));
+    }
+    for name in call.head.headers.keys() {
+        let Some(algorithm) = Sum::named_by(name.as_str()) else { continue };
+        let claim = call.header(name.as_str())?.and_then(|claim| claim.split('-').next()).unwrap_or_default();
+        if joined.sum_of_sums(algorithm)?.is_none_or(|sum| sums::text_of(&sum) != claim) {
+            let (sum, joined) = (Sum::new(algorithm)?, joined.clone());
+            if sums::text_of(&blocking(move || joined.sum(sum)).await?.map_err(spool::no_room)?) != claim {
+                return Err(sums::wrong(algorithm));
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Joined {
+    fn fingerprint(&self) -> Fingerprint {
+        let parts = self.0.iter().map(|part| part.bytes.fingerprint);
+        let checksum = parts.fold(CRC64_EMPTY, |sum, part| crc64_combine(sum, part.checksum, part.length));
+        Fingerprint { length: self.length(), checksum }
+    }
+
+    /// `None` if a part came without one.
+    fn sum_of_sums(&self, algorithm: &str) -> Result<Option<Vec<u8>>, Fault> {
+        let mut sum = Sum::new(algorithm)?;
+        Ok(self
+            .0
+            .iter()
+            .try_for_each(|part| part.sums.get(algorithm).map(|own| sum.update(own)))
+            .map(|()| sum.finish()))
+    }
+
+    /// May block.
+    fn sum(&self, mut sum: Sum) -> io::Result<Vec<u8>> {
+        let (mut buffer, length) = (vec![0; CHUNK_BYTES_MAX], self.length());
+        for offset in (0..length).step_by(CHUNK_BYTES_MAX) {
+            let piece = &mut buffer[..CHUNK_BYTES_MAX.min((length - offset) as usize)];
+            self.read_at(offset, piece)?;
+            sum.update(piece);
+        }
+        Ok(sum.finish())
+    }
+}
+
+impl ImageSource for Joined {
+    fn length(&self) -> u64 {
+        self.0.iter().map(|part| part.bytes.fingerprint.length).sum()
+    }
+
+    fn read_at(&self, mut offset: u64, mut buffer: &mut [u8]) -> io::Result<()> {
+        for Spooled { fingerprint, source } in self.0.iter().map(|part| &part.bytes) {
+            let count = buffer.len().min(fingerprint.length.saturating_sub(offset) as usize);
+            if let Some(piece) = buffer.split_off_mut(..count).filter(|piece| !piece.is_empty()) {
+                source.read_at(offset, piece)?;
+            }
+            offset = offset.saturating_sub(fingerprint.length);
+        }
+        if buffer.is_empty() { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+    }
+}

@@ -1,0 +1,187 @@
+//! The body of a request as its sender meant it: without framing, and with every checksum verified.
+
+use std::collections::BTreeMap;
+
+use axum::body::{Body, Bytes};
+use http_body_util::BodyExt;
+use serde::de::DeserializeOwned;
+use tokio::sync::Semaphore;
+
+use super::call::Call;
+use super::chunks::Chunks;
+use super::fault::Fault;
+use super::signature::PAYLOAD_HEADER;
+use super::sums::{self, Sum};
+use super::xml::hex;
+use crate::spool::{self, Spool, Spooled};
+
+/// A thousand keys of usual length, or the list of all parts.
+const DOCUMENT_BYTES_MAX: u64 = 2 << 20;
+
+/// A permit for each byte of the documents that this process is reading.
+static DOCUMENTS: Semaphore = Semaphore::const_new(32 << 20);
+
+/// By algorithm. The MD5 is always there.
+pub type Sums = BTreeMap<String, Vec<u8>>;
+
+/// Whether the headers `x-amz-checksum-` are about this body.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Checksums {
+    OfBody,
+    OfObject,
+}
+
+struct Payload {
+    body: Body,
+    input: Bytes,
+    chunks: Option<Chunks>,
+    sums: BTreeMap<String, Sum>,
+    claims: Vec<(String, String)>, // algorithm and base64
+    trailing: Vec<String>,         // algorithms
+    signed: Option<String>,        // SHA-256 in hex
+    announced: Option<u64>,
+    length: u64,
+    bytes_max: u64,
+}
+
+/// Reads an image, or a part of one.
+pub async fn spool(call: &Call, body: Body, bytes_max: u64) -> Result<(Spooled, Sums), Fault> {
+    let mut payload = Payload::open(call, body, bytes_max, Checksums::OfBody)?;
+    let mut spool = Spool::new(&call.s3.door.spool, payload.announced.unwrap_or(0));
+    while let Some(piece) = payload.next().await? {
+        spool.push(piece, bytes_max).await?;
+    }
+    let sums = payload.finish()?;
+    spool.end_image();
+    let empty = || {
+        Fault::bad("EntityTooSmall", "the body is empty: an image has at least one byte, and folders need no object")
+    };
+    Ok((spool.finish().await?.pop().ok_or_else(empty)?, sums))
+}
+
+/// Reads XML.
+pub async fn document<T: DeserializeOwned>(call: &Call, body: Body, checksums: Checksums) -> Result<T, Fault> {
+    let (mut payload, mut bytes) = (Payload::open(call, body, DOCUMENT_BYTES_MAX, checksums)?, Vec::new());
+    let mut permits = DOCUMENTS.try_acquire_many(0).expect("it is never closed");
+    while let Some(piece) = payload.next().await? {
+        let permit = DOCUMENTS.try_acquire_many(piece.len() as u32);
+        permits.merge(permit.map_err(|_| Fault::unavailable("too many long requests are arriving here; try again"))?);
+        bytes.extend_from_slice(&piece);
+    }
+    payload.finish()?;
+    quick_xml::de::from_reader(&bytes[..]).map_err(|error| Fault::bad("MalformedXML", error))
+}
+
+impl Payload {
+    fn open(call: &Call, body: Body, bytes_max: u64, checksums: Checksums) -> Result<Payload, Fault> {
+        let list = |name| {
+            call.header(name).map(|text| {
+                text.unwrap_or_default()
+                    .split(',')
+                    .map(|item| item.trim().to_ascii_lowercase())
+                    .filter(|item| !item.is_empty())
+            })
+        };
+        if let Some(coding) = list("content-encoding")?.find(|coding| coding != "aws-chunked" && coding != "identity") {
+            return Err(Fault::not_offered(&format!("the Content-Encoding {}", crate::problem::quoted(&coding))));
+        }
+        let (chunks, signed) = match call.header(PAYLOAD_HEADER)? {
+            Some("STREAMING-AWS4-HMAC-SHA256-PAYLOAD" | "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER") => {
+                (Some(Chunks::new(call.chain.clone())), None)
+            }
+            Some("STREAMING-UNSIGNED-PAYLOAD-TRAILER") => (Some(Chunks::new(None)), None),
+            None | Some("UNSIGNED-PAYLOAD") => {
+                (list("content-encoding")?.any(|coding| coding == "aws-chunked").then(|| Chunks::new(None)), None)
+            }
+            Some(sum) if sum.len() == 64 => (None, Some(sum.to_ascii_lowercase())),
+            Some(_) => return Err(Fault::not_offered(&format!("that value of {PAYLOAD_HEADER}"))),
+        };
+        let length = call.header(if chunks.is_some() { "x-amz-decoded-content-length" } else { "content-length" })?;
+        let announced =
+            length.map(str::parse::<u64>).transpose().map_err(|_| Fault::invalid("the length is no number"))?;
+        if announced.is_some_and(|length| length > bytes_max) {
+            return Err(spool::too_large(bytes_max).into());
+        }
+        let named = call.head.headers.iter().filter_map(|(name, value)| match name.as_str() {
+            "content-md5" => Some(("md5", value)),
+            name => Sum::named_by(name).filter(|_| checksums == Checksums::OfBody).zip(Some(value)),
+        });
+        let claims: Vec<_> = named
+            .map(|(algorithm, value)| (algorithm.to_owned(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
+            .collect();
+        let trailing: Vec<_> =
+            list("x-amz-trailer")?.map(|name| Sum::named_by(&name).unwrap_or(&name).to_owned()).collect();
+        let algorithms = claims.iter().map(|(algorithm, _)| algorithm).chain(&trailing).map(String::as_str);
+        let algorithms = algorithms.chain(["md5"]).chain(signed.as_ref().map(|_| "sha256"));
+        let sums = algorithms
+            .map(|algorithm| Ok((algorithm.to_owned(), Sum::new(algorithm)?)))
+            .collect::<Result<_, Fault>>()?;
+        Ok(Payload {
+            body,
+            input: Bytes::new(),
+            chunks,
+            sums,
+            claims,
+            trailing,
+            signed,
+            announced,
+            length: 0,
+            bytes_max,
+        })
+    }
+
+    async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
+        loop {
+            let piece = match &mut self.chunks {
+                Some(chunks) => chunks.next(&mut self.input)?,
+                None => Some(std::mem::take(&mut self.input)).filter(|piece| !piece.is_empty()),
+            };
+            if let Some(piece) = piece {
+                self.sums.values_mut().for_each(|sum| sum.update(&piece));
+                self.length += piece.len() as u64;
+                // Chunks of one byte must not keep the thread.
+                tokio::task::coop::consume_budget().await;
+                return if self.length > self.bytes_max {
+                    Err(spool::too_large(self.bytes_max).into())
+                } else {
+                    Ok(Some(piece))
+                };
+            }
+            let Some(frame) = self.body.frame().await else { return Ok(None) };
+            match frame.map_err(|error| cut(&error.to_string()))?.into_data() {
+                Ok(bytes) => self.input = bytes,
+                Err(_) => return Err(Fault::not_offered("a trailer outside of aws-chunked")),
+            }
+        }
+    }
+
+    fn finish(mut self) -> Result<Sums, Fault> {
+        let trailers = self.chunks.map(Chunks::finish).transpose()?.unwrap_or_default();
+        if self.announced.is_some_and(|length| length != self.length) {
+            return Err(cut("it has another length than was announced"));
+        }
+        let names = trailers.iter().map(|(name, _)| Sum::named_by(name));
+        if !names.eq(self.trailing.iter().map(|algorithm| Some(algorithm.as_str()))) {
+            return Err(Fault::bad(
+                "MalformedTrailerError",
+                "the trailers are not those that x-amz-trailer names, and nothing was stored",
+            ));
+        }
+        self.claims.extend(self.trailing.into_iter().zip(trailers).map(|(algorithm, (_, value))| (algorithm, value)));
+        let sums: Sums = self.sums.into_iter().map(|(algorithm, sum)| (algorithm, sum.finish())).collect();
+        if self.signed.is_some_and(|signed| signed != hex(&sums["sha256"])) {
+            return Err(Fault::bad(
+                "XAmzContentSHA256Mismatch",
+                "the bytes are not those that were signed, and nothing was stored",
+            ));
+        }
+        match self.claims.iter().find(|(algorithm, claim)| *claim != sums::text_of(&sums[algorithm])) {
+            Some((algorithm, _)) => Err(sums::wrong(algorithm)),
+            None => Ok(sums),
+        }
+    }
+}
+
+fn cut(why: &str) -> Fault {
+    Fault::bad("IncompleteBody", format!("the body did not arrive whole, and nothing was stored: {why}"))
+}

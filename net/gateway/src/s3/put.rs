@@ -1,0 +1,128 @@
+//! PutObject, and what it shares with an upload in parts.
+
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::response::{IntoResponse, Response};
+use client::{Description, Details, DetailsError};
+
+use super::call::{Call, etag_header};
+use super::fault::Fault;
+use super::payload::{self, Sums};
+use super::sums::{self, Sum};
+use super::xml::hex;
+use crate::description::Described;
+use crate::problem::Notes;
+use crate::send::{Sending, Way};
+use crate::spool::Spooled;
+
+pub const META: &str = "x-amz-meta-";
+/// The label in which rclone and s3fs have a file's time, in seconds since 1970.
+pub const TIME_LABEL: &str = "mtime";
+/// Headers that begin like this ask for something that would silently not happen.
+const NOT_OFFERED: [&str; 7] =
+    ["copy-source", "grant-", "object-lock-", "server-side-encryption", "tagging", "website-", "write-offset"];
+
+pub async fn put(call: Call, body: Body) -> Result<Response, Fault> {
+    call.takes_only(&[])?;
+    let details = details_of(&call)?;
+    let (image, sums) = payload::spool(&call, body, call.caller.image_bytes_max().await?).await?;
+    send(&call, details, image, &hex(&sums["md5"])).await?;
+    Ok(confirm(&call, &sums))
+}
+
+/// What the request says about its image.
+pub fn details_of(call: &Call) -> Result<Details, Fault> {
+    check_wishes(call)?;
+    let invalid = |error| match error {
+        DetailsError::PathLength(_) => Fault::bad("KeyTooLongError", error),
+        DetailsError::Labels => Fault::bad("MetadataTooLarge", error),
+        _ => Fault::invalid(error),
+    };
+    let mut details = Details::default().with_path(&call.key).map_err(invalid)?;
+    // Tools send these for a type that they do not know.
+    let is_told = |kind: &&str| !["", "binary/octet-stream", "application/x-www-form-urlencoded"].contains(kind);
+    if let Some(kind) = call.header("content-type")?.or(call.parameter("content-type")).filter(is_told) {
+        details = details.with_content_type(kind).map_err(invalid)?;
+    }
+    for (name, value) in call.extensions() {
+        let Some(key) = name.strip_prefix(META) else { continue };
+        let value = str::from_utf8(value).map_err(|_| Fault::invalid(format!("the header {name} is not UTF-8")))?;
+        // A signature of version 2 repeats the header in the address.
+        if details.label(key) != Some(value) {
+            details = details.with_label(key, value).map_err(invalid)?;
+        }
+    }
+    Ok(match details.label(TIME_LABEL).and_then(nanoseconds_of) {
+        Some(ns) => details.with_modified_ns(ns),
+        None => details,
+    })
+}
+
+/// Refuses what a request asks for beside storing its bytes.
+pub fn check_wishes(call: &Call) -> Result<(), Fault> {
+    let is_refused = |(name, value): &(String, &[u8])| match &name["x-amz-".len()..] {
+        "acl" => ![&b"private"[..], b"bucket-owner-full-control"].contains(value),
+        name => NOT_OFFERED.iter().any(|start| name.starts_with(start)),
+    };
+    let condition = ["if-match", "if-none-match"].into_iter().find(|name| call.head.headers.contains_key(*name));
+    match call.extensions().find(is_refused).map(|(name, _)| name).or(condition.map(str::to_owned)) {
+        Some(name) => Err(Fault::not_offered(&format!("the header {name}"))),
+        None => Ok(()),
+    }
+}
+
+/// Returns when the image is accepted, or was a short while ago.
+pub async fn send(call: &Call, details: Details, image: Spooled, etag: &str) -> Result<(), Fault> {
+    if image.begins_with(seal::MAGIC).await? {
+        check_not_sealed(call).await?;
+    }
+    let description =
+        details.with_etag(etag).and_then(|details| Description::new("", details)).map_err(Fault::invalid)?;
+    let described = Described { description, is_demanded: true };
+    let sending = Sending { from: call.sender().to_owned(), to: call.bucket.clone(), described };
+    match Way::open(call.caller.clone(), sending, None).await?.send(image, Notes::default()).await {
+        Err(problem) if problem.status == StatusCode::CONFLICT => Err(sealed(call)),
+        Err(problem) if problem.status == StatusCode::ALREADY_REPORTED => {
+            call.slip().await?.into_iter().for_each(|slip| call.shelf().images().forget_deleted(slip.place));
+            Ok(())
+        }
+        sent => Ok(sent.map(drop)?),
+    }
+}
+
+pub async fn check_not_sealed(call: &Call) -> Result<(), Fault> {
+    let names = [call.bucket.clone()];
+    let seals = call.caller.ask_in_turn(move |client| client.seals(&names)).await?;
+    if seals.iter().all(String::is_empty) { Ok(()) } else { Err(sealed(call)) }
+}
+
+/// The answer to a body that was taken: its ETag, and the checksums that came with it.
+pub fn confirm(call: &Call, sums: &Sums) -> Response {
+    let mut headers = HeaderMap::from_iter(etag_header(&hex(&sums["md5"])));
+    for (algorithm, sum) in sums {
+        let name = HeaderName::try_from(Sum::header(algorithm)).expect("`Sum` knows the algorithm");
+        if call.head.headers.contains_key(&name)
+            || call
+                .head
+                .headers
+                .get("x-amz-trailer")
+                .is_some_and(|own| own.as_bytes().eq_ignore_ascii_case(name.as_ref()))
+        {
+            headers.insert(name, sums::text_of(sum).try_into().expect("it is base64"));
+        }
+    }
+    headers.into_response()
+}
+
+fn sealed(call: &Call) -> Fault {
+    Fault::bad(
+        "InvalidRequest",
+        format!("{} takes only sealed images, and S3 tools cannot seal: use `helio send`", call.bucket),
+    )
+}
+
+/// Of a text like 1798303722.25.
+fn nanoseconds_of(text: &str) -> Option<i64> {
+    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+    format!("{seconds}{:0<9.9}", fraction).parse().ok().filter(|_| !seconds.is_empty())
+}

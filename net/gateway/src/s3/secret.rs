@@ -1,0 +1,87 @@
+//! S3 credentials, which are made of a client's token. A door needs no table of them, and the cluster stores nothing new.
+//!
+//! ```text
+//! access key id   SENDER.base64url(nonce, token encrypted by ChaCha20-Poly1305 with the doors' secret, tag over it and SENDER)
+//! secret key      hex of the first 20 bytes of HMAC-SHA256(token, "s3")
+//! ```
+//! An access key id is public: every presigned address has it.
+
+use std::io;
+use std::path::Path;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use client::credentials::{TOKEN_BYTES, warn_if_public};
+use client::text_file;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
+
+use super::xml::hex;
+
+const LINE: &str = "S3-Secret:";
+const FILE_BYTES_MAX: u64 = 4096;
+
+/// What the S3 doors of a cluster share with its administrator.
+pub struct S3Secret(LessSafeKey);
+
+/// Why there is no `S3Secret`.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum S3SecretError {
+    /// The file cannot be read, or the system has no random numbers.
+    #[error(transparent)]
+    System(#[from] io::Error),
+    /// It is another file.
+    #[error("it is not the file s3.secret of `helio keys`")]
+    Malformed,
+}
+
+/// What an access key id stands for.
+pub struct Holder {
+    pub sender: String,
+    pub token: String,
+    pub secret_key: String,
+}
+
+impl S3Secret {
+    /// The text of a new file.
+    pub fn new_text() -> Result<String, S3SecretError> {
+        let about = "Secret of the S3 doors of a Heliograph cluster. Whoever has it can act as any client whose access key id is known.";
+        Ok(format!("{about}\n{LINE} {}\n", URL_SAFE_NO_PAD.encode(random::<32>()?)))
+    }
+
+    /// Reads such a file.
+    pub fn load(path: &Path) -> Result<S3Secret, S3SecretError> {
+        let text = text_file::read_at_most(path, FILE_BYTES_MAX)?;
+        warn_if_public(path);
+        let bytes = text.lines().find_map(|line| URL_SAFE_NO_PAD.decode(line.strip_prefix(LINE)?.trim()).ok());
+        let key = bytes.and_then(|bytes| UnboundKey::new(&CHACHA20_POLY1305, &bytes).ok());
+        key.map(|key| S3Secret(LessSafeKey::new(key))).ok_or(S3SecretError::Malformed)
+    }
+
+    /// An access key id and a secret key, with which a client acts as this token, and sends under that name.
+    pub fn credentials(&self, sender: &str, token: &[u8; TOKEN_BYTES]) -> Result<(String, String), S3SecretError> {
+        let (nonce, mut sealed) = (random::<NONCE_LEN>()?, token.to_vec());
+        let sealing =
+            self.0.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(sender), &mut sealed);
+        sealing.expect("a token is short");
+        Ok((format!("{sender}.{}", URL_SAFE_NO_PAD.encode([&nonce[..], &sealed].concat())), secret_key_of(token)))
+    }
+
+    pub(super) fn open(&self, access_key_id: &str) -> Option<Holder> {
+        let (sender, rest) = access_key_id.rsplit_once('.')?;
+        let mut bytes = URL_SAFE_NO_PAD.decode(rest).ok()?;
+        let (nonce, sealed) = bytes.split_first_chunk_mut()?;
+        let token = self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(sender), sealed).ok()?;
+        Some(Holder { sender: sender.to_owned(), token: hex(token), secret_key: secret_key_of(token) })
+    }
+}
+
+fn secret_key_of(token: &[u8]) -> String {
+    hex(&hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, token), b"s3").as_ref()[..20])
+}
+
+fn random<const N: usize>() -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(|error| io::Error::other(error.to_string())).map(|()| bytes)
+}

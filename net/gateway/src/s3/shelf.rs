@@ -1,0 +1,243 @@
+//! The images of an inbox by their keys. The cluster knows them only by place, so a gateway keeps a shelf for each key and inbox
+//! that is looked at.
+//!
+//! After `refresh` a shelf has every image that waits. It may also have some that have left a pool; their number tells.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use axum::http::StatusCode;
+use proto::ids::InboxSeq;
+use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};
+use proto::limits::WAITING_PAGE;
+use tokio::time::timeout;
+
+use super::fault::Fault;
+use crate::limits::PATIENCE;
+use crate::viewer::{Meant, Viewer};
+
+/// Of all shelves of this process.
+const BYTES_MAX: usize = 512 << 20;
+/// What an image takes beside its texts.
+const IMAGE_BYTES: usize = 640;
+const SHELVES_MAX: usize = 4096;
+const IDLE: Duration = Duration::from_secs(600);
+/// While memory or shelves are short.
+const IDLE_SHORT: Duration = Duration::from_secs(2);
+/// A larger inbox is read anew for a list at most a tenth of the time.
+const SMALL_IMAGES: u64 = 16 * WAITING_PAGE as u64;
+/// Deleted images whose slips no longer count here.
+const DELETED_MAX: usize = 1024;
+
+static BYTES: AtomicUsize = AtomicUsize::new(0);
+
+type Owner = (Option<String>, String); // token and bucket
+
+/// Those of one gateway.
+#[derive(Default)]
+pub struct Shelves(Mutex<BTreeMap<Owner, (Arc<Shelf>, Instant)>>);
+
+/// See the top of this file.
+#[derive(Default)]
+pub struct Shelf {
+    asked: tokio::sync::Mutex<Asked>,
+    images: Mutex<Images>,
+}
+
+#[derive(Default)]
+struct Asked {
+    at: Option<Instant>,      // the last refresh that succeeded began then
+    anew_at: Option<Instant>, // a large inbox may be read anew from then on
+}
+
+/// What is on a shelf.
+#[derive(Default)]
+pub struct Images {
+    /// As `Meant` names it.
+    pub id: Option<String>,
+    pub inbox: InboxStatus,
+    /// Whether all its images waited at the last refresh.
+    pub is_exact: bool,
+    last: InboxSeq, // of all that it has had
+    by_place: BTreeMap<InboxSeq, (Arc<str>, WaitingImage)>,
+    by_key: BTreeSet<(Arc<str>, InboxSeq)>,
+    read: BTreeMap<Arc<str>, InboxSeq>, // what was read last under a key
+    deleted: VecDeque<InboxSeq>,
+    bytes: usize,
+}
+
+impl Shelves {
+    pub fn of(&self, token: Option<String>, bucket: &str) -> Arc<Shelf> {
+        let (mut all, owner) = (lock(&self.0), (token, bucket.to_owned()));
+        if all.len() >= SHELVES_MAX && !all.contains_key(&owner) {
+            return Arc::default(); // For this request alone.
+        }
+        let (shelf, used) = all.entry(owner).or_insert_with(|| (Arc::default(), Instant::now()));
+        *used = Instant::now();
+        shelf.clone()
+    }
+
+    /// Frees those that are not in use. May block.
+    pub fn sweep(&self) {
+        let mut all = lock(&self.0);
+        let is_short = all.len() > SHELVES_MAX / 2 || BYTES.load(Ordering::Relaxed) > BYTES_MAX / 2;
+        let idle = if is_short { IDLE_SHORT } else { IDLE };
+        let unused: Vec<_> =
+            all.extract_if(.., |_, (shelf, used)| Arc::strong_count(shelf) == 1 && used.elapsed() > idle).collect();
+        drop((all, unused));
+    }
+}
+
+impl Shelf {
+    pub fn images(&self) -> MutexGuard<'_, Images> {
+        lock(&self.images)
+    }
+
+    /// Adds what was accepted before this call. With `wants_exact` it also removes what has left, as far as that is affordable.
+    /// Calls that come together share their questions. Returns a viewer of that very inbox.
+    pub async fn refresh(&self, mut viewer: Viewer, wants_exact: bool) -> Result<Viewer, Fault> {
+        let since = Instant::now();
+        let mut asked = timeout(PATIENCE, self.asked.lock())
+            .await
+            .map_err(|_| Fault::unavailable("the cluster does not answer; try again"))?;
+        if asked.at.is_none_or(|at| at <= since) {
+            let (at, last) = (Instant::now(), self.images().last);
+            self.read_after(&mut viewer, last).await?;
+            asked.at = Some(at);
+        }
+        let (kept, waiting, is_exact) = {
+            let images = self.images();
+            (images.by_place.len() as u64, images.inbox.images, images.is_exact)
+        };
+        let began = Instant::now();
+        let is_affordable = waiting <= SMALL_IMAGES || asked.anew_at.is_none_or(|at| began >= at);
+        if kept > 2 * waiting + WAITING_PAGE as u64 || wants_exact && is_affordable && !is_exact {
+            self.read_after(&mut viewer, InboxSeq(0)).await?;
+            asked.anew_at = Some(began + 10 * began.elapsed());
+        }
+        Ok(Viewer { meant: Meant { inbox: self.images().id.clone() }, ..viewer })
+    }
+
+    async fn read_after(&self, viewer: &mut Viewer, mut after: InboxSeq) -> Result<(), Fault> {
+        loop {
+            viewer.meant.inbox = None;
+            let page = viewer.page(after, true).await?;
+            let mut images = self.images();
+            if images.id != viewer.meant.inbox {
+                *images = Images::default();
+                images.id.clone_from(&viewer.meant.inbox);
+                if std::mem::take(&mut after).0 > 0 {
+                    continue;
+                }
+            }
+            match images.take(after, page)? {
+                Some(last) => after = last,
+                None => return Ok(()),
+            }
+        }
+    }
+}
+
+impl Images {
+    /// Of the images with this key.
+    pub fn newest(&self, key: &str) -> Option<&WaitingImage> {
+        let key: Arc<str> = key.into();
+        let (_, place) = self.by_key.range((key.clone(), InboxSeq(0))..=(key, InboxSeq(u64::MAX))).next_back()?;
+        Some(&self.by_place[place].1)
+    }
+
+    /// The first key that is not below this one.
+    pub fn first_from(&self, key: &str) -> Option<&str> {
+        self.by_key.range((key.into(), InboxSeq(0))..).next().map(|(key, _)| &**key)
+    }
+
+    pub fn on_read(&mut self, place: InboxSeq) {
+        self.read.extend(self.by_place.get(&place).map(|(key, _)| (key.clone(), place)));
+    }
+
+    /// The image under this key that was read last.
+    pub fn last_read(&self, key: &str) -> Option<&WaitingImage> {
+        self.read.get(key).map(|place| &self.by_place[place].1)
+    }
+
+    pub fn on_deleted(&mut self, place: InboxSeq) {
+        self.remove(place);
+        self.deleted.truncate(DELETED_MAX - 1);
+        self.deleted.push_front(place);
+    }
+
+    /// Whether it was deleted through this shelf, and not put again since.
+    pub fn was_deleted(&self, place: InboxSeq) -> bool {
+        self.deleted.contains(&place)
+    }
+
+    /// Its sender has put it again, and is about to ask for it.
+    pub fn forget_deleted(&mut self, place: InboxSeq) {
+        self.deleted.retain(|other| *other != place);
+    }
+
+    /// It has left the inbox.
+    pub fn remove(&mut self, place: InboxSeq) {
+        let Some((key, image)) = self.by_place.remove(&place) else { return };
+        if self.read.get(&key) == Some(&place) {
+            self.read.remove(&key);
+        }
+        self.by_key.remove(&(key, place));
+        self.bytes -= bytes_of(&image);
+        BYTES.fetch_sub(bytes_of(&image), Ordering::Relaxed);
+    }
+
+    /// Takes the page that follows `after`. Returns its last place if more follow.
+    fn take(&mut self, after: InboxSeq, page: WaitingPage) -> Result<Option<InboxSeq>, Fault> {
+        let more = page.images.last().map(|last| last.seq).filter(|_| page.has_more());
+        let covered =
+            self.by_place.range(InboxSeq(after.0 + 1)..=more.unwrap_or(InboxSeq(u64::MAX))).map(|(place, _)| *place);
+        let received = self
+            .by_place
+            .keys()
+            .copied()
+            .take_while(|place| page.inbox.images == 0 || page.inbox.pool.is_none() && *place <= page.inbox.acked);
+        let gone = covered.filter(|place| page.images.binary_search_by_key(place, |image| image.seq).is_err());
+        gone.chain(received).collect::<Vec<_>>().into_iter().for_each(|place| self.remove(place));
+        for image in page.images.into_iter().filter(|image| image.seq > self.last).collect::<Vec<_>>() {
+            if BYTES.load(Ordering::Relaxed) > BYTES_MAX {
+                let text = "more images wait than this server can find by their keys: receive them with `helio inbox`, or try again";
+                return Err(Fault::new(StatusCode::SERVICE_UNAVAILABLE, "SlowDown", text));
+            }
+            let key: Arc<str> = match image.details.path().unwrap_or(&image.name) {
+                "" => format!("image-{}", image.seq).into(),
+                key => key.into(),
+            };
+            BYTES.fetch_add(bytes_of(&image), Ordering::Relaxed);
+            (self.last, self.bytes) = (image.seq, self.bytes + bytes_of(&image));
+            self.by_key.insert((key.clone(), image.seq));
+            self.by_place.insert(image.seq, (key, image));
+        }
+        self.is_exact = self.by_place.len() as u64 == page.inbox.images;
+        self.inbox = page.inbox;
+        Ok(more)
+    }
+}
+
+impl Drop for Images {
+    fn drop(&mut self) {
+        BYTES.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+/// That of an image which did not come through S3 looks like that of one part, so that no tool takes it for an MD5.
+pub fn etag_of(image: &WaitingImage) -> String {
+    let of_checksum = || format!("{:016x}{:016x}-1", image.fingerprint.checksum, image.fingerprint.length);
+    image.details.etag().map_or_else(of_checksum, str::to_owned)
+}
+
+fn bytes_of(image: &WaitingImage) -> usize {
+    let labels: usize = image.details.labels().map(|(key, value)| key.len() + value.len() + 48).sum();
+    IMAGE_BYTES + 3 * image.details.path().unwrap_or(&image.name).len() + labels
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

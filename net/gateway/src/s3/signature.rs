@@ -1,0 +1,220 @@
+//! Signature version 4, in a header or in the address. The crate `aws-sigv4` signs the request again, and both must agree.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use aws_credential_types::Credentials;
+use aws_sigv4::http_request::{
+    PercentEncodingMode, SignableBody, SignableRequest, SignatureLocation, SigningSettings, UriPathNormalizationMode,
+    sign,
+};
+use aws_sigv4::sign::v4::{SigningParams, calculate_signature, generate_signing_key};
+use axum::http::header;
+use axum::http::request::Parts;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use ring::digest::{SHA256, digest};
+use time::{Date, Month};
+
+use super::fault::Fault;
+use super::xml::hex;
+
+/// Bytes of a path that a signature has as %XX.
+pub const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
+pub const PAYLOAD_HEADER: &str = "x-amz-content-sha256";
+const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
+const SKEW_MAX: Duration = Duration::from_secs(15 * 60);
+const EXPIRES_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The parameters that signing adds to an address.
+const OF_SIGNING: [&str; 6] = ["Algorithm", "Credential", "Date", "Expires", "SignedHeaders", "Signature"];
+
+/// What a request says about its signature.
+pub struct Claim {
+    pub access_key_id: String,
+    region: String,
+    moment: String,
+    time: SystemTime,
+    expires: Option<Duration>, // if it is in the address
+    headers: Vec<String>,
+    signature: String,
+}
+
+/// Checks the signatures of a body's chunks. Each covers the one before.
+#[derive(Clone)]
+pub struct Chain {
+    key: Vec<u8>,
+    moment_and_scope: String,
+    last: String,
+}
+
+impl Claim {
+    /// `None` for a request without a signature of this version. An address that has expired is refused.
+    pub fn of(head: &Parts, query: &BTreeMap<String, String>) -> Result<Option<Claim>, Fault> {
+        let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
+        let parameter = |name| query.get(&format!("X-Amz-{name}")).map(String::as_str);
+        let (parts, moment, expires) = match text(header::AUTHORIZATION.as_str())
+            .and_then(|text| text.strip_prefix(ALGORITHM))
+        {
+            Some(rest) => {
+                let field = |name| rest.split(',').find_map(|field| field.trim().strip_prefix(name));
+                (["Credential=", "SignedHeaders=", "Signature="].map(field), text("x-amz-date"), None)
+            }
+            None if parameter("Algorithm") == Some(ALGORITHM) => {
+                let expires = parameter("Expires").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
+                let wrong =
+                    || Fault::bad("AuthorizationQueryParametersError", "X-Amz-Expires must be 0 to 604800 seconds");
+                let expires = expires.filter(|expires| *expires <= EXPIRES_MAX).ok_or_else(wrong)?;
+                (["Credential", "SignedHeaders", "Signature"].map(parameter), parameter("Date"), Some(expires))
+            }
+            None => {
+                // Of version 2. Without keys nothing is verified, but its time still counts.
+                let until = query.get("Expires").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
+                let is_over = until.is_some_and(|until| SystemTime::UNIX_EPOCH.elapsed().is_ok_and(|now| now > until));
+                return if is_over { Err(expired()) } else { Ok(None) };
+            }
+        };
+        let malformed = || {
+            Fault::bad(
+                "AuthorizationHeaderMalformed",
+                "expected a credential for s3, its date, signed headers and a signature",
+            )
+        };
+        let claim = Claim::parse(parts, moment, expires).ok_or_else(malformed)?;
+        if expires.is_some_and(|expires| claim.time.elapsed().is_ok_and(|age| age > expires)) {
+            return Err(expired());
+        }
+        Ok(Some(claim))
+    }
+
+    fn parse(
+        [credential, headers, signature]: [Option<&str>; 3],
+        moment: Option<&str>,
+        expires: Option<Duration>,
+    ) -> Option<Claim> {
+        let (moment, scope) = (moment?, credential?.rsplitn(5, '/').collect::<Vec<_>>());
+        let ["aws4_request", "s3", region, day, access_key_id] = scope[..] else { return None };
+        Some(Claim {
+            access_key_id: access_key_id.to_owned(),
+            region: region.to_owned(),
+            time: time_of(moment).filter(|_| moment.get(..8) == Some(day))?,
+            moment: moment.to_owned(),
+            expires,
+            headers: headers?.split(';').map(str::to_owned).collect(),
+            signature: signature?.to_owned(),
+        })
+    }
+
+    pub fn verify(&self, head: &Parts, secret_key: &str) -> Result<Chain, Fault> {
+        let is_skewed = match self.time.elapsed() {
+            Ok(age) => self.expires.is_none() && age > SKEW_MAX,
+            Err(ahead) => ahead.duration() > SKEW_MAX,
+        };
+        if is_skewed {
+            return Err(Fault::denied(
+                "RequestTimeTooSkewed",
+                "the time of the request is over 15 minutes off: set the clock",
+            ));
+        }
+        // Otherwise whoever has a presigned address could add labels.
+        let needed = head
+            .headers
+            .keys()
+            .map(|name| name.as_str())
+            .filter(|name| name.starts_with("x-amz-") && *name != PAYLOAD_HEADER);
+        if let Some(name) = needed.chain(["host"]).find(|name| !self.headers.iter().any(|signed| signed == name)) {
+            return Err(Fault::denied("AccessDenied", format!("the header {name} is not signed")));
+        }
+        let (sent, decoded) = (head.uri.path(), percent_decode_str(head.uri.path()).collect::<Vec<u8>>());
+        let is_signed =
+            |path: &str| self.sign_again(head, path, secret_key).is_some_and(|own| is_same(&own, &self.signature));
+        if !is_signed(&percent_encode(&decoded, ESCAPED).to_string()) && !is_signed(sent) {
+            let text =
+                "the signature is wrong: check the secret key, and that no proxy changes the path or the header Host";
+            return Err(Fault::denied("SignatureDoesNotMatch", text));
+        }
+        Ok(Chain {
+            key: generate_signing_key(secret_key, self.time, &self.region, "s3").as_ref().to_vec(),
+            moment_and_scope: format!("{}\n{}/{}/s3/aws4_request", self.moment, &self.moment[..8], self.region),
+            last: self.signature.clone(),
+        })
+    }
+
+    fn sign_again(&self, head: &Parts, path: &str, secret_key: &str) -> Option<String> {
+        let mut settings = SigningSettings::default();
+        settings.percent_encoding_mode = PercentEncodingMode::Single;
+        settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
+        (settings.excluded_headers, settings.expires_in) = (None, self.expires);
+        let mut query: Vec<&str> = head.uri.query().unwrap_or_default().split('&').collect();
+        let payload = if self.expires.is_some() {
+            settings.signature_location = SignatureLocation::QueryParams;
+            query.retain(|pair| {
+                !pair
+                    .strip_prefix("X-Amz-")
+                    .and_then(|rest| rest.split_once('='))
+                    .is_some_and(|(name, _)| OF_SIGNING.contains(&name))
+            });
+            UNSIGNED
+        } else {
+            head.headers.get(PAYLOAD_HEADER)?.to_str().ok()?
+        };
+        let mut headers = Vec::new();
+        for name in &self.headers {
+            head.headers.get(name)?;
+            for value in head.headers.get_all(name) {
+                headers.push((name.as_str(), str::from_utf8(value.as_bytes()).ok()?));
+            }
+        }
+        let (address, body) =
+            (format!("http://door{path}?{}", query.join("&")), SignableBody::Precomputed(payload.to_owned()));
+        let request = SignableRequest::new(head.method.as_str(), address, headers.into_iter(), body).ok()?;
+        let identity = Credentials::new(&self.access_key_id, secret_key, None, None, "door").into();
+        let signing = SigningParams::builder()
+            .identity(&identity)
+            .region(&self.region)
+            .name("s3")
+            .time(self.time)
+            .settings(settings);
+        Some(sign(request, &signing.build().ok()?.into()).ok()?.signature().to_owned())
+    }
+}
+
+impl Chain {
+    /// `sum` is the SHA-256 of its bytes.
+    pub fn verify_chunk(&mut self, sum: &[u8], signature: &str) -> Result<(), Fault> {
+        self.verify("PAYLOAD", &format!("{}\n{}", hex(digest(&SHA256, b"").as_ref()), hex(sum)), signature)
+    }
+
+    pub fn verify_trailers(&mut self, trailers: &[(String, String)], signature: &str) -> Result<(), Fault> {
+        let lines: String = trailers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
+        self.verify("TRAILER", &hex(digest(&SHA256, lines.as_bytes()).as_ref()), signature)
+    }
+
+    fn verify(&mut self, kind: &str, sums: &str, signature: &str) -> Result<(), Fault> {
+        self.last = calculate_signature(
+            &self.key,
+            format!("{ALGORITHM}-{kind}\n{}\n{}\n{sums}", self.moment_and_scope, self.last).as_bytes(),
+        );
+        let wrong =
+            || Fault::denied("SignatureDoesNotMatch", "the signature of a chunk is wrong, and nothing was stored");
+        is_same(&self.last, signature).then_some(()).ok_or_else(wrong)
+    }
+}
+
+fn expired() -> Fault {
+    Fault::denied("AccessDenied", "Request has expired")
+}
+
+/// The time that it takes says nothing about either text.
+fn is_same(one: &str, other: &str) -> bool {
+    digest(&SHA256, one.as_bytes()).as_ref() == digest(&SHA256, other.as_bytes()).as_ref()
+}
+
+/// Of a text like 20130524T000000Z.
+fn time_of(text: &str) -> Option<SystemTime> {
+    let (day, rest) =
+        text.split_once('T').filter(|(day, rest)| day.len() == 8 && rest.len() == 7 && rest.ends_with('Z'))?;
+    let two = |text: &str, at: usize| text.get(at..at + 2)?.parse::<u8>().ok();
+    let year = day.get(..4)?.parse().ok().filter(|year| *year >= 2000)?;
+    let date = Date::from_calendar_date(year, Month::try_from(two(day, 4)?).ok()?, two(day, 6)?).ok()?;
+    Some(date.with_hms(two(rest, 0)?, two(rest, 2)?, two(rest, 4)?).ok()?.assume_utc().into())
+}

@@ -1,0 +1,62 @@
+//! The documents of S3.
+
+use std::fmt::{Display, Write};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use time::OffsetDateTime;
+
+/// A document that is being written.
+pub struct Xml {
+    root: &'static str,
+    text: String,
+}
+
+impl Xml {
+    pub fn new(root: &'static str) -> Xml {
+        // Clients look for errors without the name space.
+        let space = if root == "Error" { "" } else { r#" xmlns="http://s3.amazonaws.com/doc/2006-03-01/""# };
+        Xml { root, text: format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<{root}{space}>") }
+    }
+
+    /// Adds an element with text.
+    pub fn add(&mut self, name: &str, text: impl Display) -> &mut Xml {
+        self.group(name, |xml| {
+            for character in quick_xml::escape::escape(text.to_string()).chars() {
+                match character {
+                    '\0'..' ' => write!(xml.text, "&#{};", u32::from(character)).expect("a string has room"),
+                    _ => xml.text.push(character),
+                }
+            }
+            xml
+        })
+    }
+
+    /// Adds an element with others in it.
+    pub fn group(&mut self, name: &str, fill: impl FnOnce(&mut Xml) -> &mut Xml) -> &mut Xml {
+        self.text.extend(["<", name, ">"]);
+        fill(self).text.extend(["</", name, ">"]);
+        self
+    }
+
+    pub fn finish(&mut self) -> Response {
+        self.text.extend(["</", self.root, ">"]);
+        ([(header::CONTENT_TYPE, "application/xml")], std::mem::take(&mut self.text)).into_response()
+    }
+}
+
+/// The time of an image. Headers have whole seconds, so documents have, too.
+pub fn time_of(accepted_ms: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs((accepted_ms / 1000).min(u32::MAX.into()))
+}
+
+/// The same as text.
+pub fn moment(accepted_ms: u64) -> String {
+    let time = OffsetDateTime::from(time_of(accepted_ms));
+    format!("{}T{:02}:{:02}:{:02}.000Z", time.date(), time.hour(), time.minute(), time.second())
+}
+
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,389 @@
+"""boto3, the aws command, rclone and mc use the S3 doors of three nodes with keys, directly over HTTPS and through haproxy.
+
+s3.py HELIO [PART ...]    with the Python that has boto3 and awscrt; the other tools must be beside it, and haproxy on PATH
+"""
+
+import base64
+import configparser
+import hashlib
+import hmac
+import http.client
+import io
+import json
+import os
+import random
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import zlib
+from contextlib import ExitStack
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import boto3
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.config import Config
+from botocore.credentials import Credentials
+from botocore.exceptions import ClientError
+
+HELIO = str(Path(sys.argv[1]).resolve())
+PICTURES = Path(__file__).parents[2] / "tools/images"
+NET = f"127.{random.randrange(2, 252)}.{random.randrange(2, 252)}"
+PROXY, DIRECT, KEYLESS = f"http://{NET}.4:9000", f"https://{NET}.1:9000", f"http://{NET}.5:9000"
+NAMES = ["Größe + 100%.jpg", "東京/写真 1.jpg", "Москва/а&б=в?.jpg", "القاهرة/صورة.jpg", "दिल्ली/🐈 #1.jpg", "a'b\"<c>;~.jpg"]
+MEGABYTE = 1_000_000
+nodes = {}
+
+
+def run(*command, **more) -> str:
+    ended = subprocess.run([str(part) for part in command], capture_output=True, text=True, timeout=300, **more)
+    assert ended.returncode == 0, f"{command}: {ended.returncode}\n{ended.stdout[-2000:]}{ended.stderr[-2000:]}"
+    return ended.stdout
+
+
+def helio(*arguments) -> str:
+    return run(HELIO, *arguments)
+
+
+def spawn(name: str, *command, **more) -> subprocess.Popen:
+    with open(f"{name}.log", "ab") as log:
+        process = subprocess.Popen([str(part) for part in command], stdout=log, stderr=log, **more)
+    running.callback(process.wait)
+    running.callback(process.kill)
+    return process
+
+
+def start_node(number: int) -> None:
+    members = [f"--member={n}={NET}.{n}:7400,{NET}.{n}:7500" for n in (1, 2, 3)]
+    flags = f"--id {number} --data n{number} --cores 1 --http off --s3 {NET}.{number}:9000 --upload-idle-seconds 15"
+    flags += f" --key heliograph-keys/node-{number}.pem --s3-secret heliograph-keys/s3.secret"
+    nodes[number] = spawn(f"n{number}", HELIO, "node", *members, *flags.split())
+
+
+def until(what: str, condition) -> None:
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline, f"waited in vain until {what}"
+        time.sleep(0.05)
+
+
+def is_ready(endpoint: str) -> bool:
+    try:
+        return plain("GET", f"{endpoint}/readyz").status == 200
+    except OSError:
+        return False
+
+
+def make_key(name: str, *rights) -> tuple:
+    helio("keys", "client", name, "--s3", *rights)
+    parsed = configparser.ConfigParser()
+    parsed.read(f"{name}.s3")
+    return parsed["default"]["aws_access_key_id"], parsed["default"]["aws_secret_access_key"]
+
+
+def client(endpoint: str, key: tuple, **config):
+    config = Config(**config) if config else None
+    return boto3.client("s3", endpoint_url=endpoint, aws_access_key_id=key[0], aws_secret_access_key=key[1], config=config)
+
+
+def settings(endpoint: str, key: tuple) -> dict:
+    """Only where the door is, and who asks."""
+    scheme, host = endpoint.split("://")
+    rclone = {"TYPE": "s3", "PROVIDER": "Other", "ENDPOINT": endpoint, "ACCESS_KEY_ID": key[0], "SECRET_ACCESS_KEY": key[1]}
+    own = {f"RCLONE_CONFIG_DOOR_{name}": value for name, value in rclone.items()}
+    own |= {"AWS_ACCESS_KEY_ID": key[0], "AWS_SECRET_ACCESS_KEY": key[1], "AWS_ENDPOINT_URL": endpoint}
+    return os.environ | own | {"MC_HOST_door": f"{scheme}://{key[0]}:{key[1]}@{host}"}
+
+
+def tool(endpoint: str, key: tuple, *command) -> str:
+    environment = settings(endpoint, key)
+    if command[0] == "rclone":
+        del environment["AWS_CA_BUNDLE"]  # It cannot use that together with its own transport.
+    return run(*command, env=environment)
+
+
+def tree(folder) -> dict:
+    files = [path for path in Path(folder).rglob("*") if path.is_file() and not path.name.startswith(".heliograph")]
+    return {str(path.relative_to(folder)): hashlib.sha256(path.read_bytes()).hexdigest() for path in files}
+
+
+def waiting(bucket: str) -> int:
+    return json.loads(helio("list", bucket, "--json"))["images"]
+
+
+def refused(code: str, call, *arguments, **more) -> None:
+    try:
+        call(*arguments, **more)
+    except ClientError as error:
+        assert error.response["Error"]["Code"] == code, error.response
+    else:
+        raise AssertionError(f"{call.__name__}({more}) was not refused with {code}")
+
+
+def plain(method: str, url: str, body=None, headers=None):
+    parts = urlsplit(url)
+    connection = http.client.HTTPConnection(parts.netloc, timeout=60)
+    connection.request(method, parts.path + "?" * bool(parts.query) + parts.query, body, headers or {})
+    answer = connection.getresponse()
+    answer.body = answer.read()
+    answer.code = (re.findall(rb"<Code>(\w+)", answer.body) or [b""])[0].decode()
+    connection.close()
+    return answer
+
+
+def tools() -> None:
+    """Each tool uploads the tree by each way, and `helio inbox` gives it back."""
+    shutil.copytree(PICTURES, "tree/photos")
+    Path("tree/large.tif").write_bytes(os.urandom(60 * MEGABYTE))
+    for name in NAMES:
+        Path("tree", name).parent.mkdir(exist_ok=True)
+        Path("tree", name).write_text(name)
+    expected = tree("tree")
+    for endpoint in (PROXY, DIRECT):
+        for name in ("boto3", "aws", "rclone", "mc"):
+            bucket = f"{name}-{endpoint.split(':')[0]}"
+            if name == "boto3":
+                door = client(endpoint, user)
+                door.create_bucket(Bucket=bucket)
+                for path in expected:
+                    door.upload_file(f"tree/{path}", bucket, path)
+                door.download_file(bucket, "large.tif", "large.tif")
+                assert Path("large.tif").read_bytes() == Path("tree/large.tif").read_bytes()
+                assert [found["Key"] for found in door.list_objects_v2(Bucket=bucket)["Contents"]] == sorted(expected)
+            elif name == "aws":
+                tool(endpoint, user, "aws", "s3", "mb", f"s3://{bucket}")
+                tool(endpoint, user, "aws", "s3", "cp", "--recursive", "tree", f"s3://{bucket}")
+            elif name == "rclone":
+                tool(endpoint, user, "rclone", "copy", "--retries", "1", "tree", f"door:{bucket}")
+                # By default it sends parts only from 200 MiB on.
+                tool(endpoint, user, "rclone", "copyto", "--retries", "1", "--s3-upload-cutoff", "5M", "tree/large.tif", "door:parts/" + bucket)
+            else:
+                tool(endpoint, user, "mc", "mb", f"door/{bucket}")
+                tool(endpoint, user, "mc", "cp", "--recursive", "tree/", f"door/{bucket}")
+                assert tool(endpoint, user, "mc", "cat", f"door/{bucket}/{NAMES[1]}") == NAMES[1]
+            if (name, endpoint) in (("mc", PROXY), ("rclone", DIRECT)):
+                tool(endpoint, user, "rclone", "move", "--retries", "1", f"door:{bucket}", "out")
+            else:
+                helio("inbox", bucket, "--keep-paths", "--out", "out")
+            assert tree("out") == expected and waiting(bucket) == 0, bucket
+            if name == "rclone":
+                assert os.stat(f"out/{NAMES[0]}").st_mtime_ns == os.stat(f"tree/{NAMES[0]}").st_mtime_ns
+            shutil.rmtree("out")
+    helio("inbox", "parts", "--keep-paths", "--out", "parts")
+    assert tree("parts") == {name: expected["large.tif"] for name in ("rclone-http", "rclone-https")}
+
+
+def kills() -> None:
+    """rclone may only send. A receiver takes each image at once, often before rclone has checked it."""
+    for number in range(2000):
+        path = Path(f"many/{number % 20}/{number}.jpg")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(os.urandom(100 + number * 37 % 30_000))
+    helio("register", "archive")
+    environment = settings(PROXY, make_key("camera", "--send-to", "archive"))
+    del environment["AWS_CA_BUNDLE"]
+    receiver = spawn("receiver", HELIO, "inbox", "archive", "--keep-paths", "--follow", "--out", "arrived")
+    copying, count = spawn("rclone", "rclone", "copy", "many", "door:archive", env=environment), 0
+    while copying.poll() is None:
+        time.sleep(random.uniform(0.3, 1.5))
+        number, count = count % 3 + 1, count + 1
+        nodes[number].kill()
+        nodes[number].wait()
+        time.sleep(random.uniform(0, 0.5))
+        start_node(number)
+        until("the node is back", lambda number=number: is_ready(f"http://{NET}.{number}:9000"))
+    assert copying.returncode == 0, Path("rclone.log").read_text()[-3000:]
+    receiver.terminate()
+    receiver.wait()
+    helio("inbox", "archive", "--keep-paths", "--out", "arrived")
+    assert tree("arrived") == tree("many") and count >= 2
+    print(f"2000 files arrived once each, while nodes were killed {count} times")
+
+
+def chunked(key: tuple, chunks: list, checksum: bytes, spoil=lambda body: body, length=None):
+    """Puts a body of signed chunks with a signed trailer, as the specification of S3 describes it."""
+    size = str(length or sum(map(len, chunks)))
+    headers = {"x-amz-decoded-content-length": size, "x-amz-trailer": "x-amz-checksum-crc32", "content-encoding": "aws-chunked"}
+    request, signer = AWSRequest("PUT", f"{PROXY}/strict/chunked", headers), S3SigV4Auth(Credentials(*key), "s3", "mars")
+    signer.payload = lambda _: "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER"
+    signer.add_auth(request)
+    moment, last, body = request.headers["X-Amz-Date"], request.headers["Authorization"][-64:], b""
+    scope, secret = [moment[:8], "mars", "s3", "aws4_request"], f"AWS4{key[1]}".encode()
+    for part in scope:
+        secret = hmac.digest(secret, part.encode(), "sha256")
+
+    def sign(kind: str, *signed: bytes) -> str:
+        lines = [f"AWS4-HMAC-SHA256-{kind}", moment, "/".join(scope), last, *(hashlib.sha256(part).hexdigest() for part in signed)]
+        return hmac.digest(secret, "\n".join(lines).encode(), "sha256").hex()
+
+    for chunk in [*chunks, b""]:
+        last = sign("PAYLOAD", b"", chunk)
+        body += f"{len(chunk):x};chunk-signature={last}\r\n".encode() + chunk + b"\r\n" * bool(chunk)
+    trailer = b"x-amz-checksum-crc32:" + base64.b64encode(checksum)
+    body += trailer + f"\r\nx-amz-trailer-signature:{sign('TRAILER', trailer + bytes([10]))}\r\n\r\n".encode()
+    return plain("PUT", request.url, spoil(body), dict(request.headers))
+
+
+def refusals() -> None:
+    door = client(PROXY, user, signature_version="s3v4", retries={"total_max_attempts": 1})
+    door.create_bucket(Bucket="strict")
+    put = {"Bucket": "strict", "Key": "a.jpg", "Body": b"cat"}
+    refused("SignatureDoesNotMatch", client(PROXY, (user[0], "0" * 40)).put_object, **put)
+    refused("InvalidAccessKeyId", client(PROXY, ("admin" + user[0][4:], user[1])).put_object, **put)
+    assert plain("PUT", f"{PROXY}/strict/a.jpg", b"cat").code == "AccessDenied"
+    for name, size in {"ContentMD5": 16, "ChecksumCRC32": 4, "ChecksumCRC32C": 4, "ChecksumCRC64NVME": 8, "ChecksumSHA1": 20, "ChecksumSHA256": 32}.items():
+        refused("BadDigest", door.put_object, **put, **{name: base64.b64encode(bytes(size)).decode()})
+    refused("NoSuchBucket", door.put_object, **put | {"Bucket": "nobody"})
+    refused("EntityTooLarge", door.upload_fileobj, io.BytesIO(bytes(70 * MEGABYTE)), "strict", "large")
+    refused("NotImplemented", door.copy_object, Bucket="strict", Key="b", CopySource="strict/a.jpg")
+    helio("register", "sealed", "--seal")
+    refused("InvalidRequest", door.put_object, **put | {"Bucket": "sealed"})
+    refused("InvalidRequest", door.create_multipart_upload, Bucket="sealed", Key="a")
+
+    stranger = client(PROXY, make_key("stranger"), retries={"total_max_attempts": 1})
+    narrow = client(PROXY, make_key("narrow", "--send-to", "other", "--receive", "other"))
+    for call in (narrow.get_object, narrow.delete_object, narrow.create_multipart_upload, stranger.get_object, stranger.delete_object):
+        refused("AccessDenied", call, Bucket="strict", Key="a.jpg")
+    refused("AccessDenied", narrow.put_object, **put)
+    refused("AccessDenied", narrow.list_objects_v2, Bucket="strict")
+    refused("AccessDenied", narrow.create_bucket, Bucket="strict")
+    refused("403", narrow.head_bucket, Bucket="strict")
+    assert narrow.list_buckets()["Buckets"] == []
+    stranger.head_bucket(Bucket="strict")
+    helio("keys", "revoke", "stranger")
+    refused("AccessDenied", stranger.put_object, **put)
+
+    address = door.generate_presigned_url("put_object", {"Bucket": "strict", "Key": "a.jpg"}, ExpiresIn=60)
+    assert plain("PUT", address.replace("a.jpg", "b.jpg"), b"cat").code == "SignatureDoesNotMatch"
+    assert plain("PUT", address.replace("Expires=60", "Expires=600"), b"cat").code == "SignatureDoesNotMatch"
+    assert plain("PUT", address, b"cat", {"x-amz-meta-added": "1"}).code == "AccessDenied"
+    assert plain("PUT", address, b"cat", {"x-amz-content-sha256": "0" * 64}).code == "XAmzContentSHA256Mismatch"
+    assert plain("DELETE", address).code == "SignatureDoesNotMatch"
+    with socket.create_connection((f"{NET}.2", 9000)) as line:
+        line.sendall(f"PUT {address.removeprefix(PROXY)} HTTP/1.1\r\nHost: {NET}.4:9000\r\nContent-Length: 9\r\n\r\ncat".encode())
+        line.shutdown(socket.SHUT_WR)
+        assert b"IncompleteBody" in line.makefile("rb").read()
+    address = door.generate_presigned_url("put_object", {"Bucket": "strict", "Key": "a.jpg"}, ExpiresIn=1)
+    time.sleep(2.1)
+    assert b"expired" in plain("PUT", address, b"cat").body
+
+    chunks, checksum = [b"one", b"two"], zlib.crc32(b"onetwo").to_bytes(4, "big")
+    assert chunked(user, chunks, bytes(4)).code == "BadDigest"
+    assert chunked(user, chunks, checksum, length=7).code == "IncompleteBody"
+    assert chunked(user, chunks, checksum, lambda body: body.replace(b"two", b"owt")).code == "SignatureDoesNotMatch"
+    assert chunked(user, chunks, checksum, lambda body: body.replace(b"crc32:", b"crc32:A")).code == "SignatureDoesNotMatch"
+    assert chunked(user, chunks, checksum, lambda body: body[: body.index(b"0;chunk")]).code == "IncompleteBody"
+    assert chunked(user, chunks, checksum, lambda body: body[: body.index(b"x-amz")]).code == "MalformedTrailerError"
+    assert waiting("strict") == 0 and waiting("sealed") == 0
+    assert chunked(user, chunks, checksum).status == 200
+    assert door.get_object(Bucket="strict", Key="chunked")["Body"].read() == b"onetwo"
+
+    token = re.search(r"Token: (\w+)", Path("user.pem").read_text())[1]
+    secrets = [user[1].encode(), token.encode(), bytes.fromhex(token), bytes.fromhex(user[1])]
+    for path in [*Path("n1/log").rglob("*"), *Path().glob("n?.log")]:
+        assert not any(secret in (path.read_bytes() if path.is_file() else b"") for secret in secrets), path
+
+
+def objects() -> None:
+    doors = [client(f"https://{NET}.{number}:9000", user, signature_version="s3v4") for number in (1, 2, 3)]
+    door, place = doors[0], {"Bucket": "objects", "Key": "day 1/a.jpg"}
+    door.create_bucket(Bucket="objects")
+    assert door.get_bucket_location(Bucket="objects")["LocationConstraint"] is None
+    assert "objects" in [bucket["Name"] for bucket in doors[1].list_buckets()["Buckets"]]
+    for algorithm in ("CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"):
+        answer = door.put_object(**place, Body=algorithm, ChecksumAlgorithm=algorithm, ContentType="image/jpeg", Metadata={"line": "3"})
+        assert answer["ETag"] == f'"{hashlib.md5(algorithm.encode()).hexdigest()}"' and f"Checksum{algorithm}" in answer
+    found = doors[2].get_object(**place, Range="bytes=3-")
+    assert (found["Body"].read(), found["ContentType"], found["Metadata"]) == (b"256", "image/jpeg", {"line": "3"})
+    refused("InvalidRange", door.get_object, **place, Range="bytes=6-")
+    refused("PreconditionFailed", door.delete_object, **place, IfMatch="00")
+    first = json.loads(helio("peek", "objects", "--json").splitlines()[0])
+    assert (first["from"], first["path"], first["labels"]) == ("user", "day 1/a.jpg", {"line": "3"}), first
+
+    signer, page = client(PROXY, user, signature_version="s3v4"), {"Origin": "https://app.example"}
+    address = signer.generate_presigned_url("put_object", {"Bucket": "objects", "Key": NAMES[0]})
+    assert plain("OPTIONS", address, headers=page | {"Access-Control-Request-Method": "PUT"}).status == 204
+    assert plain("PUT", address, b"from a phone", page).headers["Access-Control-Allow-Origin"] == page["Origin"]
+    assert plain("GET", signer.generate_presigned_url("get_object", {"Bucket": "objects", "Key": NAMES[0]})).body == b"from a phone"
+
+    # Each part at another node, and the end twice.
+    place = {"Bucket": "objects", "Key": "parts"}
+    upload = place | {"UploadId": door.create_multipart_upload(**place)["UploadId"]}
+    etags = [doors[number % 3].upload_part(**upload, PartNumber=number, Body=str(number))["ETag"] for number in (3, 2, 1)]
+    parts = [{"PartNumber": number, "ETag": etag} for number, etag in zip((1, 2, 3), reversed(etags))]  # noqa: B905
+    assert len(doors[1].list_parts(**upload)["Parts"]) == 3
+    complete = doors[2].complete_multipart_upload
+    refused("InvalidPartOrder", complete, **upload, MultipartUpload={"Parts": parts[::-1]})
+    refused("InvalidPart", complete, **upload, MultipartUpload={"Parts": [parts[0] | {"PartNumber": 2}]})
+    refused("BadDigest", complete, **upload, MultipartUpload={"Parts": parts}, ChecksumCRC32="AAAAAA==")
+    whole, before = base64.b64encode(zlib.crc32(b"123").to_bytes(4, "big")).decode(), waiting("objects")
+    assert len({complete(**upload, MultipartUpload={"Parts": parts}, ChecksumCRC32=whole)["ETag"] for _ in range(2)}) == 1
+    assert doors[1].get_object(**place)["Body"].read() == b"123" and waiting("objects") == before + 1
+
+    def spooled() -> int:
+        return sum("(deleted)" in os.path.realpath(link) for link in Path(f"/proc/{nodes[1].pid}/fd").iterdir())
+
+    before, upload = spooled(), place | {"UploadId": door.create_multipart_upload(**place)["UploadId"]}
+    door.upload_part(**upload, PartNumber=1, Body=bytes(5 * MEGABYTE))
+    assert spooled() > before
+    until("the abandoned upload is deleted", lambda: spooled() <= before)
+    refused("NoSuchUpload", door.list_parts, **upload)
+
+
+def keyless() -> None:
+    """Any credentials work, also at a gateway on its own."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("HELIO_")}
+    spawn("alone", HELIO, "node", "--id=1", "--data=alone", "--http=off", f"--member=1={NET}.5:7400,{NET}.5:7500", env=environment)
+    spawn("gateway", HELIO, "gateway", "--http=off", f"--nodes={NET}.5:7400", f"--s3={NET}.5:9000", env=environment)
+    until("the gateway is ready", lambda: is_ready(KEYLESS))
+    key, picture = ("anybody", "any-secret"), PICTURES / "chelsea.png"
+    tool(KEYLESS, key, "mc", "mb", "door/pool")
+    tool(KEYLESS, key, "mc", "cp", picture, "door/pool/mc.png")
+    tool(KEYLESS, key, "rclone", "copyto", picture, "door:pool/rclone.png")
+    door = client(KEYLESS, key)
+    assert plain("PUT", door.generate_presigned_url("put_object", {"Bucket": "pool", "Key": "url.png"}), picture.read_bytes()).status == 200
+    keys = [found["Key"] for page in door.get_paginator("list_objects").paginate(Bucket="pool", MaxKeys=2) for found in page["Contents"]]
+    assert keys == ["mc.png", "rclone.png", "url.png"]
+    assert all(door.get_object(Bucket="pool", Key=name)["Body"].read() == picture.read_bytes() for name in keys)
+    tool(KEYLESS, key, "mc", "rm", "--recursive", "--force", "door/pool")
+    assert door.list_objects_v2(Bucket="pool")["KeyCount"] == 0
+
+
+PARTS = [tools, kills, refusals, objects, keyless]
+HAPROXY = f"""defaults
+    mode http
+    timeout connect 5s
+    timeout client 50s
+    timeout server 50s
+listen door
+    bind {NET}.4:9000
+    balance roundrobin
+    option httpchk
+    default-server check inter 200ms fall 2 rise 1
+""" + "".join(f"    server n{number} {NET}.{number}:9000\n" for number in (1, 2, 3))
+
+with tempfile.TemporaryDirectory() as work, ExitStack() as running:
+    os.chdir(work)
+    for variable in [name for name in os.environ if re.match("(?i)(aws|rclone|mc|helio|xdg)_|.*_proxy$", name)]:
+        del os.environ[variable]
+    # The tools must not look for credentials or updates anywhere else.
+    os.environ |= {"HOME": work, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "AWS_EC2_METADATA_DISABLED": "true", "MC_UPDATE": "off"}
+    os.environ |= {"HELIO_NODES": ",".join(f"{NET}.{number}:7400" for number in (1, 2, 3)), "HELIO_KEY": "heliograph-keys/admin.pem"}
+    helio("keys", "init", "--nodes", "3", "--hosts", ",".join(f"{NET}.{number}" for number in (1, 2, 3)))
+    for number in (1, 2, 3):
+        start_node(number)
+    Path("haproxy.cfg").write_text(HAPROXY)
+    user = make_key("user", "--send-to", "*", "--receive", "*")
+    os.environ |= {"AWS_CA_BUNDLE": f"{work}/user.pem", "SSL_CERT_FILE": f"{work}/user.pem"}
+    until("all nodes are ready", lambda: all(is_ready(f"http://{NET}.{number}:9000") for number in (1, 2, 3)))
+    spawn("haproxy", "haproxy", "-f", "haproxy.cfg")
+    until("haproxy is ready", lambda: is_ready(PROXY))
+    for part in [part for part in PARTS if part.__name__ in sys.argv[2:] or not sys.argv[2:]]:
+        since = time.monotonic()
+        part()
+        print(f"ok: S3, {part.__name__} ({time.monotonic() - since:.0f} s)", flush=True)

@@ -1,0 +1,38 @@
+//! Credentials for S3 tools.
+
+use std::path::Path;
+
+use client::credentials::TOKEN_BYTES;
+use gateway::S3Secret;
+use proto::grants::{Grant, matches};
+use proto::name::check_name;
+
+use crate::authority::write_secret;
+use crate::exit::{Cause, Failure};
+
+/// Writes a new secret for the doors.
+pub fn make_secret(path: &Path) -> Result<(), Failure> {
+    Ok(write_secret(path, &S3Secret::new_text().map_err(|error| Failure::new(Cause::Machine, error))?)?)
+}
+
+/// The text of a file in the format of `~/.aws/credentials`.
+pub fn credentials(secret: &Path, grant: &Grant, token: &[u8; TOKEN_BYTES]) -> Result<String, Failure> {
+    let is_allowed = grant.send_as.is_empty() || grant.send_as.iter().any(|pattern| matches(pattern, &grant.name));
+    let sender =
+        if is_allowed { Some(&grant.name) } else { grant.send_as.iter().find(|name| check_name(name).is_ok()) };
+    let unnamed =
+        "S3 tools cannot choose their sender's name: let --send-as allow the key's own name, or give one without *";
+    let sender = sender.ok_or_else(|| Failure::new(Cause::Usage, unnamed))?;
+    if !secret.exists() && secret.parent().is_some_and(|folder| folder.is_dir() || folder.as_os_str().is_empty()) {
+        make_secret(secret)?;
+        say!(
+            "{}: a new secret. Copy it to each machine with an S3 door, and name it there with --s3-secret.",
+            secret.display()
+        );
+    }
+    let unusable = |error| {
+        Failure::new(Cause::File, format!("{}: {error}; name the doors' secret with --s3-secret", secret.display()))
+    };
+    let (id, key) = S3Secret::load(secret).and_then(|secret| secret.credentials(sender, token)).map_err(unusable)?;
+    Ok(format!("[default]\naws_access_key_id = {id}\naws_secret_access_key = {key}\n"))
+}
