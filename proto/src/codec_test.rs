@@ -330,6 +330,7 @@ fn table_without_its_required_fields_is_refused() {
         Kind::ReplyInboxEnd,
         Kind::ReplyReceived,
         Kind::ReplyPeeked,
+        Kind::ReplySlip,
         Kind::LinkCredit,
         Kind::PeerHealAsk,
         Kind::PeerHealAnswer,

@@ -179,7 +179,7 @@ pub struct NodeConfig {
     /// Refuse plain HTTP from this machine, too. Probes are still answered.
     #[arg(long)]
     pub https_only: bool,
-    /// Address for S3 tools, with the certificates of HTTPS [default: none]
+    /// Address for S3 tools, with the certificates of HTTPS. Without it they are not served
     #[arg(long, value_name = "HOST:PORT")]
     pub s3: String,
     /// The file s3.secret of `helio keys`, which the S3 door of a cluster with keys needs

@@ -47,7 +47,7 @@ use proto::versions::Version;
 pub use self::copies::Wanting;
 use self::frozen::Frozen;
 use self::holders::{HolderSets, Holders};
-use self::items::{Inbox, ReadyState, Receivers, Session};
+use self::items::{Inbox, ReadyState, Receivers, Session, Slips};
 pub use self::links::text_of_unknown;
 pub use self::memory::{Remembered, Waiting};
 use self::pool_items::{Deleted, Outs};
@@ -161,7 +161,7 @@ pub struct State {
     deleting: BTreeSet<InboxId>,    // those whose rules delete images
     deleted: Deleted,
     outs: Outs,
-    slips: slips::Slips,
+    slips: Slips,
     sessions: BTreeMap<SessionId, Session>,
     session_keys: BTreeMap<u128, SessionId>,
     readies: BTreeMap<LogIndex, ReadyState>,

@@ -11,7 +11,7 @@ use super::call::Call;
 use super::chunks::Chunks;
 use super::fault::Fault;
 use super::signature::PAYLOAD_HEADER;
-use super::sums::{self, Sum};
+use super::sums::{self, Sum, Sums};
 use super::xml::hex;
 use crate::spool::{self, Spool, Spooled};
 
@@ -20,9 +20,6 @@ const DOCUMENT_BYTES_MAX: u64 = 2 << 20;
 
 /// A permit for each byte of the documents that this process is reading.
 static DOCUMENTS: Semaphore = Semaphore::const_new(32 << 20);
-
-/// By algorithm. The MD5 is always there.
-pub type Sums = BTreeMap<String, Vec<u8>>;
 
 /// Whether the headers `x-amz-checksum-` are about this body.
 #[derive(Clone, Copy, PartialEq, Eq)]

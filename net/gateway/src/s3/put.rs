@@ -7,8 +7,8 @@ use client::{Description, Details, DetailsError};
 
 use super::call::{Call, etag_header};
 use super::fault::Fault;
-use super::payload::{self, Sums};
-use super::sums::{self, Sum};
+use super::payload;
+use super::sums::{self, Sum, Sums};
 use super::xml::hex;
 use crate::description::Described;
 use crate::problem::Notes;

@@ -1,5 +1,7 @@
 //! The checksums that S3 clients send.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::CrcAlgorithm;
@@ -9,6 +11,9 @@ use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256, SHA512};
 use super::fault::Fault;
 
 const PREFIX: &str = "x-amz-checksum-";
+
+/// Those of a body, by algorithm. The MD5 is always there.
+pub type Sums = BTreeMap<String, Vec<u8>>;
 
 /// One that is being computed.
 pub enum Sum {

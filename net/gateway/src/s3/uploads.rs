@@ -11,7 +11,7 @@ use proto::slips::REPEAT_MS;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::fault::Fault;
-use super::payload::Sums;
+use super::sums::Sums;
 use super::xml::hex;
 use crate::spool::Spooled;
 

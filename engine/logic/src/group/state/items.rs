@@ -9,6 +9,7 @@ use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence};
 use proto::links::{is_link, is_remote};
 use proto::pools::{PoolStatus, Stage};
 use proto::rules::Rules;
+use proto::snapshot::SlipItem;
 
 use super::holders::Holders;
 use crate::seam::mutant::Mutant;
@@ -119,6 +120,13 @@ pub(super) struct Session {
     pub next: Sequence,                      // the first image that is not decided; >= low_water
     pub used_ms: u64,                        // log time of the last record
     pub images: BTreeMap<Sequence, Decided>, // those >= low_water, fewer than SESSION_WINDOW
+}
+
+/// The slips of images, by their keys and by their age.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Slips {
+    pub items: BTreeMap<u128, SlipItem>,
+    pub times: BTreeSet<(u64, u128)>,
 }
 
 impl Session {

@@ -1,7 +1,5 @@
 //! Slips of the images that have an ETag: see `proto::slips`. Only records add and remove them, so all nodes have the same.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use proto::checksum::session_key;
 use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq};
@@ -11,15 +9,10 @@ use proto::slips::{REPEAT_MS, SLIP_MS, SLIPS_MAX, Slip};
 use proto::snapshot::SlipItem;
 
 use super::State;
+use super::items::Slips;
 
 /// Old slips that one record removes at most.
 const SWEEP_MAX: usize = 256;
-
-#[derive(Clone, Debug, Default)]
-pub(super) struct Slips {
-    pub items: BTreeMap<u128, SlipItem>,
-    times: BTreeSet<(u64, u128)>, // of the same
-}
 
 /// What a slip is found by. A name that is registered anew has none.
 fn key_of(sender: &str, inbox: InboxId, path: &str) -> u128 {
