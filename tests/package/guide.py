@@ -114,7 +114,7 @@ def pools(alone: Machine) -> None:
 
 def folders(alone: Machine) -> None:
     alone.run("helio register gallery; for n in 100 101; do mkdir -p card/DCIM/$n; cp cat.png card/DCIM/$n; done")
-    follow_block(alone, "--keep-paths")
+    follow_block(alone, "-r card")
     alone.run("cmp <(date -r card/DCIM/101/cat.png +%s%N) <(date -r archive/DCIM/101/cat.png +%s%N)")
     alone.run("helio unregister gallery")
 
@@ -266,7 +266,7 @@ def main(base: str, package: str, work: str) -> None:
                 step(*arguments)
             except Exception:
                 for machine in machines:
-                    print(machine.run("journalctl --unit 'heliograph*' --lines 8"))
+                    print(machine.run("journalctl --identifier helio --lines 8"))
                 raise
             print(f"ok: {step.__name__.replace('_', ' ')}", flush=True)
 
