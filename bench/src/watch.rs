@@ -21,6 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVER: &str = "bench";
 const SETTLE: Duration = Duration::from_millis(200);
 const NEW_FILES: u64 = 50;
+const DROP_EVERY: usize = 20_000;
 /// Of the times in `/proc`.
 const TICKS_A_SECOND: f64 = 100.0;
 
@@ -36,7 +37,7 @@ pub struct WatchArguments {
     /// Turns of each.
     #[arg(long, default_value_t = 5, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100))]
     rounds: u64,
-    /// Numbers of files that stay in the folder. Each takes a block of the disk, and two more until it is deleted from its inbox.
+    /// Numbers of files that stay in the folder. Each takes a block of the disk.
     #[arg(long, default_value = "100000,1000000", value_delimiter = ',', value_name = "N,...", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     staying: Vec<u64>,
     /// How long the idle watcher is observed, in whole periods of its scans.
@@ -150,10 +151,15 @@ impl Ground {
         if inbox.images != expected {
             return Err(format!("{} images were accepted instead of {expected}", inbox.images));
         }
-        self.client
-            .drop_images(&inbox, InboxSeq(inbox.acked.0 + inbox.images), |_| {})
-            .map(drop)
-            .map_err(failed(RECEIVER))
+        self.drop_upto(inbox.acked.0 + inbox.images)
+    }
+
+    fn drop_upto(&mut self, place: u64) -> Result<(), String> {
+        let inbox = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?;
+        if place > inbox.acked.0 {
+            self.client.drop_images(&inbox, InboxSeq(place), |_| {}).map_err(failed(RECEIVER))?;
+        }
+        Ok(())
     }
 
     /// Milliseconds from the end of each file's settling to its acceptance.
@@ -176,7 +182,12 @@ impl Ground {
     fn stay(&mut self, numbers: std::ops::Range<u64>, scans: u64) -> Result<Vec<String>, String> {
         let (source, count) = (self.write("staying", numbers.clone(), 64)?, numbers.end);
         let mut sending = self.send(&source, "journal-staying", &["--watch", "--in-flight", "256"])?;
-        sending.wait_for(numbers.end - numbers.start)?;
+        let first = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?.acked.0;
+        // An inbox holds only so many, and the watcher would wait for room.
+        for done in (0..count - numbers.start).step_by(DROP_EVERY) {
+            self.drop_upto(first + done)?;
+            sending.wait_for((count - numbers.start - done).min(DROP_EVERY as u64))?;
+        }
         drop(sending);
         let metrics = self.cluster.folder().join("journal-staying/metrics.prom");
         fs::remove_file(&metrics).map_err(failed("metrics"))?;
@@ -198,7 +209,8 @@ impl Ground {
         let share = (moments[1].1 - moments[0].1) / TICKS_A_SECOND / (moments[1].0 - moments[0].0).as_secs_f64();
         let kib = number_in(&process.join("status"), "VmRSS:", 1).ok_or("the watcher has ended")?;
         let scan = number_in(&metrics, "heliograph_watch_scan_seconds", 1).ok_or("the metrics are gone")?;
-        self.empty_inbox(numbers.end - numbers.start)?;
+        let dropped = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?.acked.0 - first;
+        self.empty_inbox(count - numbers.start - dropped)?;
         let each = |all: f64| all / count as f64;
         Ok(vec![
             count.to_string(),

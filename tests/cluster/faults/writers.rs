@@ -134,7 +134,11 @@ impl Way {
 fn upload(from: &str, folder: &str, first: &[u8], count: u64, stalls: bool) -> Result<(), Problem> {
     let (url, rest) = (format!("ftp://{FTP}/{folder}/"), format!("{from}/[1-{}].jpg", count - 1));
     let flags = ["-sS", "--noproxy", "*", "--retry", "5", "--retry-connrefused", "--ftp-create-dirs", "-T"];
-    run("curl", &[&flags[..], &[&rest, &url]].concat())?;
+    // Some versions of curl rest for up to a second before each file.
+    run(
+        "curl",
+        &[&["--parallel", "--parallel-immediate", "--parallel-max", "25"], &flags[..], &[&rest, &url]].concat(),
+    )?;
     let curl = Command::new("curl").args(flags).args(["-", &format!("{url}0.jpg")]).stdin(Stdio::piped()).spawn();
     let (mut curl, (half, rest)) = (curl.map_err(problem("curl"))?, first.split_at(first.len() / 2));
     let mut input = curl.stdin.take().expect("it is piped");
