@@ -93,6 +93,7 @@ impl ClientRequest {
                 (Some(request), query(*is_fresh, CommittedIfAbsent), Right::Receive(name))
             }
             Self::Peek { request, name, .. } => (Some(request), Query(CommittedIfAbsent), Right::Receive(name)),
+            Self::Search { request, search } => (Some(request), Query(CommittedIfAbsent), Right::Receive(&search.name)),
             Self::Seals { request, names } => (Some(request), Query(Committed), Right::SendToOrReceive(names)),
             Self::Slip { request, sender, name, .. } => {
                 (Some(request), Query(Committed), Right::SendAsTo(sender, name))

@@ -276,6 +276,14 @@ pub enum ClientRequest {
         /// Under which path.
         path: String,
     },
+    /// Searches an inbox. Any node of `Version::SEARCH` answers, with `Found`.
+    #[wire(kind = 0x011b)]
+    Search {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// For what.
+        search: crate::search::Search,
+    },
 }
 
 /// See `ClientRequest::Begin`.
@@ -575,6 +583,14 @@ pub enum ClientReply {
         /// If there is one.
         slip: Option<crate::slips::Slip>,
     },
+    /// Answers `Search`.
+    #[wire(kind = 0x021d)]
+    Found {
+        /// From the request.
+        request: RequestId,
+        /// The images.
+        found: crate::search::Found,
+    },
     /// Answers `ChangeInbox`.
     #[wire(kind = 0x021b)]
     InboxChanged {
@@ -620,6 +636,7 @@ impl ClientReply {
             | ClientReply::Waiting { .. }
             | ClientReply::Seals { .. }
             | ClientReply::Slip { .. }
+            | ClientReply::Found { .. }
             | ClientReply::Peeked { .. }
             | ClientReply::Head(_)
             | ClientReply::Guide(_)
@@ -765,6 +782,12 @@ pub struct NodeStatus {
     pub drives: Vec<DriveStatus>,
     /// How long reading all images of this node takes, if that is longer than its setting `scrub_seconds`; else 0.
     pub scrub_seconds: u64,
+    /// Undelivered images with a copy on a node that is down. 0 from a node of the first release.
+    pub copies_down: u64,
+    /// Undelivered images whose bytes no node has any more. 0 from a node of the first release.
+    pub damaged: u64,
+    /// What the asker's key allows, unless it may do everything. `None` from a node of the first release.
+    pub grant: Option<crate::grants::Grant>,
 }
 
 /// A directory in which a node stores images.

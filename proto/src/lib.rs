@@ -30,6 +30,7 @@ pub mod rules;
 #[cfg(any(test, feature = "samples"))]
 pub mod samples;
 pub mod seals;
+pub mod search;
 pub mod slips;
 pub mod snapshot;
 mod stages;

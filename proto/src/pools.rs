@@ -150,6 +150,8 @@ pub struct InboxChanged {
     pub is_over: bool,
     /// Too many fresh images lay before a place: ask again.
     pub is_unfinished: bool,
+    /// To `Lease`: its image had failed, and is failed again when it is given back.
+    pub was_failed: bool,
 }
 
 /// The end of a text, as far as it fits into a reason.

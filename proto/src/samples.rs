@@ -323,6 +323,19 @@ pub fn client_requests() -> Vec<ClientRequest> {
         name: "detect".into(),
         path: "a/b.jpg".into(),
     }])
+    .chain([ClientRequest::Search {
+        request: REQUEST,
+        search: crate::search::Search {
+            name: "detect".into(),
+            past: InboxSeq(7),
+            is_backwards: true,
+            limit: 60,
+            sender: "camera".into(),
+            text: "dcim".into(),
+            details: details().remove(0),
+            stages: 9,
+        },
+    }])
     .collect()
 }
 
@@ -424,6 +437,22 @@ pub fn client_replies() -> Vec<ClientReply> {
             page: WaitingPage { inbox: pools::status(inbox_status("detect")), images: Vec::new() },
         },
         ClientReply::Slip { request: REQUEST, slip: Some(slip()) },
+        ClientReply::Found {
+            request: REQUEST,
+            found: crate::search::Found {
+                inbox: inbox_status("detect"),
+                images: vec![waiting_image()],
+                next: InboxSeq(6),
+            },
+        },
+        ClientReply::Status {
+            request: REQUEST,
+            status: Box::new(NodeStatus { copies_down: 5, damaged: 2, grant: Some(grant()), ..node_status() }),
+        },
+        ClientReply::InboxChanged {
+            request: REQUEST,
+            changed: crate::pools::InboxChanged { was_failed: true, ..pools::changed(INBOX, waiting_image()) },
+        },
         ClientReply::SessionOpened {
             request: REQUEST,
             session: SessionId(4711),
@@ -538,6 +567,9 @@ pub fn node_status() -> NodeStatus {
         slow: Vec::new(),
         drives: Vec::new(),
         scrub_seconds: 0,
+        copies_down: 0,
+        damaged: 0,
+        grant: None,
         stored: vec![(NodeId(1), 19), (NodeId(2), 20)],
         counts: Counts {
             accepted_images: 21,

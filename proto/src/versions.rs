@@ -26,6 +26,8 @@ impl Version {
     pub const TRACKS: Version = Version(8);
     /// The first one that keeps slips.
     pub const SLIPS: Version = Version(8);
+    /// The first one that searches inboxes.
+    pub const SEARCH: Version = Version(8);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

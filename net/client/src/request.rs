@@ -19,6 +19,7 @@ use proto::links::{Link, LinkChange};
 use proto::members::ClusterChange;
 use proto::name::{NameError, check_inner_name, check_prefix, check_receiver};
 use proto::pools::{InboxChange, InboxChanged};
+use proto::search::{Found, Search};
 
 use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, REQUESTS_MAX};
 use crate::line::{Line, LineEvent};
@@ -62,6 +63,8 @@ pub enum Question {
     ChangeInbox(InboxChange),
     /// The slip for a sender, a receiver and a path. Only for a cluster that has enabled `Version::SLIPS`.
     Slip(String, String, String),
+    /// Searches an inbox. Only for a node of `Version::SEARCH`.
+    Search(Search),
 }
 
 /// The answer to a question.
@@ -95,6 +98,8 @@ pub enum Answer {
     InboxChanged(InboxChanged),
     /// To `Slip`.
     Slip(Option<proto::slips::Slip>),
+    /// To `Search`.
+    Found(Found),
 }
 
 /// An input of a request session.
@@ -247,6 +252,7 @@ impl RequestSession {
                 | Question::Peek(name, ..),
                 _,
             ) => check_inner_name(name).err().map(invalid),
+            (Question::Search(search), _) => search.check().err().map(|error| (Refusal::BadRequest, error.to_string())),
             (Question::Inboxes(prefix, after), _) => check_prefix(prefix).and(check_prefix(after)).err().map(invalid),
             (Question::Received(records, _), _) if records.is_empty() || records.len() > RECEIVERS_MAX => {
                 Some((Refusal::BadRequest, format!("an image has 1 to {RECEIVERS_MAX} records")))
@@ -296,6 +302,7 @@ impl RequestSession {
             ClientReply::Grants { request, page } => self.on_answer(request, Answer::Grants(page), actions),
             ClientReply::Seals { request, seals } => self.on_answer(request, Answer::Seals(seals), actions),
             ClientReply::Slip { request, slip } => self.on_answer(request, Answer::Slip(slip), actions),
+            ClientReply::Found { request, found } => self.on_answer(request, Answer::Found(found), actions),
             ClientReply::Links { request, links } => self.on_answer(request, Answer::Links(links), actions),
             ClientReply::Received { request, missing, deleted } => {
                 let answer = if deleted == 0 { Answer::Received(missing) } else { Answer::Deleted(missing, deleted) };
@@ -330,6 +337,7 @@ impl RequestSession {
                     | (Question::Waiting(..) | Question::Watch(..), Answer::Waiting(_))
                     | (Question::Peek(..), Answer::Peeked)
                     | (Question::Slip(..), Answer::Slip(_))
+                    | (Question::Search(_), Answer::Found(_))
                     | (Question::Received(..), Answer::Received(_) | Answer::Deleted(..))
                     | (Question::ChangeInbox(_), Answer::InboxChanged(_))
             )
@@ -423,6 +431,7 @@ impl RequestSession {
                 Question::Slip(sender, name, path) => {
                     ClientRequest::Slip { request, sender: sender.clone(), name: name.clone(), path: path.clone() }
                 }
+                Question::Search(search) => ClientRequest::Search { request, search: search.clone() },
                 Question::Drop(drop) => ClientRequest::Drop { request, drop: drop.clone() },
                 Question::Received(records, wait_ms) => {
                     ClientRequest::Received { request, records: records.clone(), wait_ms: *wait_ms }

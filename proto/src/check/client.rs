@@ -33,6 +33,7 @@ impl ClientRequest {
                 inner_name("name", name)?;
                 length("path", path.len(), 0, crate::limits::PATH_BYTES_MAX)
             }
+            ClientRequest::Search { request: _, search } => search.check(),
             ClientRequest::Seals { request: _, names } => receiver_names(names, false),
             ClientRequest::OpenSession { request: _, sender, key: _ } => inner_name("sender", sender),
             ClientRequest::Find { name } => inner_name("name", name),
@@ -159,6 +160,11 @@ impl ClientReply {
                 placed.image.check()
             }
             ClientReply::Slip { request: _, slip } => slip.iter().try_for_each(crate::slips::Slip::check),
+            ClientReply::Found { request: _, found } => {
+                found.inbox.check()?;
+                length("images", found.images.len(), 0, WAITING_PAGE)?;
+                found.images.iter().try_for_each(WaitingImage::check)
+            }
             ClientReply::Seals { request: _, seals } => {
                 length("seals", seals.len(), 1, RECEIVERS_MAX)?;
                 seals.iter().try_for_each(|public| seal(public))
@@ -217,6 +223,16 @@ impl WaitingImage {
     }
 }
 
+impl crate::search::Search {
+    /// Whether the message keeps the rules.
+    pub fn check(&self) -> Result<(), CheckError> {
+        inner_name("name", &self.name)?;
+        range("limit", self.limit.into(), 1, WAITING_PAGE as u64)?;
+        length("sender", self.sender.len(), 0, crate::limits::INNER_NAME_BYTES_MAX)?;
+        length("path", self.text.len(), 0, crate::limits::PATH_BYTES_MAX)
+    }
+}
+
 impl NodeStatus {
     /// Whether the message keeps the rules.
     pub fn check(&self) -> Result<(), CheckError> {
@@ -225,6 +241,7 @@ impl NodeStatus {
         self.cores.iter().try_for_each(|status| core("cores.core", status.core))?;
         length("versions", self.versions.len(), 0, NODES_MAX)?;
         length("slow", self.slow.len(), 0, NODES_MAX)?;
+        self.grant.iter().try_for_each(grant)?;
         length("drives", self.drives.len(), 0, DRIVES_MAX)?;
         length("relays", self.relays.len(), 0, LINKS_MAX * OUTBOXES as usize)?;
         self.relays.iter().try_for_each(|relay| inner_name("relays.outbox", &relay.outbox))

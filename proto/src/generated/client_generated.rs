@@ -3177,6 +3177,120 @@ impl ::core::fmt::Debug for Slip<'_> {
       ds.finish()
   }
 }
+pub enum SearchOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Search<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Search<'a> {
+  type Inner = Search<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Search<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_SEARCH: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Search { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SearchArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Search<'bldr>> {
+    let mut builder = SearchBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.search { builder.add_search(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Search::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn search(&self) -> super::ids::Search<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Search>>(Search::VT_SEARCH, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Search<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Search>>("search", Self::VT_SEARCH, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SearchArgs<'a> {
+    pub request: u64,
+    pub search: Option<::flatbuffers::WIPOffset<super::ids::Search<'a>>>,
+}
+impl<'a> Default for SearchArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    SearchArgs {
+      request: 0,
+      search: None, // required field
+    }
+  }
+}
+
+pub struct SearchBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SearchBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Search::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_search(&mut self, search: ::flatbuffers::WIPOffset<super::ids::Search<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Search>>(Search::VT_SEARCH, search);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SearchBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SearchBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Search<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Search::VT_SEARCH,"search");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Search<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Search");
+      ds.field("request", &self.request());
+      ds.field("search", &self.search());
+      ds.finish()
+  }
+}
 pub enum SealsOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -6650,6 +6764,9 @@ impl<'a> NodeStatus<'a> {
   pub const VT_SLOW: ::flatbuffers::VOffsetT = 68;
   pub const VT_DRIVES: ::flatbuffers::VOffsetT = 70;
   pub const VT_SCRUB_SECONDS: ::flatbuffers::VOffsetT = 72;
+  pub const VT_COPIES_DOWN: ::flatbuffers::VOffsetT = 74;
+  pub const VT_DAMAGED: ::flatbuffers::VOffsetT = 76;
+  pub const VT_GRANT: ::flatbuffers::VOffsetT = 78;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -6661,6 +6778,8 @@ impl<'a> NodeStatus<'a> {
     args: &'args NodeStatusArgs<'args>
   ) -> ::flatbuffers::WIPOffset<NodeStatus<'bldr>> {
     let mut builder = NodeStatusBuilder::new(_fbb);
+    builder.add_damaged(args.damaged);
+    builder.add_copies_down(args.copies_down);
     builder.add_scrub_seconds(args.scrub_seconds);
     builder.add_undecided(args.undecided);
     builder.add_few_copies(args.few_copies);
@@ -6677,6 +6796,7 @@ impl<'a> NodeStatus<'a> {
     builder.add_leader(args.leader);
     builder.add_term(args.term);
     builder.add_node(args.node);
+    if let Some(x) = args.grant { builder.add_grant(x); }
     if let Some(x) = args.drives { builder.add_drives(x); }
     if let Some(x) = args.slow { builder.add_slow(x); }
     if let Some(x) = args.versions { builder.add_versions(x); }
@@ -6945,6 +7065,27 @@ impl<'a> NodeStatus<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(NodeStatus::VT_SCRUB_SECONDS, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn copies_down(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(NodeStatus::VT_COPIES_DOWN, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn damaged(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(NodeStatus::VT_DAMAGED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn grant(&self) -> Option<super::ids::Grant<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Grant>>(NodeStatus::VT_GRANT, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for NodeStatus<'_> {
@@ -6988,6 +7129,9 @@ impl ::flatbuffers::Verifiable for NodeStatus<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("slow", Self::VT_SLOW, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<DriveStatus>>>>("drives", Self::VT_DRIVES, false)?
      .visit_field::<u64>("scrub_seconds", Self::VT_SCRUB_SECONDS, false)?
+     .visit_field::<u64>("copies_down", Self::VT_COPIES_DOWN, false)?
+     .visit_field::<u64>("damaged", Self::VT_DAMAGED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Grant>>("grant", Self::VT_GRANT, false)?
      .finish();
     Ok(())
   }
@@ -7028,6 +7172,9 @@ pub struct NodeStatusArgs<'a> {
     pub slow: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
     pub drives: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<DriveStatus<'a>>>>>,
     pub scrub_seconds: u64,
+    pub copies_down: u64,
+    pub damaged: u64,
+    pub grant: Option<::flatbuffers::WIPOffset<super::ids::Grant<'a>>>,
 }
 impl<'a> Default for NodeStatusArgs<'a> {
   #[inline]
@@ -7068,6 +7215,9 @@ impl<'a> Default for NodeStatusArgs<'a> {
       slow: None,
       drives: None,
       scrub_seconds: 0,
+      copies_down: 0,
+      damaged: 0,
+      grant: None,
     }
   }
 }
@@ -7218,6 +7368,18 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> NodeStatusBuilder<'a, 'b, A> 
     self.fbb_.push_slot::<u64>(NodeStatus::VT_SCRUB_SECONDS, scrub_seconds, 0);
   }
   #[inline]
+  pub fn add_copies_down(&mut self, copies_down: u64) {
+    self.fbb_.push_slot::<u64>(NodeStatus::VT_COPIES_DOWN, copies_down, 0);
+  }
+  #[inline]
+  pub fn add_damaged(&mut self, damaged: u64) {
+    self.fbb_.push_slot::<u64>(NodeStatus::VT_DAMAGED, damaged, 0);
+  }
+  #[inline]
+  pub fn add_grant(&mut self, grant: ::flatbuffers::WIPOffset<super::ids::Grant<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Grant>>(NodeStatus::VT_GRANT, grant);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> NodeStatusBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     NodeStatusBuilder {
@@ -7273,6 +7435,9 @@ impl ::core::fmt::Debug for NodeStatus<'_> {
       ds.field("slow", &self.slow());
       ds.field("drives", &self.drives());
       ds.field("scrub_seconds", &self.scrub_seconds());
+      ds.field("copies_down", &self.copies_down());
+      ds.field("damaged", &self.damaged());
+      ds.field("grant", &self.grant());
       ds.finish()
   }
 }
@@ -8722,6 +8887,120 @@ impl ::core::fmt::Debug for Slip<'_> {
     let mut ds = f.debug_struct("Slip");
       ds.field("request", &self.request());
       ds.field("slip", &self.slip());
+      ds.finish()
+  }
+}
+pub enum FoundOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Found<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Found<'a> {
+  type Inner = Found<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Found<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_FOUND: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Found { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args FoundArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Found<'bldr>> {
+    let mut builder = FoundBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.found { builder.add_found(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Found::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn found(&self) -> super::ids::Found<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Found>>(Found::VT_FOUND, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Found<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Found>>("found", Self::VT_FOUND, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct FoundArgs<'a> {
+    pub request: u64,
+    pub found: Option<::flatbuffers::WIPOffset<super::ids::Found<'a>>>,
+}
+impl<'a> Default for FoundArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    FoundArgs {
+      request: 0,
+      found: None, // required field
+    }
+  }
+}
+
+pub struct FoundBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FoundBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Found::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_found(&mut self, found: ::flatbuffers::WIPOffset<super::ids::Found<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Found>>(Found::VT_FOUND, found);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FoundBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    FoundBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Found<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Found::VT_FOUND,"found");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Found<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Found");
+      ds.field("request", &self.request());
+      ds.field("found", &self.found());
       ds.finish()
   }
 }

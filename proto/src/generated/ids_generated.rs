@@ -5408,6 +5408,7 @@ impl<'a> InboxChanged<'a> {
   pub const VT_LEASE_MS: ::flatbuffers::VOffsetT = 10;
   pub const VT_OVER: ::flatbuffers::VOffsetT = 12;
   pub const VT_UNFINISHED: ::flatbuffers::VOffsetT = 14;
+  pub const VT_WAS_FAILED: ::flatbuffers::VOffsetT = 16;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -5423,6 +5424,7 @@ impl<'a> InboxChanged<'a> {
     builder.add_images(args.images);
     builder.add_inbox(args.inbox);
     if let Some(x) = args.leased { builder.add_leased(x); }
+    builder.add_was_failed(args.was_failed);
     builder.add_unfinished(args.unfinished);
     builder.add_over(args.over);
     builder.finish()
@@ -5471,6 +5473,13 @@ impl<'a> InboxChanged<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(InboxChanged::VT_UNFINISHED, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn was_failed(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(InboxChanged::VT_WAS_FAILED, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for InboxChanged<'_> {
@@ -5485,6 +5494,7 @@ impl ::flatbuffers::Verifiable for InboxChanged<'_> {
      .visit_field::<u64>("lease_ms", Self::VT_LEASE_MS, false)?
      .visit_field::<bool>("over", Self::VT_OVER, false)?
      .visit_field::<bool>("unfinished", Self::VT_UNFINISHED, false)?
+     .visit_field::<bool>("was_failed", Self::VT_WAS_FAILED, false)?
      .finish();
     Ok(())
   }
@@ -5496,6 +5506,7 @@ pub struct InboxChangedArgs<'a> {
     pub lease_ms: u64,
     pub over: bool,
     pub unfinished: bool,
+    pub was_failed: bool,
 }
 impl<'a> Default for InboxChangedArgs<'a> {
   #[inline]
@@ -5507,6 +5518,7 @@ impl<'a> Default for InboxChangedArgs<'a> {
       lease_ms: 0,
       over: false,
       unfinished: false,
+      was_failed: false,
     }
   }
 }
@@ -5541,6 +5553,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxChangedBuilder<'a, 'b, A
     self.fbb_.push_slot::<bool>(InboxChanged::VT_UNFINISHED, unfinished, false);
   }
   #[inline]
+  pub fn add_was_failed(&mut self, was_failed: bool) {
+    self.fbb_.push_slot::<bool>(InboxChanged::VT_WAS_FAILED, was_failed, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxChangedBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     InboxChangedBuilder {
@@ -5564,6 +5580,358 @@ impl ::core::fmt::Debug for InboxChanged<'_> {
       ds.field("lease_ms", &self.lease_ms());
       ds.field("over", &self.over());
       ds.field("unfinished", &self.unfinished());
+      ds.field("was_failed", &self.was_failed());
+      ds.finish()
+  }
+}
+pub enum SearchOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+/// `stages`: 1 fresh, 2 leased, 4 waiting, 8 failed, or their sum; 0 for all.
+pub struct Search<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Search<'a> {
+  type Inner = Search<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Search<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PAST: ::flatbuffers::VOffsetT = 6;
+  pub const VT_BACKWARDS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_LIMIT: ::flatbuffers::VOffsetT = 10;
+  pub const VT_SENDER: ::flatbuffers::VOffsetT = 12;
+  pub const VT_TEXT: ::flatbuffers::VOffsetT = 14;
+  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 16;
+  pub const VT_STAGES: ::flatbuffers::VOffsetT = 18;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Search { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SearchArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Search<'bldr>> {
+    let mut builder = SearchBuilder::new(_fbb);
+    builder.add_past(args.past);
+    if let Some(x) = args.details { builder.add_details(x); }
+    if let Some(x) = args.text { builder.add_text(x); }
+    if let Some(x) = args.sender { builder.add_sender(x); }
+    builder.add_limit(args.limit);
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.add_stages(args.stages);
+    builder.add_backwards(args.backwards);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Search::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn past(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Search::VT_PAST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn backwards(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Search::VT_BACKWARDS, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn limit(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Search::VT_LIMIT, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn sender(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Search::VT_SENDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn text(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Search::VT_TEXT, None).unwrap()}
+  }
+  #[inline]
+  pub fn details(&self) -> Option<Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Details>>(Search::VT_DETAILS, None)}
+  }
+  #[inline]
+  pub fn stages(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(Search::VT_STAGES, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Search<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("past", Self::VT_PAST, false)?
+     .visit_field::<bool>("backwards", Self::VT_BACKWARDS, false)?
+     .visit_field::<u32>("limit", Self::VT_LIMIT, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("sender", Self::VT_SENDER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("text", Self::VT_TEXT, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Details>>("details", Self::VT_DETAILS, false)?
+     .visit_field::<u8>("stages", Self::VT_STAGES, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SearchArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub past: u64,
+    pub backwards: bool,
+    pub limit: u32,
+    pub sender: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub text: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub details: Option<::flatbuffers::WIPOffset<Details<'a>>>,
+    pub stages: u8,
+}
+impl<'a> Default for SearchArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    SearchArgs {
+      name: None, // required field
+      past: 0,
+      backwards: false,
+      limit: 0,
+      sender: None, // required field
+      text: None, // required field
+      details: None,
+      stages: 0,
+    }
+  }
+}
+
+pub struct SearchBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SearchBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Search::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_past(&mut self, past: u64) {
+    self.fbb_.push_slot::<u64>(Search::VT_PAST, past, 0);
+  }
+  #[inline]
+  pub fn add_backwards(&mut self, backwards: bool) {
+    self.fbb_.push_slot::<bool>(Search::VT_BACKWARDS, backwards, false);
+  }
+  #[inline]
+  pub fn add_limit(&mut self, limit: u32) {
+    self.fbb_.push_slot::<u32>(Search::VT_LIMIT, limit, 0);
+  }
+  #[inline]
+  pub fn add_sender(&mut self, sender: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Search::VT_SENDER, sender);
+  }
+  #[inline]
+  pub fn add_text(&mut self, text: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Search::VT_TEXT, text);
+  }
+  #[inline]
+  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Details>>(Search::VT_DETAILS, details);
+  }
+  #[inline]
+  pub fn add_stages(&mut self, stages: u8) {
+    self.fbb_.push_slot::<u8>(Search::VT_STAGES, stages, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SearchBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SearchBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Search<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Search::VT_NAME,"name");
+    self.fbb_.required(o, Search::VT_SENDER,"sender");
+    self.fbb_.required(o, Search::VT_TEXT,"text");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Search<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Search");
+      ds.field("name", &self.name());
+      ds.field("past", &self.past());
+      ds.field("backwards", &self.backwards());
+      ds.field("limit", &self.limit());
+      ds.field("sender", &self.sender());
+      ds.field("text", &self.text());
+      ds.field("details", &self.details());
+      ds.field("stages", &self.stages());
+      ds.finish()
+  }
+}
+pub enum FoundOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Found<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Found<'a> {
+  type Inner = Found<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Found<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_NEXT: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Found { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args FoundArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Found<'bldr>> {
+    let mut builder = FoundBuilder::new(_fbb);
+    builder.add_next(args.next);
+    if let Some(x) = args.images { builder.add_images(x); }
+    if let Some(x) = args.inbox { builder.add_inbox(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> InboxStatus<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<InboxStatus>>(Found::VT_INBOX, None).unwrap()}
+  }
+  #[inline]
+  pub fn images(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<WaitingImage<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<WaitingImage>>>>(Found::VT_IMAGES, None).unwrap()}
+  }
+  #[inline]
+  pub fn next(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Found::VT_NEXT, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Found<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<InboxStatus>>("inbox", Self::VT_INBOX, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<WaitingImage>>>>("images", Self::VT_IMAGES, true)?
+     .visit_field::<u64>("next", Self::VT_NEXT, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct FoundArgs<'a> {
+    pub inbox: Option<::flatbuffers::WIPOffset<InboxStatus<'a>>>,
+    pub images: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<WaitingImage<'a>>>>>,
+    pub next: u64,
+}
+impl<'a> Default for FoundArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    FoundArgs {
+      inbox: None, // required field
+      images: None, // required field
+      next: 0,
+    }
+  }
+}
+
+pub struct FoundBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FoundBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: ::flatbuffers::WIPOffset<InboxStatus<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<InboxStatus>>(Found::VT_INBOX, inbox);
+  }
+  #[inline]
+  pub fn add_images(&mut self, images: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<WaitingImage<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Found::VT_IMAGES, images);
+  }
+  #[inline]
+  pub fn add_next(&mut self, next: u64) {
+    self.fbb_.push_slot::<u64>(Found::VT_NEXT, next, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FoundBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    FoundBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Found<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Found::VT_INBOX,"inbox");
+    self.fbb_.required(o, Found::VT_IMAGES,"images");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Found<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Found");
+      ds.field("inbox", &self.inbox());
+      ds.field("images", &self.images());
+      ds.field("next", &self.next());
       ds.finish()
   }
 }

@@ -471,6 +471,8 @@ impl Running {
             gone: self.state.down().filter(|(_, down)| down.is_gone).map(|(node, _)| node).collect(),
             slow: self.state.ring().slow().collect(),
             few_copies: self.state.few_copies(),
+            copies_down: self.state.copies_down(),
+            damaged: self.state.damaged(),
             stored: self.state.stored(),
             undecided: self.duties.admission.load(Load::default()).undecided,
             version: self.gate.runs(),

@@ -24,6 +24,7 @@ mod pieces;
 mod pool_items;
 mod pools;
 mod rebuild;
+mod search;
 mod sessions;
 mod slips;
 mod versions;

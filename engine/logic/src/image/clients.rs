@@ -249,6 +249,7 @@ impl Clients {
         let Some(guest) = self.conns.get(&conn) else { return };
         if guest.grant.is_some() && !matches!(guest.caller, Caller::Node(_)) {
             trim_status(&mut status);
+            status.grant = guest.grant.as_deref().cloned();
         }
         cx.reply(conn, ClientReply::Status { request, status });
     }

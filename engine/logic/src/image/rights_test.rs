@@ -62,6 +62,12 @@ fn key_allows_what_its_grant_names() {
     check(&slip("camera-1", "gallery"), [true, false, false]);
     check(&slip("camera-1", "other"), [false; 3]);
     check(&slip("other", "gallery"), [false; 3]);
+    let search = |name: &str| ClientRequest::Search {
+        request,
+        search: proto::search::Search { name: name.into(), ..Default::default() },
+    };
+    check(&search("gallery"), [false, true, false]);
+    check(&search("other"), [false; 3]);
     check(&register("gallery"), [false, true, false]);
     check(&register("camera-1"), [false, false, false]);
     check(&open("gallery"), [false, true, false]);

@@ -8,6 +8,7 @@ use proto::grants::Grant;
 use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex, RequestId};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxRequest, InboxStatus, PlacedImage, WaitingPage};
 use proto::members::ClusterChange;
+use proto::search::{Found, Search};
 use proto::versions::Version;
 
 use crate::credentials::KeySource;
@@ -212,6 +213,23 @@ impl Client {
         let question = Question::Watch(name.to_owned(), after, self.wait_ms(timeout));
         let Answer::Waiting(page) = self.ask("waiting for images", question)? else { unmatched() };
         Ok(page)
+    }
+
+    /// Some of the images that wait, as one of the nodes knows them. They stay there.
+    pub fn search(&mut self, search: &Search) -> Result<Found, ClientError> {
+        // An older node would close the connection without a word.
+        if self.enabled < Version::SEARCH {
+            let status = self.status()?;
+            self.enabled = self.enabled.max(status.enabled);
+            if status.version < Version::SEARCH {
+                let text = format!("searching needs a newer version: upgrade {}", status.node);
+                return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
+            }
+        }
+        let Answer::Found(found) = self.ask("searching the inbox", Question::Search(search.clone()))? else {
+            unmatched()
+        };
+        Ok(found)
     }
 
     /// Reads a piece of an image that waits for `name`: from `offset`, a multiple of `CHUNK_BYTES_MAX`, to the next one or the

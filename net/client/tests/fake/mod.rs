@@ -406,6 +406,7 @@ impl Connection {
             other @ (ClientRequest::ChangeLink { .. }
             | ClientRequest::ChangeInbox { .. }
             | ClientRequest::Slip { .. }
+            | ClientRequest::Search { .. }
             | ClientRequest::ChangeCluster { .. }
             | ClientRequest::Links { .. }
             | ClientRequest::Peek { .. }

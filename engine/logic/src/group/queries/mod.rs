@@ -204,6 +204,11 @@ impl Queries {
                 }
                 Err(refusal) => asker.refuse(cx, request, refusal, &text_of_absent(name, seq)),
             },
+            ClientRequest::Search { request, ref search } => match state.search(search) {
+                Some(found) => asker.tell(cx, ClientReply::Found { request, found }),
+                None if is_absence_unsure => self.defer(cx, asker, query),
+                None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(&search.name)),
+            },
             ClientRequest::Slip { request, sender, name, path } => match state.slip(&sender, &name, &path) {
                 Ok(slip) => asker.tell(cx, ClientReply::Slip { request, slip }),
                 Err(refusal) => asker.refuse(cx, request, refusal, &text_of_unregistered(&name)),

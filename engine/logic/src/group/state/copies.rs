@@ -68,6 +68,17 @@ impl State {
         self.holder_sets.in_use().filter(|(holders, _)| has_few(holders)).map(|(_, count)| count).sum()
     }
 
+    /// Undelivered images with a copy on a node that is down. Until that node is gone, they do not have too few.
+    pub fn copies_down(&self) -> u64 {
+        let is_down = |holder: &Holder| self.ring.member(holder.address.node).is_some_and(|member| !member.up);
+        self.holder_sets.in_use().filter(|(holders, _)| holders.whole.iter().any(is_down)).map(|(_, count)| count).sum()
+    }
+
+    /// Undelivered images whose bytes no node has any more.
+    pub fn damaged(&self) -> u64 {
+        self.holder_sets.in_use().filter(|(holders, _)| holders.whole.is_empty()).map(|(_, count)| count).sum()
+    }
+
     /// How many undelivered images each node stores.
     pub fn stored(&self) -> Vec<(NodeId, u64)> {
         let mut stored: BTreeMap<NodeId, u64> = BTreeMap::new();

@@ -74,8 +74,10 @@ fn check(state: &State, whole: &[u64], coming: &[u64]) {
 #[test]
 fn image_on_a_node_that_is_down_gets_no_copy_before_the_node_is_gone() {
     let mut state = with_image();
+    assert_eq!(state.copies_down(), 0);
     ring(&mut state, 2, false);
     assert_eq!((state.few_copies(), state.wanting(LogIndex(0), 10).0), (0, vec![]));
+    assert_eq!(state.copies_down(), 1);
     assert_eq!(apply(&mut state, RecordBody::Copying(copies(3))), Outcome::Copying(vec![], vec![]));
     gone(&mut state, 2);
     assert_eq!(state.few_copies(), 1);
@@ -143,7 +145,7 @@ fn last_holder_stays_while_another_node_copies_from_it() {
     apply(&mut state, RecordBody::Lost(copies(3)));
     apply(&mut state, RecordBody::Lost(copies(1)));
     check(&state, &[], &[]);
-    assert_eq!(state.few_copies(), 0, "a damaged image cannot be copied");
+    assert_eq!((state.few_copies(), state.damaged()), (0, 1), "a damaged image cannot be copied");
 }
 
 #[test]

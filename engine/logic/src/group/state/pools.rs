@@ -179,6 +179,7 @@ impl State {
         match self.outs.of_lease((inbox, lease)) {
             Some(out) => {
                 changed.lease_ms = out.until_ms.saturating_sub(now_ms);
+                changed.was_failed = out.was_failed;
                 changed.leased = Some(Box::new(self.waiting_image(inbox, out.place, out.record)));
             }
             None => changed.is_over = true,

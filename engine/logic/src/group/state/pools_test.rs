@@ -69,6 +69,13 @@ impl Feed {
         }
     }
 
+    /// Sends an image that says that about itself.
+    pub fn send_described(&mut self, description: Description) {
+        let ready = Ready { description, ..self.ready(None) };
+        self.next.sequence.0 += 1;
+        assert!(self.apply(RecordBody::Ready(ready)).accepted().is_some());
+    }
+
     fn send(&mut self, input: Option<u64>) -> Outcome {
         let ready = self.ready(input);
         self.next.sequence.0 += 1;
@@ -86,7 +93,7 @@ impl Feed {
         self.try_change(body).unwrap()
     }
 
-    fn lease_at(&mut self, lease: u64, place: u64) -> InboxChanged {
+    pub fn lease_at(&mut self, lease: u64, place: u64) -> InboxChanged {
         self.change(InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(place), done: InboxSeq(0), wait_ms: 0 })
     }
 
@@ -94,11 +101,11 @@ impl Feed {
         self.lease_at(lease, 0).leased.map(|image| image.seq.0)
     }
 
-    fn back(&mut self, lease: u64, how: Back) {
+    pub fn back(&mut self, lease: u64, how: Back) {
         self.change(InboxAction::GiveBack { lease, how, reason: "why".into() });
     }
 
-    fn done(&mut self, place: u64) -> u64 {
+    pub fn done(&mut self, place: u64) -> u64 {
         self.change(InboxAction::Done { places: vec![InboxSeq(place)] }).images
     }
 
@@ -353,4 +360,14 @@ fn image_from_before_the_upgrade_counts_its_age_from_the_first_rule() {
     };
     feed.apply(RecordBody::ChangeInbox(InboxChange { name: "b".into(), inbox: InboxId(0), body }));
     assert_eq!(feed.state.expiry_of(feed.inbox), Some(feed.time_ms + DAY_MS));
+}
+
+#[test]
+fn lease_of_a_named_image_says_whether_somebody_has_rejected_it() {
+    let mut feed = Feed::pool(1);
+    assert!(!feed.lease_at(1, 1).was_failed);
+    feed.back(1, Back::Reject);
+    assert!(feed.lease_at(2, 1).was_failed && feed.lease_at(2, 1).was_failed);
+    feed.back(2, Back::Untouched);
+    assert_eq!(feed.work(1), Some((Stage::Failed, 1)));
 }
