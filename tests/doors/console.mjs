@@ -34,7 +34,7 @@ async function trust({ protocol, hostname, port }) {
 async function open(page, path) {
   page.on("pageerror", (error) => faults.push(`${path}: ${error.message}`));
   page.on("console", (message) => message.type() === "error" && !isLarge && faults.push(`${path}: ${message.text()}`));
-  if (process.env.TOKEN) await page.addInitScript((token) => sessionStorage.setItem("token", token), process.env.TOKEN);
+  if (process.env.TOKEN) await page.addInitScript((token) => localStorage.setItem("token", token), process.env.TOKEN);
   await page.goto(`${address}/#/${path}`);
   await page.waitForSelector("h1");
   return page;

@@ -1,60 +1,84 @@
 // The nodes, and whether the cluster works.
 
-import { bytes, count, el, json, pause } from "./parts.js";
+import { charts } from "./charts.js";
+import { inboxTable } from "./inboxes.js";
+import { mayRead } from "./keys.js";
+import { bytes, count, el, json } from "./parts.js";
+import { report } from "./pulse.js";
+import { every, refill, sentence, table } from "./widgets.js";
 
-const EVERY_MS = 2000;
+const EVERY_MS = 800;
+const INBOXES_EVERY_MS = 3000;
+const INBOXES_MAX = 8;
+const HEADLINES = {
+  healthy: ["Healthy", "All nodes are up, and every image has its copies."],
+  degraded: ["Degraded", "Images are still accepted and delivered."],
+  stopped: ["Stopped", "No image is accepted."],
+  unknown: ["Unknown", "The cluster cannot be asked."],
+};
 
-export async function cluster(_, draw, signal) {
-  let before;
-  while (!signal.aborted) {
-    const state = await json("v1/cluster", { signal });
-    draw(...page(state, rate(before, state)));
-    before = { committed: state.committed, at: performance.now() };
-    await pause(EVERY_MS, signal);
-  }
+export async function cluster(_, draw, signal, query, allowed) {
+  const summary = el("section", { id: "summary", "aria-label": "Summary", "aria-live": "polite" }, el("p", {}, "Asking the nodes …"));
+  const [facts, graphs, nodes, waiting] = [el("dl", { class: "facts" }), el("div", { class: "charts" }), el("div"), el("div")];
+  draw(el("h1", {}, "Cluster"), summary, facts, graphs, nodes, waiting);
+  if (mayRead(allowed)) every(INBOXES_EVERY_MS, signal, () => oldestInboxes(waiting, signal));
+  await every(EVERY_MS, signal, async () => {
+    const state = await report(signal);
+    summary.className = state.health.state;
+    refill(summary, ...verdict(state.health));
+    refill(facts, ...(state.cluster ? figures(state) : []));
+    refill(graphs, ...charts());
+    refill(nodes, ...(state.cluster ? members(state) : []));
+  });
 }
 
-function rate(before, state) {
-  if (!before) return "…";
-  const seconds = (performance.now() - before.at) / 1000;
-  return count(Math.round(Math.max(0, state.committed - before.committed) / seconds));
+function verdict({ state, troubles }) {
+  const [word, meaning] = HEADLINES[state];
+  const item = ({ reason, remedy }) => el("li", {}, el("b", {}, ...sentence(reason)), " ", ...sentence(remedy));
+  return [el("h2", {}, word), el("p", {}, meaning), troubles.length ? el("ul", {}, ...troubles.map(item)) : undefined];
 }
 
-function page(state, records) {
+function figures(state) {
   const fact = (name, value, kind) => el("div", {}, el("dt", {}, name), el("dd", { class: kind }, String(value)));
-  const works = state.majority && state.leader;
+  const up = state.nodes.filter((node) => node.answered && node.up).length;
+  return [
+    fact("Nodes up", `${up} of ${state.nodes.length}`, up < state.nodes.length ? "bad" : undefined),
+    fact("Images that wait", count(state.undelivered)),
+    fact("With a copy on a node that is down", count(state.copies_down), state.copies_down ? "bad" : undefined),
+    fact("With too few copies", count(state.few_copies), state.few_copies ? "bad" : undefined),
+  ];
+}
+
+function members(state) {
   const links = Object.entries(state.links ?? {});
   return [
-    el("h1", {}, "Cluster"),
-    el("dl", { class: "facts" },
-      fact("State", works ? "works" : "no leader", works ? "good" : "bad"),
-      fact("Images that wait", count(state.undelivered)),
-      fact("Receivers", count(state.clients)),
-      fact("Records a second", records),
-      fact("Images with too few copies", count(state.few_copies), state.few_copies ? "bad" : undefined)),
     el("h2", {}, "Nodes"),
-    el("div", { class: "wide", tabindex: "0", role: "region", "aria-label": "Nodes" }, el("table", {},
-      el("thead", {}, el("tr", {}, ...["Node", "State", "Role", "Address"].map((name) => el("th", { scope: "col" }, name)),
-        ...["Receivers", "Images", "Stored", "Room"].map((name) => el("th", { scope: "col", class: "number" }, name)))),
-      el("tbody", {}, ...state.nodes.map(row)))),
+    table(["Node", "State", "Role", "Address"], ["Share", "Images", "Stored", "Room"], state.nodes.map(row)),
     ...(links.length ? [el("h2", {}, "Links to other clusters"), el("ul", {}, ...links.map(link))] : []),
   ];
 }
 
 function row(node) {
-  const up = node.answered && node.up;
-  const number = (text) => el("td", { class: "number" }, text);
-  return el("tr", {},
-    el("th", { scope: "row" }, `n${node.node}`),
-    el("td", { class: up ? "good" : "bad" }, up ? "up" : node.gone ? "gone" : "down"),
-    el("td", {}, node.role ?? "–", node.voter ? "" : ", no vote"),
-    el("td", {}, node.client ?? "–"),
-    number(`${Math.round((node.ring_share ?? 0) * 100)} %`),
-    number(node.answered ? count(node.images) : "–"),
-    number(node.answered ? bytes(node.image_bytes) : "–"),
-    number(node.answered ? bytes(node.room_bytes) : "–"));
+  const state = node.gone ? "gone" : !node.up ? "down" : !node.answered ? "silent" : node.slow ? "slow" : "up";
+  return [
+    `n${node.node}`,
+    el("span", { class: state === "up" ? "good" : "bad" }, state),
+    `${node.role ?? "–"}${node.voter ? "" : ", no vote"}`,
+    node.client ?? "–",
+    `${Math.round((node.ring_share ?? 0) * 100)} %`,
+    ...(node.answered ? [count(node.images), bytes(node.image_bytes), bytes(node.room_bytes)] : ["–", "–", "–"]),
+  ];
 }
 
 function link([name, trouble]) {
   return el("li", {}, `${name}: `, el("span", { class: trouble ? "bad" : "good" }, trouble || "works"));
+}
+
+async function oldestInboxes(place, signal) {
+  // The summary says why there is no answer.
+  const list = await json("v1/inboxes?receivers=true", { signal }).catch(() => ({ inboxes: [] }));
+  const sorted = list.inboxes.sort((one, other) => (one.oldest_ms ?? Number.MAX_VALUE) - (other.oldest_ms ?? Number.MAX_VALUE));
+  const hasMore = sorted.length > INBOXES_MAX || list.next_after;
+  refill(place, ...(sorted.length ? [el("h2", {}, "Inboxes"), inboxTable(sorted.slice(0, INBOXES_MAX))] : []),
+    hasMore ? el("p", {}, `Of ${list.next_after ? "the first " : ""}${sorted.length}, these have the oldest images. `, el("a", { href: "#/inboxes" }, "All inboxes")) : undefined);
 }

@@ -83,6 +83,18 @@ export function listed(flat) {
   return { path: fields.get("path"), modified, content_type: fields.get("content_type"), labels: Object.fromEntries(labels) };
 }
 
+/**
+ * The inverse of `listed`.
+ * @param {import("./selection.js").Details} details
+ * @returns {Fields}
+ */
+export function fieldsOf({ path, modified, content_type, labels }) {
+  const ns = modified === undefined || modified === null ? "" : `${BigInt(new Date(modified).getTime()) * 1_000_000n}`;
+  /** @type {Fields} */
+  const own = [["path", path ?? ""], ["modified_ns", ns], ["content_type", content_type ?? ""]];
+  return [...own.filter(([, value]) => value), ...Object.entries(labels ?? {}).map(([key, value]) => /** @type {[string, string]} */ ([LABEL + key, value]))];
+}
+
 /** @param {string} ns */
 function msOf(ns) {
   return Number(BigInt(ns) / 1_000_000n);

@@ -11,18 +11,18 @@ export function el(name, of = {}, ...content) {
   return element;
 }
 
-/** The token of a cluster that asks for one; it stays in this tab. */
+/** The token of a cluster that asks for one; it stays in this browser until the user signs out. */
 export function token() {
-  return sessionStorage.getItem("token") ?? "";
+  return localStorage.getItem("token") ?? "";
 }
 
 function headers(more) {
   // Behind a proxy, this header tells the gateway that no page of another site asks.
   const all = { ...more, "X-Requested-With": "console" };
-  return token() ? { ...all, Authorization: `Bearer ${token()}` } : all;
+  return token() ? { Authorization: `Bearer ${token()}`, ...all } : all;
 }
 
-/** Asks the gateway. Fails with its words if it refuses. */
+/** Asks the gateway. Fails with its words and its `status` if it refuses. */
 export async function ask(path, options = {}) {
   let answer;
   try {
@@ -31,14 +31,7 @@ export async function ask(path, options = {}) {
     if (error.name === "AbortError") throw error;
     throw new Error("The node does not answer. Is it running?");
   }
-  if (answer.status === 401) {
-    const given = prompt("This cluster asks for a key. Paste the token of your key file:");
-    if (given) {
-      sessionStorage.setItem("token", given.trim());
-      return ask(path, options);
-    }
-  }
-  if (!answer.ok) throw new Error(await problem(answer));
+  if (!answer.ok) throw Object.assign(new Error(await problem(answer)), { status: answer.status });
   return answer;
 }
 
@@ -65,8 +58,9 @@ export function say(text) {
 /** Waits, or ends early with the page. */
 export function pause(ms, signal) {
   return new Promise((done) => {
-    const timer = setTimeout(done, ms);
-    signal.addEventListener("abort", () => (clearTimeout(timer), done()), { once: true });
+    const end = () => (clearTimeout(timer), signal.removeEventListener("abort", end), done());
+    const timer = setTimeout(end, ms);
+    signal.addEventListener("abort", end);
   });
 }
 

@@ -1,7 +1,7 @@
 // Sealed images: they are encrypted and opened here, in the browser. The private key of a receiver stays in this tab.
 
 import init, { open, public_of, seal_with } from "./seal.js";
-import { listed } from "./details.js";
+import { fieldsOf, listed } from "./details.js";
 import { textOf } from "./files.js";
 import { el, json, say } from "./parts.js";
 
@@ -59,4 +59,22 @@ export async function sealFor(to, file, fields) {
   await load();
   const sealed = seal_with(keys.map(({ key }) => key), file.name, fields.flat(), new Uint8Array(await file.arrayBuffer()));
   return new File([sealed], "sealed.tar.age");
+}
+
+/**
+ * A waiting image, sealed for other receivers; nothing if they have no keys. What was sealed never goes on unsealed.
+ * @param {string} to
+ * @param {boolean} wasSealed
+ * @param {() => Promise<import("./selection.js").Image & { blob: Blob }>} read
+ * @returns {Promise<File | undefined>}
+ */
+export async function resealFor(to, wasSealed, read) {
+  const { keys } = await json(`v1/keys?${new URLSearchParams({ to })}`);
+  const file = keys.some(({ key }) => key !== null) ? await read() : undefined;
+  const plain = new File(file ? [file.blob] : [], file?.name ?? "");
+  // This also notices a receiver that has lost its key.
+  const sealed = await sealFor(to, plain, file ? fieldsOf(file) : []);
+  if (sealed !== plain && !file) throw new Error(`not sent: ${to} has just got a key; try again`);
+  if (sealed === plain && wasSealed) throw new Error(`not sent: this image is sealed, and ${to} has no key, so the cluster could read it`);
+  return sealed === plain ? undefined : sealed;
 }

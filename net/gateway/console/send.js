@@ -2,16 +2,17 @@
 
 import { fieldsOfFile, isDemanded, parameters, typedLabels } from "./details.js";
 import { chosen, dropped } from "./files.js";
+import { senderName } from "./keys.js";
 import { bytes, el, say, token } from "./parts.js";
 import { TOO_OLD, uploadInPieces } from "./pieces.js";
 import { sealFor } from "./seals.js";
 
 const TRIES = 5;
 
-export async function send(_, draw) {
+export async function send(_, draw, signal, query, allowed) {
   const sent = el("ul", { class: "sent", "aria-label": "Images" });
   const remembered = (name) => localStorage.getItem(name) ?? "";
-  const from = el("input", { name: "from", required: true, value: remembered("from") || "browser", autocomplete: "off" });
+  const from = el("input", { name: "from", required: true, value: senderName(allowed, remembered("from") || "browser"), autocomplete: "off" });
   const to = el("input", { name: "to", required: true, value: remembered("to"), autocomplete: "off", placeholder: "gallery, archive" });
   const labels = el("textarea", { name: "labels", rows: 2, autocomplete: "off", placeholder: "line=3" });
   const change = ({ target }) => (take(chosen(target.files)), (target.value = ""));

@@ -21,21 +21,24 @@ const HTML: &str = "text/html; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
 
-const FILES: [(&str, &str, &[u8]); 12] = [
-    ("style.css", STYLE, include_bytes!("../console/style.css")),
-    ("main.js", SCRIPT, include_bytes!("../console/main.js")),
-    ("parts.js", SCRIPT, include_bytes!("../console/parts.js")),
-    ("cluster.js", SCRIPT, include_bytes!("../console/cluster.js")),
-    ("inboxes.js", SCRIPT, include_bytes!("../console/inboxes.js")),
-    ("send.js", SCRIPT, include_bytes!("../console/send.js")),
-    ("pieces.js", SCRIPT, include_bytes!("../console/pieces.js")),
-    ("details.js", SCRIPT, include_bytes!("../console/details.js")),
-    ("files.js", SCRIPT, include_bytes!("../console/files.js")),
-    ("seals.js", SCRIPT, include_bytes!("../console/seals.js")),
+macro_rules! files {
+    ($($kind:expr => [$($name:literal),*];)*) => {
+        &[$($(($name, $kind, include_bytes!(concat!("../console/", $name))),)*)*]
+    };
+}
+
+/// Name, content type and bytes.
+const FILES: &[(&str, &str, &[u8])] = files! {
+    STYLE => ["style.css"];
+    SCRIPT => ["main.js", "parts.js", "widgets.js", "keys.js", "sign-in.js"];
+    SCRIPT => ["cluster.js", "pulse.js", "charts.js", "inboxes.js"];
+    SCRIPT => ["gallery.js", "selection.js", "roll.js", "tiles.js", "pictures.js"];
+    SCRIPT => ["viewer.js", "stage.js", "review.js", "decisions.js"];
+    SCRIPT => ["send.js", "pieces.js", "details.js", "files.js", "seals.js"];
     // Made by net/seal/browser/build.
-    ("seal.js", SCRIPT, include_bytes!("../console/seal.js")),
-    ("seal_bg.wasm", "application/wasm", include_bytes!("../console/seal_bg.wasm")),
-];
+    SCRIPT => ["seal.js"];
+    "application/wasm" => ["seal_bg.wasm"];
+};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -58,7 +61,7 @@ async fn page() -> Response {
     responses((status = 200, description = "The file.", content(("text/javascript"), ("text/css"), ("application/wasm")))),
 )]
 async fn part(Path(name): Path<String>) -> Result<Response, Problem> {
-    let found = FILES.into_iter().find(|(known, ..)| *known == name).map(|(_, kind, text)| file(kind, text));
+    let found = FILES.iter().find(|(known, ..)| *known == name).map(|(_, kind, text)| file(kind, text));
     found.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "the console has no such file; load its page again"))
 }
 

@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 
 use crate::callers::Callers;
 use crate::resumable::Resumables;
+use crate::thumbnails::Thumbnails;
 
 /// Says how the cluster is, as JSON; it may block.
 pub type Report = Arc<dyn Fn() -> Value + Send + Sync>;
@@ -26,6 +27,7 @@ pub struct Door {
     pub node: Option<NodeId>,
     pub watches: Arc<Semaphore>,
     pub resumables: Resumables,
+    pub thumbnails: Thumbnails,
     pub report: Report,
     pub metrics: Option<Metrics>,
 }

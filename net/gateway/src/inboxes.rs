@@ -23,13 +23,13 @@ use crate::blocking::blocking;
 use crate::callers::Caller;
 use crate::description::{filter_of, labels_of};
 use crate::door::{Door, Shared};
-use crate::guard;
 use crate::limits::{JSON_BYTES_MAX, LIST_MAX};
 use crate::openapi::{Filter, Name, Receivers};
 use crate::problem::{Notes, Path, Problem, Query};
 use crate::rules::Standing;
 use crate::send::{Content, receivers_of};
 use crate::viewer::{Image, List, Meant, Viewer};
+use crate::{guard, receivers};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -167,6 +167,9 @@ struct Names {
     #[serde(default)]
     #[param(pattern = "^[A-Za-z0-9._@/-]{0,161}$")]
     after: String,
+    /// Also count who is connected. That takes a question to several nodes.
+    #[serde(default)]
+    receivers: bool,
 }
 
 // The patterns are the rule of `check_prefix`. An annotation can only have the number itself.
@@ -192,6 +195,10 @@ struct Inbox {
     key: Key,
     #[serde(flatten)]
     standing: Standing,
+    /// Its connected receivers, or the workers of a pool. Only if the request asks for them, and the node that knows them answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    receivers: Option<u64>,
     /// Where its images are listed, from the root of the gateway: put the path prefix of a proxy in front.
     href: String,
 }
@@ -208,7 +215,13 @@ async fn inboxes(
     headers: HeaderMap,
 ) -> Result<Json<Inboxes>, Problem> {
     let caller = door.callers.of(guard::token(&headers)?)?;
-    let page = caller.ask_in_turn(move |client| client.inboxes(&names.prefix, &names.after)).await?;
+    let (prefix, after) = (names.prefix.clone(), names.after.clone());
+    let page = caller.ask_in_turn(move |client| client.inboxes(&prefix, &after)).await?;
+    let mut counts = BTreeMap::new();
+    if names.receivers {
+        let inboxes = page.inboxes.clone();
+        counts = blocking(move || receivers::count(&caller, &inboxes, (&names.prefix, &names.after))).await?;
+    }
     let inbox = |inbox: &InboxStatus| Inbox {
         name: inbox.name.clone(),
         received_upto: inbox.acked.0,
@@ -216,6 +229,7 @@ async fn inboxes(
         bytes: inbox.bytes,
         key: Key::of(&inbox.seal),
         standing: Standing::of(inbox),
+        receivers: counts.get(&inbox.name).copied(),
         href: format!("/v1/inboxes/{}", inbox.name),
     };
     let next_after = page.inboxes.last().filter(|_| page.more).map(|last| last.name.clone());

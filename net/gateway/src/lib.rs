@@ -27,13 +27,17 @@ mod pools;
 mod probes;
 mod problem;
 mod read;
+mod receivers;
 mod relay;
 mod results;
 mod resumable;
 mod rules;
 mod s3;
+mod search;
 mod send;
+mod signing_in;
 mod spool;
+mod thumbnails;
 mod turn;
 mod viewer;
 mod watch;
@@ -67,6 +71,9 @@ use crate::problem::Problem;
 pub use crate::relay::MARK as RELAY_MARK;
 use crate::resumable::Resumables;
 pub use crate::s3::{S3Secret, S3SecretError};
+pub use crate::signing_in::ConsoleToken;
+pub use crate::thumbnails::Decoder;
+use crate::thumbnails::Thumbnails;
 
 /// What a gateway needs to know.
 pub struct Gateway {
@@ -97,6 +104,8 @@ pub struct Settings {
     pub silence: Duration,
     /// The S3 door, if there is to be one.
     pub s3: Option<S3Door>,
+    /// Makes thumbnails. Without it there are none.
+    pub decoder: Option<Decoder>,
 }
 
 /// A second port, which speaks S3. It has the same certificates and bounds.
@@ -129,7 +138,14 @@ impl Settings {
     /// The defaults: plain HTTP for anybody, and HTTPS if the key in `options` is a node's.
     pub fn of(options: &Options) -> Settings {
         let certificates = Certificates::of_key(options.key.as_ref());
-        Settings { certificates, plain: Plain::Anybody, connections_max: CONNECTIONS_MAX, silence: SILENCE, s3: None }
+        Settings {
+            certificates,
+            plain: Plain::Anybody,
+            connections_max: CONNECTIONS_MAX,
+            silence: SILENCE,
+            s3: None,
+            decoder: None,
+        }
     }
 }
 
@@ -150,7 +166,7 @@ pub fn serve_s3(gateway: Gateway, settings: Settings) -> Result<Running, StartEr
 }
 
 fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
-    let Settings { certificates, plain, connections_max, silence, s3 } = settings;
+    let Settings { certificates, plain, connections_max, silence, s3, decoder } = settings;
     let (s3_listener, s3) = s3.map(|door| (door.listener, (door.secret, door.upload_idle))).unzip();
     let listeners = [listener, s3_listener];
     let Gateway { options, spool, names, report, node, metrics } = gateway;
@@ -163,7 +179,8 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
     let (callers, guard) =
         (Callers::new(options.clone(), connections_max), Arc::new(Guard::new(&names, certificates.clone(), has_keys)));
     let readiness = Readiness::new(options.clone(), report.clone(), node.is_some());
-    let door = Arc::new(Door { callers, spool, options, node, watches, resumables, report, metrics });
+    let thumbnails = Thumbnails::new(decoder);
+    let door = Arc::new(Door { callers, spool, options, node, watches, resumables, thumbnails, report, metrics });
     let (s3, sweep) = s3.map(|(secret, idle)| s3::routes(door.clone(), secret, (idle, connections_max))).unzip();
     let s3 = guarded(s3.unwrap_or_default(), guard.clone(), readiness.clone(), has_keys);
     let (doors, tls) = (Doors { http: routes(door, guard, readiness), s3 }, certificates.acceptor());
@@ -240,6 +257,9 @@ fn routes(door: Arc<Door>, guard: Arc<Guard>, readiness: Arc<Readiness>) -> Rout
         .merge(results::routes())
         .merge(rules::routes())
         .merge(read::routes())
+        .merge(search::routes())
+        .merge(thumbnails::routes())
+        .merge(signing_in::routes())
         .merge(events::routes())
         .merge(claims::routes())
         .merge(resumable::routes())

@@ -113,3 +113,19 @@ pub const SENDER_IDLE: Duration = Duration::from_secs(3600);
 pub const KEY_BYTES_MAX: usize = 255;
 /// The longest wait of a request for a lease. Proxies cut requests that are silent for a minute.
 pub const LEASE_WAIT_MS_MAX: u32 = 20_000;
+/// Questions to a node for one search. The next request continues.
+pub const SEARCH_STEPS_MAX: usize = 16;
+/// Processes that decode pictures at the same time.
+pub const DECODERS_MAX: usize = 2;
+/// One is ended after so long, even if it gets no processor time.
+pub const DECODING_PATIENCE: Duration = Duration::from_secs(30);
+/// Bytes of one thumbnail. Noise of the largest size has less.
+pub const THUMBNAIL_BYTES_MAX: u64 = 8 << 20;
+/// Bytes of the thumbnails that are kept.
+pub const THUMBNAILS_BYTES_MAX: usize = 32 << 20;
+/// Bytes of a key file with which somebody signs in.
+pub const KEY_FILE_BYTES_MAX: u64 = 16 << 10;
+/// Such files that are tried at the same time.
+pub const SIGN_INS_MAX: usize = 4;
+/// How long the token lasts that one gets.
+pub const SIGN_IN_LIFE: Duration = Duration::from_secs(12 * 3600);

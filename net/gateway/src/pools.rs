@@ -141,6 +141,8 @@ struct Lease {
     /// Null if there was none: ask again with the same lease, unless it is over.
     #[schema(required = true)]
     image: Option<Image>,
+    /// The image had failed before it was leased by its place. It is failed again when it is given back.
+    was_failed: bool,
     #[serde(flatten)]
     time: LeaseTime,
 }
@@ -199,7 +201,8 @@ async fn lease(
     let Pool { caller, name, id: inbox, .. } = pool;
     let viewer = Viewer { caller, name, meant: Meant { inbox: Some(inbox.clone()) } };
     let time = LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, notes: notes.texts() };
-    Ok(Json(Lease { image: changed.leased.map(|image| viewer.describe(&image)), name: viewer.name, inbox, time }))
+    let image = changed.leased.map(|image| viewer.describe(&image));
+    Ok(Json(Lease { image, was_failed: changed.was_failed, name: viewer.name, inbox, time }))
 }
 
 /// Renew a lease; do that when a quarter of its time has passed

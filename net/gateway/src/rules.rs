@@ -58,6 +58,9 @@ struct Rules {
 #[derive(Serialize, ToSchema)]
 pub struct Standing {
     rules: Rules,
+    /// When its oldest image was accepted, in milliseconds since 1970; null if none waits.
+    #[schema(required = true)]
+    oldest_ms: Option<u64>,
     /// Images that were deleted for their age.
     expired: u64,
     /// Images that were deleted to make room, or from a pool by a client.
@@ -93,6 +96,7 @@ impl Standing {
                 lease_ms,
                 attempt_time_ms,
             },
+            oldest_ms: (inbox.images > 0).then_some(inbox.oldest_ms),
             expired: inbox.expired,
             dropped: inbox.dropped,
             pool: inbox.pool.map(|pool| Stages {

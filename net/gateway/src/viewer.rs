@@ -158,7 +158,7 @@ impl Viewer {
 }
 
 /// Bytes of all that the sender wrote about an image.
-fn text_bytes(image: &WaitingImage) -> usize {
+pub fn text_bytes(image: &WaitingImage) -> usize {
     let labels = image.details.labels().flat_map(|(key, value)| [key, value]);
     let others = [Some(&*image.name), image.details.path(), image.details.content_type()];
     labels.chain(others.into_iter().flatten()).map(str::len).sum()

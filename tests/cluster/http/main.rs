@@ -4,6 +4,7 @@
 
 mod bodies;
 mod claims;
+mod console;
 mod description;
 mod details;
 mod forms;

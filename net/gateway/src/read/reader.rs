@@ -92,14 +92,22 @@ impl Reader {
         let first = self.take(chunk)?;
         let pieces = stream::try_unfold((self, Some(first)), |(mut reader, first)| async move {
             let piece = match first {
-                Some(first) => Ok(first),
-                None if reader.at == reader.end => return Ok(None),
-                None => reader.fetch(reader.at).await.and_then(|chunk| reader.take(chunk)),
+                Some(first) => Ok(Some(first)),
+                None => reader.next().await,
             };
             // After an error the connection breaks, so the other end knows that bytes are missing.
-            piece.map(|piece| Some((piece, (reader, None)))).map_err(|_| StreamEnd)
+            piece.map(|piece| Some((piece?, (reader, None)))).map_err(|_| StreamEnd)
         });
         Ok((kind, pieces))
+    }
+
+    /// The next bytes; `None` after the last ones.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
+        if self.at == self.end {
+            return Ok(None);
+        }
+        let chunk = self.fetch(self.at).await?;
+        self.take(chunk).map(Some)
     }
 
     /// The chunk that has the byte `at`.

@@ -1,0 +1,140 @@
+// What a person can decide about an image. Each function says what has become of it, or nothing if the person thought again.
+//
+// A decision in a pool first leases the image by its place. Only one of two people gets it, and the other is told. Looking takes no
+// lease: it would keep the image from workers, and a closed tab would count as a failed attempt.
+
+import { ask, count, json } from "./parts.js";
+import { original } from "./pictures.js";
+import { hasKey, isSealed, resealFor } from "./seals.js";
+import { stageOf, titleOf } from "./selection.js";
+import { agrees, refusal } from "./widgets.js";
+
+/** @typedef {import("./selection.js").Image} Image */
+/** @typedef {import("./selection.js").Selection} Selection */
+/** @typedef {Promise<string | undefined>} Outcome */
+
+const TAKEN = "Nothing was changed: somebody else has decided this image, or is working on it.";
+
+/**
+ * @param {Selection} selection
+ * @param {Image} image
+ * @returns {Outcome}
+ */
+export function done(selection, image) {
+  return holding(selection, image, async () => {
+    const { images } = await change(selection, `images/${image.place}/done`);
+    return images ? `${titleOf(image)} is done.` : TAKEN;
+  });
+}
+
+/**
+ * @param {Selection} selection
+ * @param {Image} image
+ * @param {string} reason
+ * @returns {Outcome}
+ */
+export function reject(selection, image, reason) {
+  return holding(selection, image, async (lease) => {
+    const { images } = await change(selection, `leases/${lease}/back`, { how: "rejected", reason });
+    return images ? `${titleOf(image)} is rejected.` : TAKEN;
+  });
+}
+
+/**
+ * Sends the image as its own result, which finishes it in the same commit.
+ * @param {Selection} selection
+ * @param {Image} image
+ * @param {{ from: string, to: string }} address
+ * @returns {Outcome}
+ */
+export async function sendOn(selection, image, address) {
+  if (isSealed(image) && !hasKey(selection.name)) throw new Error("a sealed image must be opened to be sent on: choose its key file first");
+  const body = await resealFor(address.to, isSealed(image), () => original(selection.name, image));
+  return holding(selection, image, async () => {
+    const [route, more] = body ? ["result", { file_name: body.name }] : ["forward", {}];
+    await change(selection, `images/${image.place}/${route}`, { ...address, ...more }, { body: body?.slice() });
+    return `${titleOf(image)} is sent on to ${address.to}.`;
+  });
+}
+
+/**
+ * @param {Selection} selection
+ * @param {Image} image
+ * @returns {Outcome}
+ */
+export async function retry(selection, image) {
+  return (await change(selection, `images/${image.place}/retry`)).images ? `${titleOf(image)} waits again.` : TAKEN;
+}
+
+/**
+ * @param {Selection} selection
+ * @param {Image} image
+ * @returns {Outcome}
+ */
+export async function discard(selection, image) {
+  if (!await agrees(`Delete ${titleOf(image)}?`, `It is removed from “${selection.name}” for good.`, "Delete")) return undefined;
+  return (await change(selection, `images/${image.place}`, {}, { method: "DELETE" })).images ? `${titleOf(image)} is deleted.` : TAKEN;
+}
+
+/**
+ * Acknowledges an image of an ordered inbox, and all before it.
+ * @param {Selection} selection
+ * @param {Image} image
+ * @returns {Outcome}
+ */
+export async function receivedUpTo(selection, image) {
+  await selection.refresh();
+  const { name, state } = selection;
+  const older = image.place - (state.last_place - state.waiting) - 1;
+  if (older < 0) return TAKEN;
+  const which = older ? `${titleOf(image)} and the ${older === 1 ? "image" : `${count(older)} images`} before it` : titleOf(image);
+  const hidden = older && selection.filter.size ? " That includes those which the filter hides." : "";
+  if (!await agrees(`Mark ${which} as received?`, `What is received is removed from “${name}” for good.${hidden}`, "Mark as received")) return undefined;
+  const query = new URLSearchParams({ inbox: state.inbox });
+  await ask(`v1/inboxes/${encodeURIComponent(name)}/ack?${query}`, { method: "POST", body: JSON.stringify({ upto: image.place }) });
+  return `Received: ${which}.`;
+}
+
+/**
+ * Leases an image while `decide` runs. If that fails, the image is as before.
+ * @param {Selection} selection
+ * @param {Image} image
+ * @param {(lease: string) => Promise<string>} decide
+ * @returns {Outcome}
+ */
+async function holding(selection, image, decide) {
+  const hasFailed = stageOf(image) === "failed";
+  if (hasFailed && !await agrees(`${titleOf(image)} has failed. Overrule that?`, image.work?.reason ?? "", "Overrule")) return undefined;
+  const lease = [...crypto.getRandomValues(new Uint8Array(8))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
+  const giveBack = () => change(selection, `leases/${lease}/back`, { how: "untouched" }).catch(() => undefined);
+  let renewing = 0;
+  try {
+    const got = await change(selection, `leases/${lease}`, { place: `${image.place}` }, { method: "PUT" });
+    if (!got.image) return TAKEN;
+    if (got.was_failed !== hasFailed) {
+      await giveBack();
+      return TAKEN;
+    }
+    renewing = window.setInterval(() => change(selection, `leases/${lease}/renew`).catch(() => undefined), got.lease_ms / 4);
+    return await decide(lease);
+  } catch (error) {
+    await giveBack();
+    if ((refusal(error).status ?? 500) < 500) throw error;
+    throw new Error(`It is not known whether that worked; deciding again is safe. ${refusal(error).message}`);
+  } finally {
+    clearInterval(renewing);
+  }
+}
+
+/**
+ * It goes on when the user leaves the page.
+ * @param {Selection} selection
+ * @param {string} route
+ * @param {Record<string, string | undefined>} [parameters]
+ * @param {RequestInit} [options]
+ * @returns {Promise<{ images: number, image: Image | null, was_failed: boolean, lease_ms: number }>}
+ */
+function change({ name, state }, route, parameters = {}, options = {}) {
+  const query = new URLSearchParams({ ...parameters, inbox: state.inbox });
+  return json(`v1/pools/${encodeURIComponent(name)}/${route}?${query}`, { method: "POST", ...options });
+}

@@ -1,0 +1,59 @@
+// Asks how the cluster is, shows that in the header of every page, and remembers its counts for the charts.
+
+import { isShutOut } from "./keys.js";
+import { json } from "./parts.js";
+import { every, refusal } from "./widgets.js";
+
+const EVERY_MS = 5000;
+/** A gateway needs two seconds if most nodes hang. */
+const PATIENCE_MS = 4000;
+export const HISTORY_MS = 300_000;
+
+/** @typedef {{ images: number, bytes: number, first_bucket_us: number, buckets: number[] }} Accepted */
+/** @typedef {{ state: string, troubles: { reason: string, remedy: string }[] }} Health */
+/** @typedef {{ health: Health, nodes?: { node: number, accepted?: Accepted }[] }} Report */
+/** @typedef {{ ms: number, nodes: Map<number, Accepted> }} Sample */
+
+/** @type {Sample[]} */
+export const samples = [];
+
+/**
+ * The state of the cluster. It has only its health if the gateway does not say more. Fails if the key is refused.
+ * @param {AbortSignal} signal
+ * @returns {Promise<Report>}
+ */
+export async function report(signal) {
+  /** @type {Report} */
+  let state;
+  try {
+    state = await json("v1/cluster", { signal: AbortSignal.any([signal, AbortSignal.timeout(PATIENCE_MS)]) });
+    state.health ??= unknown("this node is too old to say how the cluster is");
+  } catch (error) {
+    if (signal.aborted || isShutOut(refusal(error))) throw error;
+    state = { health: unknown(refusal(error).status ? refusal(error).message : "the server of this page does not answer") };
+  }
+  const ms = Date.now();
+  samples.push({ ms, nodes: new Map(state.nodes?.flatMap(({ node, accepted }) => (accepted ? [[node, accepted]] : []))) });
+  samples.splice(0, samples.findIndex((sample) => sample.ms > ms - HISTORY_MS));
+  const pulse = /** @type {HTMLElement} */ (document.getElementById("pulse"));
+  Object.assign(pulse, { hidden: false, className: `badge ${state.health.state}`, textContent: state.health.state });
+  pulse.setAttribute("aria-label", `The cluster is ${state.health.state}`);
+  return state;
+}
+
+/**
+ * Keeps the header current on a page that does not ask by itself.
+ * @param {AbortSignal} signal
+ * @param {() => void} onShutOut
+ */
+export function followHealth(signal, onShutOut) {
+  every(EVERY_MS, signal, async () => void await report(signal)).catch(() => signal.aborted || onShutOut());
+}
+
+/**
+ * @param {string} reason
+ * @returns {Health}
+ */
+function unknown(reason) {
+  return { state: "unknown", troubles: [{ reason, remedy: "open the console of another node, or run `helio status`" }] };
+}

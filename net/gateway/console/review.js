@@ -1,0 +1,73 @@
+// The buttons with which a person decides an image in the viewer.
+
+import { discard, done, receivedUpTo, reject, retry, sendOn } from "./decisions.js";
+import { maySend, senderName } from "./keys.js";
+import { el } from "./parts.js";
+import { stageOf } from "./selection.js";
+
+/** @typedef {import("./selection.js").Image} Image */
+/** @typedef {(selection: import("./selection.js").Selection, image: Image) => import("./decisions.js").Outcome} Decision */
+
+/**
+ * A button that a key presses, too.
+ * @param {string} text
+ * @param {string} key As `KeyboardEvent.key` names it.
+ * @param {() => void} click
+ * @param {string} [kind]
+ * @returns {HTMLButtonElement}
+ */
+export function button(text, key, click, kind = "plain") {
+  const hint = /^[a-z]$/.test(key) ? el("kbd", { "aria-hidden": "true" }, key) : undefined;
+  return el("button", { type: "button", class: kind, "aria-keyshortcuts": key, click }, text, hint);
+}
+
+/**
+ * @param {import("./selection.js").Selection} selection
+ * @param {import("./keys.js").Rights} rights
+ * @param {(decision: Decision) => void} decide
+ * @returns {{ element: HTMLElement, offer: (image: Image | undefined) => void }} `offer` shows the buttons that fit an image.
+ */
+export function reviewPanel(selection, rights, decide) {
+  const panel = (/** @type {(HTMLElement | undefined)[]} */ ...parts) => el("section", { class: "review", "aria-label": "Decide" }, ...parts);
+  if (!selection.state.pool) {
+    const received = button("Received up to here", "u", () => decide(receivedUpTo), "");
+    return { element: panel(received), offer: (image) => void (received.disabled = !image) };
+  }
+  const slot = `send-on:${selection.name}`;
+  const remembered = localStorage.getItem(slot) ?? rights.send_to.find((pattern) => !pattern.includes("*"));
+  /** @type {HTMLInputElement} */
+  const to = el("input", { name: "to", value: remembered, required: true, "aria-label": "Receiver", placeholder: "receiver", autocapitalize: "none" });
+  /** @type {HTMLInputElement} */
+  const reason = el("input", { name: "reason", maxlength: 120, "aria-label": "Reason", placeholder: "reason, if any", autocomplete: "off" });
+  const sending = button("Send on to", "s", () => {
+    if (!to.reportValidity()) return;
+    localStorage.setItem(slot, to.value);
+    decide((selection, image) => sendOn(selection, image, { from: senderName(rights, "console"), to: to.value.replaceAll(" ", "") }));
+  }, "");
+  const rejecting = button("Reject", "r", () => decide(async (selection, image) => {
+    const outcome = await reject(selection, image, [`rejected${rights.name && ` by ${rights.name}`}`, reason.value].filter(Boolean).join(": "));
+    reason.value = "";
+    return outcome;
+  }));
+  const [finishing, retrying] = [button("Done", "d", () => decide(done)), button("Retry", "t", () => decide(retry))];
+  const deleting = button("Delete", "Delete", () => decide(discard), "plain bad");
+  /** @type {(action: HTMLButtonElement, field: HTMLInputElement) => HTMLElement} */
+  const pair = (action, field) => {
+    field.addEventListener("keydown", ({ key }) => {
+      if (key !== "Enter") return;
+      // The keys for the next image must not become text.
+      field.blur();
+      action.click();
+    });
+    return el("div", { class: "pair" }, action, field);
+  };
+  const rejection = pair(rejecting, reason);
+  const offer = (/** @type {Image | undefined} */ image) => {
+    const stage = image ? stageOf(image) : "";
+    for (const each of [sending, rejecting, finishing, retrying, deleting]) each.disabled = !image || stage === "in work";
+    [rejection.hidden, retrying.hidden] = [stage === "failed", stage !== "failed"];
+  };
+  const element = panel(maySend(rights) ? pair(sending, to) : undefined, rejection, el("div", { class: "row" }, finishing, retrying, deleting),
+    el("p", { class: "quiet" }, "Done removes the image from this pool. A rejected one stays, as failed."));
+  return { element, offer };
+}

@@ -1,0 +1,98 @@
+// Parts of pages that change while people look at them: tables, questions, and loops that keep them current.
+
+import { el, pause } from "./parts.js";
+
+/** @typedef {(...content: (Node | undefined)[]) => void} Draw Replaces what a page shows. */
+/** @typedef {Error & { status?: number }} Refusal What `ask` throws. */
+
+/** @param {unknown} error */
+export const refusal = (error) => /** @type {Refusal} */ (error);
+
+/** Begins the page anew. */
+export const redraw = () => void dispatchEvent(new HashChangeEvent("hashchange"));
+
+/**
+ * The gateway's words as a sentence, with its `commands` set off.
+ * @param {string} text
+ * @returns {(Node | string)[]}
+ */
+export function sentence(text) {
+  const whole = /^n\d/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1);
+  return (/[.?]$/.test(whole) ? whole : `${whole}.`).split("`").map((part, at) => (at % 2 ? el("code", {}, part) : part));
+}
+
+/**
+ * Replaces the content of an element unless it is the same. A link that has the focus keeps it.
+ * @param {Element} parent
+ * @param {(Node | string | undefined)[]} content
+ */
+export function refill(parent, ...content) {
+  const fresh = /** @type {Element} */ (parent.cloneNode());
+  fresh.append(...content.filter((part) => part !== undefined));
+  if (fresh.isEqualNode(parent)) return;
+  const focused = parent.contains(document.activeElement) ? document.activeElement?.getAttribute("href") : null;
+  parent.replaceChildren(...fresh.childNodes);
+  if (focused) [...parent.querySelectorAll("a")].find((link) => link.getAttribute("href") === focused)?.focus({ preventScroll: true });
+}
+
+/**
+ * A table whose rows become cards on a narrow screen.
+ * @param {string[]} words Columns with words. The first names the row.
+ * @param {string[]} numbers Columns with numbers, after those.
+ * @param {(Node | string)[][]} rows
+ * @returns {HTMLElement}
+ */
+export function table(words, numbers, rows) {
+  const names = [...words, ...numbers];
+  const kind = (/** @type {number} */ at) => (at < words.length ? undefined : "number");
+  /** @type {(content: Node | string, at: number) => HTMLElement} */
+  const cell = (content, at) => (at ? el("td", { class: kind(at), "data-name": names[at] }, content) : el("th", { scope: "row" }, content));
+  return el("table", {},
+    el("thead", {}, el("tr", {}, ...names.map((name, at) => el("th", { scope: "col", class: kind(at) }, name)))),
+    el("tbody", {}, ...rows.map((row) => el("tr", {}, ...row.map(cell)))));
+}
+
+/**
+ * Asks before something that cannot be undone. The harmless answer has the focus.
+ * @param {string} question
+ * @param {string} consequence
+ * @param {string} verb The text of the button that agrees.
+ * @returns {Promise<boolean>}
+ */
+export function agrees(question, consequence, verb) {
+  /** @type {HTMLDialogElement} */
+  const dialog = el("dialog", { "aria-labelledby": "question" }, el("h2", { id: "question" }, question), el("p", {}, consequence),
+    el("div", { class: "row" },
+      el("button", { type: "button", class: "plain", autofocus: true, click: () => dialog.close() }, "Cancel"),
+      el("button", { type: "button", class: "danger", click: () => dialog.close("yes") }, verb)));
+  document.getElementById("page")?.append(dialog);
+  dialog.showModal();
+  return new Promise((done) => dialog.addEventListener("close", () => {
+    dialog.remove();
+    done(dialog.returnValue === "yes");
+  }));
+}
+
+/**
+ * Does something now and then again, until the page ends. It rests while nobody sees the tab.
+ * @param {number} ms
+ * @param {AbortSignal} signal
+ * @param {() => Promise<void>} work
+ */
+export async function every(ms, signal, work) {
+  for (let isFirst = true; !signal.aborted; isFirst = false) {
+    if (isFirst || !document.hidden) await work();
+    await pause(ms, signal);
+  }
+}
+
+/**
+ * How long ago something was, such as "3 min".
+ * @param {number} ms Since 1970.
+ */
+export function age(ms) {
+  const seconds = Math.max(0, (Date.now() - ms) / 1000);
+  if (seconds < 120) return `${Math.floor(seconds)} s`;
+  if (seconds < 7200) return `${Math.floor(seconds / 60)} min`;
+  return seconds < 172_800 ? `${Math.floor(seconds / 3600)} h` : `${Math.floor(seconds / 86_400)} days`;
+}

@@ -1,0 +1,65 @@
+//! The latest thumbnails, and the reasons why images have none. First in, first out.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Mutex, PoisonError};
+
+use proto::ids::ImageId;
+
+use super::decoder::Decoded;
+
+/// What an entry costs beside its bytes.
+const ENTRY_BYTES: usize = 256;
+
+/// An image, its checksum, and the pixels of the longer side.
+pub type Key = (ImageId, u64, u32);
+
+/// See the top of this file.
+pub struct Cache {
+    bytes_max: usize,
+    kept: Mutex<Kept>,
+}
+
+#[derive(Default)]
+struct Kept {
+    entries: BTreeMap<Key, Decoded>,
+    order: VecDeque<(Key, usize)>, // the same keys with their bytes, oldest first
+    bytes: usize,                  // sum over `order`
+}
+
+impl Cache {
+    pub fn new(bytes_max: usize) -> Cache {
+        Cache { bytes_max, kept: Mutex::default() }
+    }
+
+    pub fn get(&self, key: &Key) -> Option<Decoded> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner).entries.get(key).cloned()
+    }
+
+    pub fn put(&self, key: Key, decoded: Decoded) {
+        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        if kept.entries.contains_key(&key) {
+            return;
+        }
+        let bytes = ENTRY_BYTES + decoded.as_ref().map_or_else(String::len, |picture| picture.len());
+        kept.entries.insert(key, decoded);
+        kept.order.push_back((key, bytes));
+        kept.bytes += bytes;
+        while kept.bytes > self.bytes_max {
+            let (oldest, bytes) = kept.order.pop_front().expect("bytes are counted per entry");
+            kept.entries.remove(&oldest);
+            kept.bytes -= bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn oldest_entries_make_room() {
+        let (cache, key) = (Cache::new(2 * (ENTRY_BYTES + 100)), |side| (ImageId::default(), 0, side));
+        [1, 2, 2, 3].into_iter().for_each(|side| cache.put(key(side), Ok(vec![0; 100].into())));
+        assert_eq!([1, 2, 3].map(|side| cache.get(&key(side)).is_some()), [false, true, true]);
+    }
+}
