@@ -26,8 +26,10 @@ mod connect;
 mod details;
 mod exit;
 mod format1;
+mod health;
 mod logging;
 mod moment;
+mod picture;
 mod signals;
 mod survey;
 mod table;
@@ -104,6 +106,8 @@ enum Command {
     Drop(command::drop::DropArguments),
     /// Show the state of the cluster and its nodes
     Status(command::status::StatusArguments),
+    /// Look at the cluster and its images in a browser
+    Console(command::console::ConsoleArguments),
     /// Inspect the log files of a node, running or not, or repair them
     #[command(subcommand)]
     Log(command::log::LogCommand),
@@ -122,6 +126,9 @@ enum Command {
     Completions(command::completions::CompletionsArguments),
     /// Write the manual pages
     Manual(command::manual::ManualArguments),
+    /// Make a small copy of a picture
+    #[command(hide = true)]
+    Thumbnail(command::thumbnail::ThumbnailArguments),
 }
 
 fn main() -> ExitCode {
@@ -155,6 +162,7 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Work(arguments) => command::work::run(&arguments),
         Command::Retry(arguments) => command::retry::run(&arguments),
         Command::Status(arguments) => command::status::run(&arguments),
+        Command::Console(arguments) => command::console::run(&arguments),
         Command::Log(which) => command::log::run(&which),
         Command::Snapshot(which) => command::snapshot::run(&which),
         Command::Trace(arguments) => command::trace::run(&arguments),
@@ -162,6 +170,7 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Doctor(arguments) => command::doctor::run(&arguments),
         Command::Demo(arguments) => command::demo::run(&arguments, log),
         Command::Completions(arguments) => command::completions::run(&arguments, Arguments::command()),
+        Command::Thumbnail(arguments) => command::thumbnail::run(&arguments),
         Command::Manual(arguments) => command::manual::run(&arguments, Arguments::command()),
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use client::{Client, ClientError, Look, Options, Routing};
 use node::keys::valid_until_ms;
 use proto::client::{NodeStatus, RelayStatus};
+use proto::counts::FIRST_TIME_US;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, NodeId};
 use proto::links::link_of;
@@ -49,19 +50,19 @@ pub struct Survey {
     commits: bool,
 }
 
-/// The state of the cluster, as `--json` prints it.
-pub fn report(options: &Options) -> Value {
-    look(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() }).json()
+/// As `look`, for those who cannot wait long.
+pub fn glance(options: &Options) -> Survey {
+    look(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() })
 }
 
 /// Why the cluster cannot serve requests, if its status shows a reason.
 pub fn trouble(options: &Options) -> Option<Failure> {
-    look(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() }).verdict().err()
+    glance(options).verdict().err()
 }
 
 /// How the images of each outbox get to their cluster, from all nodes that answer.
 pub fn relays(options: &Options) -> BTreeMap<String, RelayStatus> {
-    look(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() }).relays()
+    glance(options).relays()
 }
 
 /// The addresses of the nodes that answer and run at least this version. Fails if there is none.
@@ -172,6 +173,16 @@ impl Survey {
 
     pub fn is_slow(&self, node: NodeId) -> bool {
         self.newest().is_some_and(|newest| newest.slow.contains(&node))
+    }
+
+    /// Images with a copy on a node that is down. Without a majority no node is recorded as down; then this is a lower bound.
+    pub fn copies_down(&self) -> Option<u64> {
+        let (newest, is_recorded) = (self.newest()?, self.has_majority());
+        let is_down = |node: NodeId| {
+            self.ring.member(node).is_some_and(|member| !member.up || !is_recorded && !self.nodes.contains_key(&node))
+        };
+        let stored = newest.stored.iter().filter(|(node, _)| is_down(*node)).map(|(_, images)| *images);
+        Some(stored.fold(newest.copies_down, u64::max))
     }
 
     pub fn share(&self, node: NodeId) -> f64 {
@@ -286,6 +297,8 @@ impl Survey {
             "sessions": newest.map(|status| status.sessions),
             "undelivered": newest.map(|status| status.undelivered),
             "few_copies": newest.map(|status| status.few_copies),
+            "damaged": newest.map(|status| status.damaged),
+            "copies_down": self.copies_down(),
             "answered": self.nodes.len(),
             "links": self.links(),
             "nodes": nodes,
@@ -335,6 +348,12 @@ impl Survey {
             "chunk_files": sum(status, |core| core.chunk_files),
             "repairs": sum(status, |core| core.repairs),
             "room_bytes": room_bytes(status),
+            "accepted": {
+                "images": status.counts.accepted_images,
+                "bytes": status.counts.accepted_bytes,
+                "first_bucket_us": FIRST_TIME_US,
+                "buckets": status.counts.acceptance.buckets,
+            },
             "drives": status.drives.iter().map(|drive| json!({
                 "path": drive.path, "image_bytes": drive.image_bytes, "room_bytes": drive.room_bytes,
             })).collect::<Vec<_>>(),

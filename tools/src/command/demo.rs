@@ -8,6 +8,7 @@ mod arguments;
 mod images;
 mod live;
 mod pair;
+mod pipeline;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -48,7 +49,7 @@ pub fn run(arguments: &DemoArguments, log: Option<&str>) -> Result<(), Failure> 
     let outcome = if arguments.clusters == 1 {
         let outcome = Demo::new(&mut cluster, &photographs, interrupt.clone()).run();
         let outcome = outcome.map(|result| result.print(arguments, &photographs, start.elapsed()));
-        if arguments.stay { outcome.and_then(|()| stay(&cluster, &photographs, &interrupt)) } else { outcome }
+        if arguments.stay { outcome.and_then(|()| stay(&mut cluster, &photographs, &interrupt)) } else { outcome }
     } else {
         prepare(arguments, log, interrupt.clone())
             .and_then(|mut east| pair::run(arguments, &photographs, &mut cluster, &mut east))
@@ -71,17 +72,21 @@ pub fn run(arguments: &DemoArguments, log: Option<&str>) -> Result<(), Failure> 
 }
 
 /// Keeps the cluster for visitors with a browser.
-fn stay(cluster: &Cluster, photographs: &[Photograph], interrupt: &AtomicBool) -> Result<(), Problem> {
+fn stay(cluster: &mut Cluster, photographs: &[Photograph], interrupt: &Arc<AtomicBool>) -> Result<(), Problem> {
     let options = cluster.options(Routing::Any, PATIENCE);
     let door = gateway::open("", options.clone(), cluster.folder().to_owned())
         .map_err(|failure| Problem(format!("cannot serve HTTP: {}", failure.text)))?;
-    let sender = Sender::connect(options, SENDER).map_err(cluster::problem("sender"))?;
+    let sender = Sender::connect(options.clone(), SENDER).map_err(cluster::problem("sender"))?;
     let mut ledger = Ledger::new();
     for photograph in 0..photographs.len() {
         let flying = submit(&sender, &mut ledger, photographs, photograph)?;
         flying.pending.wait().map_err(cluster::problem("sending for visitors"))?;
     }
-    let (address, name) = (door.address(), RECEIVERS[0]);
+    pipeline::register(&options)?;
+    pipeline::start(&options, photographs, interrupt);
+    note!("cameras send to the pool detect, whose workers pass some pictures on for you to review");
+    note!("to see trouble, end a node: kill -9 {}", cluster.process(3).id());
+    let (address, name) = (door.address(), pipeline::REVIEW);
     note!("the nodes keep running. Open http://{address}/#/inboxes/{name} in a browser; Ctrl-C ends them");
     while !interrupt.load(Ordering::Acquire) {
         std::thread::sleep(POLL * 50);

@@ -13,11 +13,11 @@ use client::{KeySource, Options};
 use disk::descriptors;
 use node::NodeConfig;
 
-use super::metrics;
+use super::{metrics, thumbnail};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
+use crate::health;
 use crate::signals::{Second, on_stop};
-use crate::survey;
 
 /// Ports that are tried if the user names none.
 const PORTS: std::ops::RangeInclusive<u16> = 7480..=7499;
@@ -168,7 +168,7 @@ fn options_of(config: &NodeConfig) -> Options {
 
 fn gateway(options: Options, spool: PathBuf, names: Vec<String>) -> Gateway {
     let asked = options.clone();
-    Gateway { options, spool, names, report: Arc::new(move || survey::report(&asked)), node: None, metrics: None }
+    Gateway { options, spool, names, report: Arc::new(move || health::report(&asked)), node: None, metrics: None }
 }
 
 fn start(listener: Option<TcpListener>, gateway: Gateway, mut settings: Settings) -> Result<Running, Failure> {
@@ -218,6 +218,7 @@ impl<'a> Port<'a> {
     /// Reads the certificates and listens. There is no listener for HTTP if that is off, or all the usual ports are taken.
     fn open(&self, options: &Options) -> Result<(Option<TcpListener>, Settings), Failure> {
         let mut settings = Settings::of(options);
+        settings.decoder = Some(thumbnail::decoder());
         settings.certificates = self.certificates(settings.certificates)?;
         settings.plain = match (self.is_https_only, self.is_insecure) {
             (true, _) => Plain::Nobody,

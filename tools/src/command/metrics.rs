@@ -87,6 +87,8 @@ fn state(page: &mut DescriptorEncoder<'_>, status: &NodeStatus) -> fmt::Result {
         ("slow", "Whether the node is one of them.", u64::from(status.slow.contains(&status.node))),
         ("images_waiting", "Accepted images in the cluster that are not received yet.", status.undelivered),
         ("images_with_few_copies", "Those that fewer nodes store than they should.", status.few_copies),
+        ("images_with_copy_down", "Those with a copy on a node that is down.", status.copies_down),
+        ("images_damaged", "Those whose bytes no node has any more.", status.damaged),
         ("room_bytes", "Bytes of images that the node can still take.", room),
         ("late_scrub_seconds", "How long a scrub takes, if longer than its setting; else 0.", status.scrub_seconds),
         ("log_bytes", "Bytes of entries in the log.", status.log_bytes),

@@ -2,6 +2,7 @@
 
 pub mod cluster;
 pub mod completions;
+pub mod console;
 pub mod demo;
 pub mod doctor;
 pub mod drop;
@@ -23,6 +24,7 @@ pub mod send;
 pub mod service;
 pub mod snapshot;
 pub mod status;
+pub mod thumbnail;
 pub mod trace;
 pub mod work;
 

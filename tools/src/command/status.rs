@@ -8,6 +8,7 @@ use proto::versions::Version;
 
 use crate::connect::{self, Nodes};
 use crate::exit::Failure;
+use crate::health::{self, Health};
 use crate::moment::now_ms;
 use crate::survey::{PATIENCE_MAX, Survey, look, room_bytes, sum};
 use crate::table::{Table, counted, grouped};
@@ -38,7 +39,7 @@ pub fn run(arguments: &StatusArguments) -> Result<(), Failure> {
     options.deadline = options.deadline.map(|patience| patience.min(PATIENCE_MAX));
     let survey = look(&options);
     if arguments.json {
-        say!("{:#}", survey.json());
+        say!("{:#}", health::json_of(&survey));
     } else {
         print(&survey);
     }
@@ -81,6 +82,9 @@ fn print(survey: &Survey) {
         if newest.few_copies > 0 {
             let copies = newest.settings.copies.unwrap_or_default();
             say!("{} of them on fewer than {copies} nodes: being copied", grouped(newest.few_copies));
+        }
+        if let Some(images) = survey.copies_down().filter(|images| *images > 0) {
+            say!("{} of them with a copy on a node that is down", grouped(images));
         }
     }
     let mut table = Table::new(&[
@@ -126,6 +130,11 @@ fn print(survey: &Survey) {
             ),
             _ => {}
         }
+    }
+    if !survey.nodes.is_empty() {
+        let health = Health::of(survey);
+        let worst = health.troubles.first().map(|worst| format!(": {}; {}", worst.reason, worst.remedy));
+        say!("{}{}", health.state.word(), worst.unwrap_or_default());
     }
 }
 

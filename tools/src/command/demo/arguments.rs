@@ -29,7 +29,7 @@ pub struct DemoArguments {
     /// Directory for the nodes' data [default: the system's folder for temporary files]
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
-    /// Then keep the nodes running until Ctrl-C, with the photographs in an inbox, and print an address for browsers.
+    /// Then keep the nodes running until Ctrl-C, with cameras, workers and pictures to review, and print an address for browsers.
     #[arg(long, conflicts_with = "clusters")]
     pub stay: bool,
     /// Keep the nodes' data and logs, and say where they are.

@@ -12,6 +12,7 @@ use crate::exit::{Cause, Failure};
 const BYTES_MAX: u64 = 1 << 30;
 
 /// A file name and its bytes.
+#[derive(Clone)]
 pub struct Photograph {
     pub name: String,
     pub bytes: Arc<Vec<u8>>,

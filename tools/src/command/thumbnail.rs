@@ -1,0 +1,73 @@
+//! `helio thumbnail`: the process in which a gateway decodes one picture. See `gateway::Decoder`.
+
+use std::io::{self, Read, Write};
+
+use clap::Args;
+use gateway::Decoder;
+use rustix::process::{Resource, Rlimit, nice, setrlimit};
+
+use crate::exit::{Cause, Failure};
+use crate::picture::{self, FILE_BYTES_MAX, PictureError};
+
+/// Bytes of memory: for the file and its pixels, each of which a decoder may copy once.
+const MEMORY_BYTES_MAX: u64 = 1280 << 20;
+const PROCESSOR_SECONDS_MAX: u64 = 10;
+/// Bytes of a file that show its format.
+const HEAD_BYTES: u64 = 64;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Gateways run it for each thumbnail. It reads a picture and writes a JPEG, or writes why not and ends with code 65.
+
+Example:
+  helio thumbnail 320 > small.jpg < large.tiff")]
+pub struct ThumbnailArguments {
+    /// Pixels of the longer side.
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=8192))]
+    side: u32,
+}
+
+/// How a gateway runs this command.
+pub fn decoder() -> Decoder {
+    Decoder {
+        // It is this program, even after an upgrade has replaced its file.
+        program: "/proc/self/exe".into(),
+        arguments: vec!["thumbnail".to_owned()],
+        // What the allocator reserves in advance would escape the limit.
+        environment: vec![("MIMALLOC_ARENA_RESERVE".to_owned(), "0".to_owned())],
+    }
+}
+
+/// Makes one thumbnail.
+pub fn run(arguments: &ThumbnailArguments) -> Result<(), Failure> {
+    let failed = |error: io::Error| Failure::new(Cause::Machine, error);
+    confine().map_err(failed)?;
+    let (mut input, mut file) = (io::stdin().lock(), Vec::new());
+    input.by_ref().take(HEAD_BYTES).read_to_end(&mut file).map_err(failed)?;
+    if picture::format_of(&file).is_ok() {
+        input.take(FILE_BYTES_MAX).read_to_end(&mut file).map_err(failed)?;
+    }
+    let made: Result<Vec<u8>, PictureError> =
+        picture::decode(&file, arguments.side).and_then(|small| picture::to_jpeg(&small));
+    match made {
+        Ok(jpeg) => io::stdout().write_all(&jpeg).and_then(|()| io::stdout().flush()).map_err(failed),
+        Err(error) => {
+            say!("{error}");
+            std::process::exit(Decoder::REFUSAL)
+        }
+    }
+}
+
+/// Bounds this process, and lets a node on the same machine go first.
+fn confine() -> io::Result<()> {
+    for (resource, most) in
+        [(Resource::Data, MEMORY_BYTES_MAX), (Resource::Cpu, PROCESSOR_SECONDS_MAX), (Resource::Core, 0)]
+    {
+        let most = Some(rustix::process::getrlimit(resource).maximum.map_or(most, |given| given.min(most)));
+        setrlimit(resource, Rlimit { current: most, maximum: most })?;
+    }
+    // If memory runs out, the kernel ends this process first. Both are wishes that a sandbox may refuse.
+    let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
+    let _ = nice(10);
+    Ok(())
+}
