@@ -168,6 +168,15 @@ def three_nodes(own: Machine, nodes: list[Machine]) -> None:
     assert "heliograph_nodes_down 0" in follow_block(nodes[0], "/metrics", put={"TOKEN": token})
     follow(own, "helio gateway", ">gateway.log 2>&1 &")
     own.until(f"curl -H 'Authorization: Bearer {token}' {HTTP}/v1/cluster")
+    follow_block(own, "keys client anna")
+    follow(own, "helio console", ">link 2>console.log &")
+    own.until("grep sign-in link")
+    address, _, token = own.run("cat link").strip().partition("/#/sign-in/")
+    assert '"administer":true' in own.run(f"curl -sH 'Authorization: Bearer {token}' {address}/v1/rights")
+    # Within the limits of the node's service.
+    own.run("helio send cat.png --to review")
+    nodes[0].until(f"curl -H 'Authorization: Bearer {token}' {HTTP}/v1/inboxes/review/1/thumbnail -o small.jpg")
+    own.run("helio unregister review --yes")
 
 
 def upgrade(own: Machine, nodes: list[Machine], package: str, work: str) -> None:

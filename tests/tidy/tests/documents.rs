@@ -137,7 +137,7 @@ fn missing_sources(tree: &Tree) -> Vec<String> {
     findings
 }
 
-/// The documents among the assets of the Debian package.
+/// The documents, and the files that they link to, among the assets of the Debian package.
 fn shipped(tree: &Tree) -> Tree {
     let mut shipped = Tree::new();
     for line in tree["tools/Cargo.toml"].lines() {
@@ -145,9 +145,9 @@ fn shipped(tree: &Tree) -> Tree {
         let (Some(source), Some(folder)) = (source.strip_prefix("../"), target.strip_prefix(INSTALLED)) else {
             continue;
         };
-        for (path, text) in documents(tree) {
+        for (path, text) in tree {
             let (own_folder, name) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
-            if source == path || source == format!("{own_folder}*.md") {
+            if source == path || source == format!("{own_folder}*.md") && name.ends_with(".md") {
                 shipped.insert(format!("{folder}{name}"), text.clone());
             }
         }

@@ -1,0 +1,185 @@
+// Reviewers decide images.
+
+import assert from "node:assert/strict";
+import { readFile, readdir } from "node:fs/promises";
+import { join } from "node:path";
+import { photographs } from "./files.mjs";
+import { adminKey, helio, inView, inspect, key, send, signedIn, site, until, viewing, work } from "./site.mjs";
+
+const lines = async (...words) => (await helio(...words, "--json")).split("\n").filter(Boolean).map((line) => JSON.parse(line));
+const told = (page, text) => page.locator("#news").getByText(text).waitFor();
+const names = (files) => Object.keys(files).map((path) => path.split("/").pop());
+
+async function listed(name, token) {
+  return (await (await fetch(`${site()}/v1/inboxes/${name}`, { headers: { Authorization: `Bearer ${token}` } })).json()).images;
+}
+
+/** One reviewer filters, steps through ten images by keyboard and decides them. */
+export async function review() {
+  await helio("register", "review", "--pool");
+  await helio("register", "approved");
+  const files = photographs("day-2", 10);
+  await send(photographs("day-1", 7), "--to=review", "--from=camera-1", "--label=line=3");
+  await send(files, "--to=review", "--from=camera-2", "--label=line=3");
+  await send(photographs("day-2", 5), "--to=review", "--from=camera-2", "--label=line=4");
+  const page = await signedIn((await key("anna", "--receive=review", "--send-to=approved")).file);
+  await page.getByText("22 images").waitFor();
+  await inspect(page, "gallery-pool");
+  const shows = (count) => until(async () => assert.equal(await page.locator(".pictures li").count(), count));
+  const filter = async (name, text, count) => {
+    await page.fill(`input[name=${name}]`, text);
+    await page.press(`input[name=${name}]`, "Enter");
+    await shows(count);
+  };
+  await filter("path", "DAY-1/", 7);
+  await filter("path", "", 22);
+  await filter("from", "camera-2", 15);
+  await filter("label", "line=3", 10);
+  await page.press(".pictures a", "Enter");
+  const all = names(files);
+  await viewing(page, all[0]);
+  await inspect(page, "viewer-pool");
+  for (const [arrow, end] of [["ArrowRight", all[9]], ["ArrowLeft", all[0]]]) {
+    for (let step = 0; step < 9; step++) await page.keyboard.press(arrow);
+    await viewing(page, end);
+  }
+  for (const [at, letter] of [..."sssrdssrss"].entries()) {
+    await viewing(page, all[at]);
+    await page.keyboard.press(letter);
+    await told(page, `${all[at]} is`);
+  }
+  await shows(2);
+  await helio("inbox", "approved", "--out=approved", "--keep-paths");
+  const arrived = (await readdir(join(work, "approved/day-2"))).sort();
+  assert.deepEqual(arrived, [0, 1, 2, 5, 6, 8, 9].map((at) => all[at]));
+  for (const name of arrived) assert(files[`day-2/${name}`].equals(await readFile(join(work, "approved/day-2", name))));
+  assert.equal((await lines("list", "approved"))[0].received_upto, 7, "each result came once");
+
+  await page.click("text=Clear");
+  await shows(14);
+  await page.selectOption("select[name=state]", "failed");
+  await shows(2);
+  await page.click(".pictures a");
+  await page.locator(".details").getByText("rejected by anna").waitFor();
+  await viewing(page, all[3]);
+  await page.keyboard.press("t");
+  await viewing(page, all[7]);
+  await page.keyboard.press("Delete");
+  await inspect(page, "question");
+  await page.keyboard.press("Enter");
+  await viewing(page, all[7]);
+  assert.equal((await lines("list", "review"))[0].pool.failed, 1, "the question was answered with no");
+  await page.keyboard.press("Delete");
+  await page.click("dialog .danger");
+  await page.getByText("No image fits").waitFor();
+  await page.getByText("13 images").waitFor();
+  await page.context().close();
+}
+
+/** Two reviewers at two nodes see the same image, and decide it at the same moment or one after the other. */
+export async function rivals() {
+  await helio("register", "shared", "--pool");
+  await helio("register", "passed");
+  const cases = ["ss", "sd", "dd", "rd", "rs", "rr"].flatMap((letters) => [[letters, true], [letters, false]]);
+  const files = photographs("a", cases.length + 1);
+  await send(files, "--to=shared");
+  const keys = [await key("ben", "--receive=shared", "--receive=passed", "--send-to=passed"), await key("cleo", "--receive=shared", "--send-to=passed")];
+  const pages = await Promise.all(keys.map(({ file }, at) => signedIn(file, site(at + 1))));
+  const sent = [];
+  for (const [at, [letters, isAtOnce]] of cases.entries()) {
+    const name = names(files)[at];
+    for (const page of pages) {
+      await page.unroute(/search/);
+      await page.goto(`${page.url().split("#")[0]}#/inboxes/shared/${at + 1}?again`);
+      await page.reload();
+      await viewing(page, name);
+      // The page does not learn in time what the other one does.
+      await page.route(/search/, () => {});
+    }
+    const decide = async (who) => {
+      await pages[who].keyboard.press(letters[who]);
+      return (await pages[who].waitForSelector("#news:not(:empty)")).textContent();
+    };
+    const outcomes = isAtOnce ? await Promise.all([decide(0), decide(1)]) : [await decide(0), await decide(1)];
+    assert.equal(outcomes.filter((text) => text.startsWith(name)).length, 1, `${letters}: ${outcomes}`);
+    assert.equal(outcomes.filter((text) => text.includes("somebody else")).length, 1, `${letters}: ${outcomes}`);
+    if (outcomes.some((text) => text.includes("sent on"))) sent.push(name);
+    const left = (await listed("shared", keys[0].token)).find((image) => image.name === name);
+    assert.equal(left?.work.stage, outcomes.some((text) => text.includes("rejected")) ? "failed" : undefined);
+  }
+  assert.deepEqual((await listed("passed", keys[0].token)).map((image) => image.name), sent);
+  await Promise.all(pages.map((page) => page.context().close()));
+}
+
+/** Sealed images are opened and sealed again in the browser, and never go on unsealed. */
+export async function sealed() {
+  await helio("register", "secret", "--pool", "--seal");
+  await helio("register", "vault", "--seal");
+  await helio("register", "open", "--pool");
+  const files = photographs("ward-7", 2);
+  await send(files, "--to=secret", "--label=bed=4");
+  await send(photographs("plain", 1), "--to=open");
+  const page = await signedIn(adminKey, `${site()}/#/inboxes/secret`);
+  await page.getByText("Sealed", { exact: true }).first().waitFor();
+  await inspect(page, "gallery-sealed");
+  await page.setInputFiles(".key input", join(work, "config/heliograph/secret.seal-key"));
+  await page.getByText("IMG_01.png").click();
+  const sendOn = async (to, outcome) => {
+    await viewing(page, "IMG_01.png");
+    await page.fill("input[name=to]", to);
+    await page.keyboard.press("Enter");
+    await told(page, outcome);
+  };
+  await sendOn("open", "the cluster could read it");
+  await sendOn("vault", "is sent on");
+  await page.reload();
+  await page.goto(`${site()}/#/inboxes/open/1`);
+  await sendOn("nobody", "nobody");
+  assert.deepEqual((await lines("list", "open"))[0].pool.leased, 0, "an image that was not sent is given back");
+  await sendOn("vault", "is sent on");
+  const token = await page.evaluate(() => localStorage.getItem("token"));
+  assert.doesNotMatch(JSON.stringify(await listed("vault", token)), /IMG|ward|bed|plain/);
+  await helio("inbox", "vault", "--out=vault", "--keep-paths");
+  for (const folder of ["ward-7", "plain"]) assert(files["ward-7/IMG_01.png"].equals(await readFile(join(work, "vault", folder, "IMG_01.png"))));
+  await page.context().close();
+}
+
+/** On a phone: swiping, zooming, and "received up to here". Another page follows arrivals and removals. */
+export async function ordered() {
+  await helio("register", "studio");
+  const { file } = await key("dora", "--receive=studio");
+  const watcher = await signedIn(file, site(2));
+  await watcher.getByText("No image waits here").waitFor();
+  await send(photographs("shoot", 6), "--to=studio", "--label=take=1");
+  await until(async () => assert.deepEqual(await inView(watcher), [6, 5, 4, 3, 2, 1]));
+  const page = await signedIn(file, site(), { viewport: { width: 390, height: 800 }, hasTouch: true });
+  await page.getByText("IMG_05.jpg").tap();
+  await viewing(page, "IMG_05.jpg");
+  const devtools = await page.context().newCDPSession(page);
+  const touch = async (...moments) => {
+    for (const [at, fingers] of [...moments, []].entries()) {
+      const type = at === 0 ? "touchStart" : fingers.length ? "touchMove" : "touchEnd";
+      await devtools.send("Input.dispatchTouchEvent", { type, touchPoints: fingers.map((x, id) => ({ x, y: 300, id })) });
+    }
+  };
+  await touch([300], [200], [100]);
+  await viewing(page, "IMG_04.jpg");
+  await touch([100], [200], [300]);
+  await viewing(page, "IMG_05.jpg");
+  const width = async () => (await page.locator(".sheet").boundingBox()).width;
+  const whole = await width();
+  await touch([170, 220], [120, 270], [70, 320]);
+  assert(await width() > 2 * whole, "two fingers zoom");
+  await touch([300], [200], [100]);
+  await viewing(page, "IMG_05.jpg");
+  await page.getByLabel("Next").tap();
+  await viewing(page, "IMG_04.jpg");
+  assert.equal(await width(), whole);
+  await inspect(page, "viewer-ordered");
+  await page.getByText("Received up to here").tap();
+  await page.getByText("and the 3 images before it").waitFor();
+  await page.tap("dialog .danger");
+  await viewing(page, "IMG_05.jpg");
+  await until(async () => assert.deepEqual(await inView(watcher), [6, 5]));
+  await Promise.all([page, watcher].map((each) => each.context().close()));
+}

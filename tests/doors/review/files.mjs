@@ -1,0 +1,40 @@
+// Image files for the tests: photographs, and ones that are made byte by byte.
+
+import { readFile, readdir } from "node:fs/promises";
+import { extname, join } from "node:path";
+import { deflateSync, gzipSync } from "node:zlib";
+import { images } from "./site.mjs";
+
+const names = (await readdir(images)).filter((name) => name !== "LICENSES.md").sort();
+const all = await Promise.all(names.map((name) => readFile(join(images, name))));
+
+export const photograph = (name) => all[names.indexOf(name)];
+
+/** So many photographs by their paths: FOLDER/IMG_01.png and so on. */
+export function photographs(folder, count) {
+  const entry = (_, at) => [`${folder}/IMG_${`${at + 1}`.padStart(2, "0")}${extname(names[at % names.length])}`, all[at % all.length]];
+  return Object.fromEntries(Array.from({ length: count }, entry));
+}
+
+/** A black PNG. It may claim more rows than it has. */
+export function png(width, height, rows = height) {
+  const word = (number) => Buffer.from(number.toString(16).padStart(8, "0"), "hex");
+  const chunk = (kind, data) => {
+    const body = Buffer.concat([Buffer.from(kind), data]);
+    // A gzip file ends with the CRC-32 of its content, and its length.
+    return Buffer.concat([word(data.length), body, gzipSync(body).subarray(-8, -4).reverse()]);
+  };
+  const head = Buffer.concat([word(width), word(height), Buffer.from([8, 0, 0, 0, 0])]);
+  const pixels = deflateSync(Buffer.alloc((width + 1) * rows));
+  return Buffer.concat([Buffer.from("89504e470d0a1a0a", "hex"), chunk("IHDR", head), chunk("IDAT", pixels), chunk("IEND", Buffer.alloc(0))]);
+}
+
+/** A grey TIFF of 60 by 30 pixels that is to be turned by a quarter. */
+export function turnedTiff() {
+  const tags = Object.entries({ 256: 60, 257: 30, 258: 8, 259: 1, 262: 1, 273: 128, 274: 6, 278: 30, 279: 1800 });
+  const file = Buffer.alloc(128 + 1800, 99).fill(0, 0, 128);
+  file.write("II*\0\x08\0\0\0", "latin1");
+  file.writeUInt16LE(tags.length, 8);
+  tags.forEach(([tag, value], at) => [[0, Number(tag)], [2, 3], [4, 1], [8, value]].forEach(([offset, number]) => file.writeUInt16LE(number, 10 + 12 * at + offset)));
+  return file;
+}

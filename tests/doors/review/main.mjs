@@ -1,0 +1,31 @@
+// People sign in to the console, review pictures and see trouble, in Chromium. Every page is checked by axe, and pictured in OUT.
+//
+//   node main.mjs HELIO IMAGES OUT CHROMIUM [PART...]
+//
+// It needs playwright-core and axe-core; tests/doors/run installs them.
+
+import assert from "node:assert/strict";
+import * as deciding from "./deciding.mjs";
+import * as looking from "./looking.mjs";
+import * as operating from "./operating.mjs";
+import { faults, finish, helio, start, until } from "./site.mjs";
+
+const { keys, trouble, demo } = operating;
+const PARTS = { keys, ...deciding, ...looking, trouble, demo };
+const wanted = process.argv.slice(6);
+assert(wanted.every((name) => name in PARTS), `the parts are ${Object.keys(PARTS).join(", ")}`);
+
+process.once("SIGTERM", () => finish().finally(() => process.exit(1)));
+try {
+  await helio("keys", "init", "--nodes=3");
+  [1, 2, 3].forEach(start);
+  await until(async () => assert.match(await helio("status"), /version \d+ on all nodes[^]*^healthy/m));
+  for (const [name, part] of Object.entries(PARTS).filter(([name]) => !wanted.length || wanted.includes(name))) {
+    const began = Date.now();
+    await part();
+    assert.deepEqual(faults, []);
+    console.log(`ok: ${name}, ${Math.round((Date.now() - began) / 1000)} s`);
+  }
+} finally {
+  await finish();
+}
