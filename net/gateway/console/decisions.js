@@ -20,7 +20,8 @@ const TAKEN = "Nothing was changed: somebody else has decided this image, or is 
  * @param {Image} image
  * @returns {Outcome}
  */
-export function done(selection, image) {
+export async function done(selection, image) {
+  if (!await mayOverrule(image)) return undefined;
   return holding(selection, image, async () => {
     const { images } = await change(selection, `images/${image.place}/done`);
     return images ? `${titleOf(image)} is done.` : TAKEN;
@@ -49,6 +50,7 @@ export function reject(selection, image, reason) {
  */
 export async function sendOn(selection, image, address) {
   if (isSealed(image) && !hasKey(selection.name)) throw new Error("a sealed image must be opened to be sent on: choose its key file first");
+  if (!await mayOverrule(image)) return undefined;
   const body = await resealFor(address.to, isSealed(image), () => original(selection.name, image));
   return holding(selection, image, async () => {
     const [route, more] = body ? ["result", { file_name: body.name }] : ["forward", {}];
@@ -73,7 +75,11 @@ export async function retry(selection, image) {
  */
 export async function discard(selection, image) {
   if (!await agrees(`Delete ${titleOf(image)}?`, `It is removed from “${selection.name}” for good.`, "Delete")) return undefined;
-  return (await change(selection, `images/${image.place}`, {}, { method: "DELETE" })).images ? `${titleOf(image)} is deleted.` : TAKEN;
+  return holding(selection, image, async (lease) => {
+    // A leased image cannot be deleted. The lease has shown that nobody decided it while the question was open.
+    await change(selection, `leases/${lease}/back`, { how: "untouched" });
+    return (await change(selection, `images/${image.place}`, {}, { method: "DELETE" })).images ? `${titleOf(image)} is deleted.` : TAKEN;
+  });
 }
 
 /**
@@ -95,6 +101,11 @@ export async function receivedUpTo(selection, image) {
   return `Received: ${which}.`;
 }
 
+/** @param {Image} image */
+async function mayOverrule(image) {
+  return stageOf(image) !== "failed" || agrees(`${titleOf(image)} has failed. Overrule that?`, image.work?.reason ?? "", "Overrule");
+}
+
 /**
  * Leases an image while `decide` runs. If that fails, the image is as before.
  * @param {Selection} selection
@@ -103,15 +114,13 @@ export async function receivedUpTo(selection, image) {
  * @returns {Outcome}
  */
 async function holding(selection, image, decide) {
-  const hasFailed = stageOf(image) === "failed";
-  if (hasFailed && !await agrees(`${titleOf(image)} has failed. Overrule that?`, image.work?.reason ?? "", "Overrule")) return undefined;
   const lease = [...crypto.getRandomValues(new Uint8Array(8))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
   const giveBack = () => change(selection, `leases/${lease}/back`, { how: "untouched" }).catch(() => undefined);
   let renewing = 0;
   try {
     const got = await change(selection, `leases/${lease}`, { place: `${image.place}` }, { method: "PUT" });
     if (!got.image) return TAKEN;
-    if (got.was_failed !== hasFailed) {
+    if (got.was_failed !== (stageOf(image) === "failed")) {
       await giveBack();
       return TAKEN;
     }

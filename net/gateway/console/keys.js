@@ -2,7 +2,7 @@
 
 import { json, token } from "./parts.js";
 
-const PATIENCE_MS = 5000;
+const PATIENCE_MS = 15_000;
 
 /** @typedef {{ has_keys: boolean, administer: boolean, name: string, send_as: string[], send_to: string[], receive: string[] }} Rights */
 

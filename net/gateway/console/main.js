@@ -101,6 +101,6 @@ function onSignedOut() {
 // A gallery finds its place by itself.
 history.scrollRestoration = "manual";
 document.getElementById("sign-out").addEventListener("click", () => (shown.abort(), signOut().then(onSignedOut)));
-addEventListener("storage", ({ key, newValue }) => key === "token" && (newValue ? show(false) : onSignedOut()));
+addEventListener("storage", ({ key, oldValue }) => key === "token" && (oldValue ? onSignedOut() : show(false)));
 addEventListener("hashchange", () => show(true));
 show(false);

@@ -7,7 +7,6 @@ import { refusal } from "./widgets.js";
 
 /** A browser has six connections to a gateway, and lists need some of them. */
 const LOADS_MAX = 4;
-const PATIENCE_MS = 90_000;
 
 let loads = 0;
 /** @type {((value?: unknown) => void)[]} Those who wait until a load ends. */
@@ -53,8 +52,7 @@ export async function pictureOf(receiver, image, size, signal) {
       return { image: inside, element: await decoded(blob, inside) ?? placeholder("No preview", "this browser cannot show it") };
     }
     // The gateway would finish it anyway. If this load gave up its turn, fast scrolling would pile up work there.
-    const patience = AbortSignal.timeout(PATIENCE_MS);
-    const blob = await (await ask(`.${image.href.replace("?", `/thumbnail?size=${size}&`)}`, { signal: patience })).blob();
+    const blob = await (await ask(`.${image.href.replace("?", `/thumbnail?size=${size}&`)}`)).blob();
     return { image, element: await decoded(blob, image) ?? placeholder("No preview", "this browser cannot show it") };
   } catch (error) {
     const { status, message } = refusal(error);

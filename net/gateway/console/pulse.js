@@ -7,7 +7,9 @@ import { every, refusal } from "./widgets.js";
 const EVERY_MS = 5000;
 /** A gateway needs two seconds if most nodes hang. */
 const PATIENCE_MS = 4000;
-export const HISTORY_MS = 300_000;
+/** On other pages, pictures may fill a slow line. */
+const PATIENCE_BESIDE_MS = 30_000;
+const HISTORY_MS = 300_000;
 
 /** @typedef {{ images: number, bytes: number, first_bucket_us: number, buckets: number[] }} Accepted */
 /** @typedef {{ state: string, troubles: { reason: string, remedy: string }[] }} Health */
@@ -20,17 +22,18 @@ export const samples = [];
 /**
  * The state of the cluster. It has only its health if the gateway does not say more. Fails if the key is refused.
  * @param {AbortSignal} signal
+ * @param {number} [patienceMs]
  * @returns {Promise<Report>}
  */
-export async function report(signal) {
+export async function report(signal, patienceMs = PATIENCE_MS) {
   /** @type {Report} */
   let state;
   try {
-    state = await json("v1/cluster", { signal: AbortSignal.any([signal, AbortSignal.timeout(PATIENCE_MS)]) });
+    state = await json("v1/cluster", { signal: AbortSignal.any([signal, AbortSignal.timeout(patienceMs)]) });
     state.health ??= unknown("this node is too old to say how the cluster is");
   } catch (error) {
     if (signal.aborted || isShutOut(refusal(error))) throw error;
-    state = { health: unknown(refusal(error).status ? refusal(error).message : "the server of this page does not answer") };
+    state = { health: unknown(refusal(error).status ? refusal(error).message : "the server of this page does not answer, or reaches no node") };
   }
   const ms = Date.now();
   samples.push({ ms, nodes: new Map(state.nodes?.flatMap(({ node, accepted }) => (accepted ? [[node, accepted]] : []))) });
@@ -47,7 +50,7 @@ export async function report(signal) {
  * @param {() => void} onShutOut
  */
 export function followHealth(signal, onShutOut) {
-  every(EVERY_MS, signal, async () => void await report(signal)).catch(() => signal.aborted || onShutOut());
+  every(EVERY_MS, signal, async () => void await report(signal, PATIENCE_BESIDE_MS)).catch(() => signal.aborted || onShutOut());
 }
 
 /**

@@ -88,7 +88,7 @@ async fn send_result(
         return Err(Problem::bad("a result is the body itself, not a form"));
     }
     let input = Input::find(caller.clone(), (name, place), &address).await?;
-    let name = file_name.unwrap_or_else(|| input.image.name.clone());
+    let name = file_name.map_or_else(|| input.image.name.clone(), |given| notes.file_name(&given));
     let description = input.inherited().and_then(|details| Description::new(&name, details.renamed(&name)));
     let (way, bytes_max) = (input.way(address, description).await?, caller.image_bytes_max().await?);
     let content = Content::open((&headers, body), (bytes_max, spool::too_large), &notes)?;

@@ -64,6 +64,10 @@ export async function review() {
   await viewing(page, all[3]);
   await page.keyboard.press("t");
   await viewing(page, all[7]);
+  await page.keyboard.press("d");
+  await page.getByText("has failed. Overrule that?").waitFor();
+  await page.keyboard.press("Escape");
+  await viewing(page, all[7]);
   await page.keyboard.press("Delete");
   await inspect(page, "question");
   await page.keyboard.press("Enter");
@@ -81,6 +85,7 @@ export async function rivals() {
   await helio("register", "shared", "--pool");
   await helio("register", "passed");
   const cases = ["ss", "sd", "dd", "rd", "rs", "rr"].flatMap((letters) => [[letters, true], [letters, false]]);
+  cases.push([["r", "Delete"], false], [["s", "Delete"], false]);
   const files = photographs("a", cases.length + 1);
   await send(files, "--to=shared");
   const keys = [await key("ben", "--receive=shared", "--receive=passed", "--send-to=passed"), await key("cleo", "--receive=shared", "--send-to=passed")];
@@ -98,6 +103,7 @@ export async function rivals() {
     }
     const decide = async (who) => {
       await pages[who].keyboard.press(letters[who]);
+      if (letters[who] === "Delete") await pages[who].click("dialog .danger");
       return (await pages[who].waitForSelector("#news:not(:empty)")).textContent();
     };
     const outcomes = isAtOnce ? await Promise.all([decide(0), decide(1)]) : [await decide(0), await decide(1)];
