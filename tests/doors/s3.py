@@ -188,7 +188,8 @@ def kills() -> None:
     environment = settings(PROXY, make_key("camera", "--send-to", "archive"))
     del environment["AWS_CA_BUNDLE"]
     receiver = spawn("receiver", HELIO, "inbox", "archive", "--keep-paths", "--follow", "--out", "arrived")
-    copying, count = spawn("rclone", "rclone", "copy", "many", "door:archive", env=environment), 0
+    # haproxy answers for a node that dies only in the first request of a connection. In later ones it hangs up, which is the easier case.
+    copying, count = spawn("rclone", "rclone", "copy", "--disable-http-keep-alives", "many", "door:archive", env=environment), 0
     while copying.poll() is None:
         time.sleep(random.uniform(0.3, 1.5))
         number, count = count % 3 + 1, count + 1
@@ -364,6 +365,7 @@ listen door
     bind {NET}.4:9000
     balance roundrobin
     option httpchk
+    http-after-response set-status 503 if {{ status 502 }}
     default-server check inter 200ms fall 2 rise 1
 """ + "".join(f"    server n{number} {NET}.{number}:9000\n" for number in (1, 2, 3))
 
