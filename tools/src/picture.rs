@@ -1,9 +1,14 @@
 //! Decodes pictures, and makes small copies of them.
 
+mod tiffs;
+
 use std::io::Cursor;
 
 use image::codecs::jpeg::JpegEncoder;
+use image::metadata::Orientation;
 use image::{DynamicImage, ImageDecoder, ImageError, ImageFormat, ImageReader, Limits, Rgb, RgbImage};
+
+use self::tiffs::Tiff;
 
 /// Bytes of a file that is decoded.
 pub const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -30,6 +35,8 @@ pub enum PictureError {
     Cut,
     #[error("it cannot be decoded: {0}")]
     Damaged(#[from] ImageError),
+    #[error("it cannot be decoded: {0}")]
+    DamagedTiff(#[from] tiff::TiffError),
 }
 
 /// The format of a file that begins with these bytes. Its name does not count.
@@ -46,30 +53,41 @@ pub fn format_of(head: &[u8]) -> Result<ImageFormat, PictureError> {
 
 /// The picture in a file, upright, and at most `side` pixels wide and high.
 pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, PictureError> {
+    let (mut picture, orientation) = whole(file)?;
+    picture.as_mut_luma16().into_iter().for_each(|greys| fill_bits(greys));
+    if picture.width().max(picture.height()) > side {
+        picture = picture.thumbnail(side, side);
+    }
+    orientation.into_iter().for_each(|orientation| picture.apply_orientation(orientation));
+    Ok(opaque(picture))
+}
+
+fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), PictureError> {
     let (format, mut limits) = (format_of(file)?, Limits::no_limits());
     if file.len() as u64 > FILE_BYTES_MAX {
         return Err(PictureError::Long);
+    }
+    if let Some(mut tiff) = Tiff::open(file, DECODED_BYTES_MAX as usize) {
+        check_size(tiff.dimensions()?, 0)?;
+        let orientation = tiff.orientation();
+        return Ok((tiff.read()?, orientation));
     }
     let mut reader = ImageReader::with_format(Cursor::new(file), format);
     limits.max_alloc = Some(2 * DECODED_BYTES_MAX);
     reader.limits(limits);
     let mut decoder = reader.into_decoder()?;
-    let (width, height) = decoder.dimensions();
-    if u64::from(width) * u64::from(height) > PIXELS_MAX || decoder.total_bytes() > DECODED_BYTES_MAX {
-        return Err(PictureError::Large(width, height));
-    }
+    check_size(decoder.dimensions(), decoder.total_bytes())?;
     // The decoder would fill the rest with grey.
     if format == ImageFormat::Jpeg && !has_end(file) {
         return Err(PictureError::Cut);
     }
     let orientation = decoder.orientation().ok();
-    let mut picture = DynamicImage::from_decoder(decoder)?;
-    picture.as_mut_luma16().into_iter().for_each(|greys| fill_bits(greys));
-    if width.max(height) > side {
-        picture = picture.thumbnail(side, side);
-    }
-    orientation.into_iter().for_each(|orientation| picture.apply_orientation(orientation));
-    Ok(opaque(picture))
+    Ok((DynamicImage::from_decoder(decoder)?, orientation))
+}
+
+fn check_size((width, height): (u32, u32), bytes: u64) -> Result<(), PictureError> {
+    let fits = u64::from(width) * u64::from(height) <= PIXELS_MAX && bytes <= DECODED_BYTES_MAX;
+    if fits { Ok(()) } else { Err(PictureError::Large(width, height)) }
 }
 
 /// The picture as a file.
@@ -112,6 +130,9 @@ fn opaque(picture: DynamicImage) -> RgbImage {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use image::{ImageEncoder, RgbaImage};
+    use tiff::encoder::colortype::{ColorType, Gray8, Gray32Float, GrayI16, YCbCr8};
+    use tiff::encoder::{TiffEncoder, TiffKind, TiffKindBig, TiffKindStandard, TiffValue};
+    use tiff::tags::Tag;
 
     use super::*;
 
@@ -167,6 +188,46 @@ mod tests {
             assert_eq!(decode(&saved(greys, ImageFormat::Tiff), 400).unwrap().get_pixel(0, 0).0, [255; 3]);
         }
         assert_eq!(format_of(b"II+\0\x08\0").unwrap(), ImageFormat::Tiff);
+    }
+
+    /// A TIFF of one row with these tags, which is to be turned by half a turn.
+    fn tiff_of<Colours: ColorType, Kind: TiffKind>(samples: &[Colours::Inner], tags: &[(Tag, &[u16])]) -> Vec<u8>
+    where
+        [Colours::Inner]: TiffValue,
+    {
+        let mut file = Cursor::new(Vec::new());
+        let mut encoder = TiffEncoder::<_, Kind>::new_generic(&mut file).unwrap();
+        let mut page =
+            encoder.new_image::<Colours>((samples.len() / Colours::BITS_PER_SAMPLE.len()) as u32, 1).unwrap();
+        for (tag, values) in [(Tag::Orientation, &[3][..])].iter().chain(tags) {
+            page.encoder().write_tag(*tag, *values).unwrap();
+        }
+        page.write_data(samples).unwrap();
+        file.into_inner()
+    }
+
+    #[test]
+    fn tiffs_of_scanners_and_microscopes_are_shown() {
+        let mut palette = [0_u16; 768];
+        (palette[1], palette[512 + 255]) = (0xffff, 0x8080);
+        let indexed = [(Tag::PhotometricInterpretation, &[3][..]), (Tag::ColorMap, &palette)];
+        let (red_and_blue, greys) = ([0, 0, 128, 255, 0, 0].to_vec(), [255, 51, 0, 0].map(|grey| [grey; 3]).concat());
+        let cases = [
+            (tiff_of::<Gray8, TiffKindStandard>(&[1, 255], &indexed), &red_and_blue),
+            (tiff_of::<Gray8, TiffKindBig>(&[1, 255], &indexed), &red_and_blue),
+            (
+                tiff_of::<YCbCr8, TiffKindStandard>(&[76, 85, 255, 15, 192, 118], &[(Tag::ChromaSubsampling, &[1, 1])]),
+                &red_and_blue,
+            ),
+            (tiff_of::<Gray32Float, TiffKindStandard>(&[f32::NAN, -1.0, 0.0, 4.0], &[]), &greys),
+            (tiff_of::<GrayI16, TiffKindStandard>(&[-1000, -1000, 0, 4000], &[]), &greys),
+        ];
+        for (number, (file, expected)) in cases.iter().enumerate() {
+            let shown = decode(file, 400).unwrap().into_raw();
+            let is_close = shown.iter().zip(*expected).all(|(shown, expected)| shown.abs_diff(*expected) <= 2);
+            assert!(is_close && shown.len() == expected.len(), "case {number}: {shown:?}");
+            assert!((0..file.len() - 8).all(|length| decode(&file[..length], 400).is_err()), "case {number}, cut");
+        }
     }
 
     #[test]
