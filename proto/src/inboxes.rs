@@ -37,6 +37,8 @@ pub struct InboxStatus {
     pub receivers: u64,
     /// If it is a pool.
     pub pool: Option<PoolStatus>,
+    /// Whether its limits would refuse another image of its average size.
+    pub is_full: bool,
 }
 
 /// Asks that images be deleted from an inbox, the oldest first, at most `DROP_IMAGES_MAX` at a time.

@@ -112,12 +112,14 @@ pub enum InboxAction {
         /// At most `PLACES_MAX`.
         places: Vec<InboxSeq>,
     },
-    /// Deletes images, unless they are leased.
+    /// Deletes images that no lease has, or that a certain one has.
     Discard {
         /// At most `PLACES_MAX`.
         places: Vec<InboxSeq>,
         /// They count as received, not as dropped.
         is_received: bool,
+        /// The lease that must have an image for it to go; 0 for none.
+        lease: u64,
     },
     /// Only by the leader: ends leases whose time is over, and deletes what the inbox's limits do not allow.
     Tidy {

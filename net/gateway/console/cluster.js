@@ -77,8 +77,8 @@ function link([name, trouble]) {
 async function oldestInboxes(place, signal) {
   // The summary says why there is no answer.
   const list = await json("v1/inboxes?receivers=true", { signal }).catch(() => ({ inboxes: [] }));
-  const sorted = list.inboxes.sort((one, other) => (one.oldest_ms ?? Number.MAX_VALUE) - (other.oldest_ms ?? Number.MAX_VALUE));
+  const sorted = list.inboxes.sort((one, other) => other.is_full - one.is_full || (one.oldest_ms ?? Number.MAX_VALUE) - (other.oldest_ms ?? Number.MAX_VALUE));
   const hasMore = sorted.length > INBOXES_MAX || list.next_after;
   refill(place, ...(sorted.length ? [el("h2", {}, "Inboxes"), inboxTable(sorted.slice(0, INBOXES_MAX))] : []),
-    hasMore ? el("p", {}, `Of ${list.next_after ? "the first " : ""}${sorted.length}, these have the oldest images. `, el("a", { href: "#/inboxes" }, "All inboxes")) : undefined);
+    hasMore ? el("p", {}, `Of ${list.next_after ? "the first " : ""}${sorted.length}, these are full or have the oldest images. `, el("a", { href: "#/inboxes" }, "All inboxes")) : undefined);
 }

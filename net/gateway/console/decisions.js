@@ -76,9 +76,8 @@ export async function retry(selection, image) {
 export async function discard(selection, image) {
   if (!await agrees(`Delete ${titleOf(image)}?`, `It is removed from “${selection.name}” for good.`, "Delete")) return undefined;
   return holding(selection, image, async (lease) => {
-    // A leased image cannot be deleted. The lease has shown that nobody decided it while the question was open.
-    await change(selection, `leases/${lease}/back`, { how: "untouched" });
-    return (await change(selection, `images/${image.place}`, {}, { method: "DELETE" })).images ? `${titleOf(image)} is deleted.` : TAKEN;
+    const { images } = await change(selection, `images/${image.place}`, { lease }, { method: "DELETE" });
+    return images ? `${titleOf(image)} is deleted.` : TAKEN;
   });
 }
 

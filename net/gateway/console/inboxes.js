@@ -32,7 +32,7 @@ export function inboxTable(inboxes) {
     return [
       el("a", { href: address }, inbox.name),
       `${inbox.pool ? "pool" : "ordered"}${inbox.key ? ", sealed" : ""}`,
-      count(inbox.waiting),
+      el("span", {}, inbox.is_full ? el("span", { class: "badge stopped", title: "It refuses new images." }, "full") : undefined, ` ${count(inbox.waiting)}`),
       bytes(inbox.bytes),
       inbox.oldest_ms ? age(inbox.oldest_ms) : "–",
       failed ? el("a", { class: "bad", href: `${address}?state=failed` }, count(failed)) : inbox.pool ? "0" : "–",

@@ -94,11 +94,9 @@ struct OfLease {
     lease: String,
 }
 
-impl OfLease {
-    fn number(&self) -> Result<u64, Problem> {
-        let number = u64::from_str_radix(&self.lease, 16).ok().filter(|number| *number > 0 && self.lease.len() == 16);
-        number.ok_or_else(|| Problem::bad(format!("{} is no lease: draw 16 hex digits at random", quoted(&self.lease))))
-    }
+fn number_of(lease: &str) -> Result<u64, Problem> {
+    let number = u64::from_str_radix(lease, 16).ok().filter(|number| *number > 0 && lease.len() == 16);
+    number.ok_or_else(|| Problem::bad(format!("{} is no lease: draw 16 hex digits at random", quoted(lease))))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -180,7 +178,7 @@ async fn lease(
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Lease>, Problem> {
-    let (caller, lease, began) = (door.callers.of(guard::token(&headers)?)?, path.number()?, Instant::now());
+    let (caller, lease, began) = (door.callers.of(guard::token(&headers)?)?, number_of(&path.lease)?, Instant::now());
     if wish.wait_ms > LEASE_WAIT_MS_MAX {
         return Err(Problem::bad(format!("wait_ms is at most {LEASE_WAIT_MS_MAX}")));
     }
@@ -217,7 +215,7 @@ async fn renew(
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<LeaseTime>, Problem> {
-    let action = InboxAction::Renew { lease: path.number()?, lease_ms: 0 };
+    let action = InboxAction::Renew { lease: number_of(&path.lease)?, lease_ms: 0 };
     let changed = Pool::of((&door, &headers), path.name, known.inbox).await?.change(action).await?;
     Ok(Json(LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, notes: notes.texts() }))
 }
@@ -259,7 +257,7 @@ async fn give_back(
         How::Rejected => Back::Reject,
         How::Untouched => Back::Untouched,
     };
-    let action = InboxAction::GiveBack { lease: path.number()?, how, reason: reason_of(&why.reason) };
+    let action = InboxAction::GiveBack { lease: number_of(&path.lease)?, how, reason: reason_of(&why.reason) };
     Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
 }
 
@@ -295,18 +293,28 @@ async fn retry(
     Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Under {
+    /// Delete the image only if this lease has it. Otherwise only if none has.
+    #[param(pattern = "^[0-9a-f]{16}$", nullable = false)]
+    lease: Option<String>,
+}
+
 /// Delete an image of a pool
 #[utoipa::path(
-    delete, path = "/v1/pools/{name}/images/{place}", tag = "pools", params(OfImage, Known),
-    responses((status = 200, description = "It is gone, unless it is leased.", body = Changed)),
+    delete, path = "/v1/pools/{name}/images/{place}", tag = "pools", params(OfImage, Known, Under),
+    responses((status = 200, description = "It is gone, unless `lease` does not fit.", body = Changed)),
 )]
 async fn discard(
     State(door): Shared,
     Path(path): Path<OfImage>,
     Query(known): Query<Known>,
+    Query(under): Query<Under>,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Changed>, Problem> {
-    let action = InboxAction::Discard { places: vec![InboxSeq(path.place)], is_received: false };
+    let lease = under.lease.as_deref().map_or(Ok(0), number_of)?;
+    let action = InboxAction::Discard { places: vec![InboxSeq(path.place)], is_received: false, lease };
     Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
 }

@@ -65,6 +65,8 @@ pub struct Standing {
     expired: u64,
     /// Images that were deleted to make room, or from a pool by a client.
     dropped: u64,
+    /// Whether its limits would refuse another image of its average size.
+    is_full: bool,
     /// Null for an ordered inbox.
     #[schema(required = true)]
     pool: Option<Stages>,
@@ -99,6 +101,7 @@ impl Standing {
             oldest_ms: (inbox.images > 0).then_some(inbox.oldest_ms),
             expired: inbox.expired,
             dropped: inbox.dropped,
+            is_full: inbox.is_full,
             pool: inbox.pool.map(|pool| Stages {
                 fresh: inbox.images - pool.out(),
                 leased: pool.leased,

@@ -2136,6 +2136,7 @@ impl<'a> InboxStatus<'a> {
   pub const VT_DROPPED: ::flatbuffers::VOffsetT = 22;
   pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 24;
   pub const VT_POOL: ::flatbuffers::VOffsetT = 26;
+  pub const VT_FULL: ::flatbuffers::VOffsetT = 28;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2159,6 +2160,7 @@ impl<'a> InboxStatus<'a> {
     if let Some(x) = args.rules { builder.add_rules(x); }
     if let Some(x) = args.seal { builder.add_seal(x); }
     if let Some(x) = args.name { builder.add_name(x); }
+    builder.add_full(args.full);
     builder.finish()
   }
 
@@ -2247,6 +2249,13 @@ impl<'a> InboxStatus<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<PoolStatus>>(InboxStatus::VT_POOL, None)}
   }
+  #[inline]
+  pub fn full(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(InboxStatus::VT_FULL, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for InboxStatus<'_> {
@@ -2267,6 +2276,7 @@ impl ::flatbuffers::Verifiable for InboxStatus<'_> {
      .visit_field::<u64>("dropped", Self::VT_DROPPED, false)?
      .visit_field::<u64>("receivers", Self::VT_RECEIVERS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<PoolStatus>>("pool", Self::VT_POOL, false)?
+     .visit_field::<bool>("full", Self::VT_FULL, false)?
      .finish();
     Ok(())
   }
@@ -2284,6 +2294,7 @@ pub struct InboxStatusArgs<'a> {
     pub dropped: u64,
     pub receivers: u64,
     pub pool: Option<::flatbuffers::WIPOffset<PoolStatus<'a>>>,
+    pub full: bool,
 }
 impl<'a> Default for InboxStatusArgs<'a> {
   #[inline]
@@ -2301,6 +2312,7 @@ impl<'a> Default for InboxStatusArgs<'a> {
       dropped: 0,
       receivers: 0,
       pool: None,
+      full: false,
     }
   }
 }
@@ -2359,6 +2371,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxStatusBuilder<'a, 'b, A>
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<PoolStatus>>(InboxStatus::VT_POOL, pool);
   }
   #[inline]
+  pub fn add_full(&mut self, full: bool) {
+    self.fbb_.push_slot::<bool>(InboxStatus::VT_FULL, full, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxStatusBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     InboxStatusBuilder {
@@ -2389,6 +2405,7 @@ impl ::core::fmt::Debug for InboxStatus<'_> {
       ds.field("dropped", &self.dropped());
       ds.field("receivers", &self.receivers());
       ds.field("pool", &self.pool());
+      ds.field("full", &self.full());
       ds.finish()
   }
 }
@@ -4861,6 +4878,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Discard<'a> {
 impl<'a> Discard<'a> {
   pub const VT_PLACES: ::flatbuffers::VOffsetT = 4;
   pub const VT_RECEIVED: ::flatbuffers::VOffsetT = 6;
+  pub const VT_LEASE: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -4872,6 +4890,7 @@ impl<'a> Discard<'a> {
     args: &'args DiscardArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Discard<'bldr>> {
     let mut builder = DiscardBuilder::new(_fbb);
+    builder.add_lease(args.lease);
     if let Some(x) = args.places { builder.add_places(x); }
     builder.add_received(args.received);
     builder.finish()
@@ -4892,6 +4911,13 @@ impl<'a> Discard<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Discard::VT_RECEIVED, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn lease(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Discard::VT_LEASE, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Discard<'_> {
@@ -4902,6 +4928,7 @@ impl ::flatbuffers::Verifiable for Discard<'_> {
     v.visit_table(pos)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("places", Self::VT_PLACES, true)?
      .visit_field::<bool>("received", Self::VT_RECEIVED, false)?
+     .visit_field::<u64>("lease", Self::VT_LEASE, false)?
      .finish();
     Ok(())
   }
@@ -4909,6 +4936,7 @@ impl ::flatbuffers::Verifiable for Discard<'_> {
 pub struct DiscardArgs<'a> {
     pub places: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
     pub received: bool,
+    pub lease: u64,
 }
 impl<'a> Default for DiscardArgs<'a> {
   #[inline]
@@ -4916,6 +4944,7 @@ impl<'a> Default for DiscardArgs<'a> {
     DiscardArgs {
       places: None, // required field
       received: false,
+      lease: 0,
     }
   }
 }
@@ -4932,6 +4961,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DiscardBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_received(&mut self, received: bool) {
     self.fbb_.push_slot::<bool>(Discard::VT_RECEIVED, received, false);
+  }
+  #[inline]
+  pub fn add_lease(&mut self, lease: u64) {
+    self.fbb_.push_slot::<u64>(Discard::VT_LEASE, lease, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DiscardBuilder<'a, 'b, A> {
@@ -4954,6 +4987,7 @@ impl ::core::fmt::Debug for Discard<'_> {
     let mut ds = f.debug_struct("Discard");
       ds.field("places", &self.places());
       ds.field("received", &self.received());
+      ds.field("lease", &self.lease());
       ds.finish()
   }
 }

@@ -30,7 +30,7 @@ pub(super) fn changes(inbox: InboxId, seal: &str) -> impl Iterator<Item = InboxC
         InboxAction::Done { places: places() },
         InboxAction::GiveBack { lease: 8, how: Back::Reject, reason: "no cat".to_owned() },
         InboxAction::Revive { places: places() },
-        InboxAction::Discard { places: places(), is_received: false },
+        InboxAction::Discard { places: places(), is_received: false, lease: 0 },
         InboxAction::Tidy { may_drop: true },
     ];
     actions.into_iter().map(move |body| InboxChange { name: "detect".to_owned(), inbox, body })

@@ -91,16 +91,17 @@ export async function rivals() {
   const keys = [await key("ben", "--receive=shared", "--receive=passed", "--send-to=passed"), await key("cleo", "--receive=shared", "--send-to=passed")];
   const pages = await Promise.all(keys.map(({ file }, at) => signedIn(file, site(at + 1))));
   const sent = [];
+  const open = async (page, at) => {
+    await page.unroute(/search/);
+    await page.goto(`${page.url().split("#")[0]}#/inboxes/shared/${at + 1}?again`);
+    await page.reload();
+    await viewing(page, names(files)[at]);
+    // The page does not learn in time what the other one does.
+    await page.route(/search/, () => {});
+  };
   for (const [at, [letters, isAtOnce]] of cases.entries()) {
     const name = names(files)[at];
-    for (const page of pages) {
-      await page.unroute(/search/);
-      await page.goto(`${page.url().split("#")[0]}#/inboxes/shared/${at + 1}?again`);
-      await page.reload();
-      await viewing(page, name);
-      // The page does not learn in time what the other one does.
-      await page.route(/search/, () => {});
-    }
+    for (const page of pages) await open(page, at);
     const decide = async (who) => {
       await pages[who].keyboard.press(letters[who]);
       if (letters[who] === "Delete") await pages[who].click("dialog .danger");
@@ -113,6 +114,17 @@ export async function rivals() {
     const left = (await listed("shared", keys[0].token)).find((image) => image.name === name);
     assert.equal(left?.work.stage, outcomes.some((text) => text.includes("rejected")) ? "failed" : undefined);
   }
+  // One rejects while the other's request to delete is on its way.
+  const [deleter, rejecter] = pages;
+  await Promise.all(pages.map((page) => open(page, cases.length)));
+  const held = new Promise((hold) => void deleter.route(/\/images\/\d+\?/, hold));
+  await deleter.keyboard.press("Delete");
+  await deleter.click("dialog .danger");
+  const request = await held;
+  await rejecter.keyboard.press("r");
+  await told(rejecter, "somebody else");
+  await request.continue();
+  await told(deleter, "is deleted");
   assert.deepEqual((await listed("passed", keys[0].token)).map((image) => image.name), sent);
   await Promise.all(pages.map((page) => page.context().close()));
 }

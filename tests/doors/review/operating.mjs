@@ -81,7 +81,8 @@ export async function keys() {
 }
 
 export async function trouble() {
-  await helio("register", "stuck", "followed");
+  await helio("register", "followed");
+  await helio("register", "stuck", "--max-images=12");
   await helio("register", "detect", "--pool");
   const page = await signedIn(adminKey, `${site()}/#/`);
   await summary(page, "Healthy");
@@ -92,7 +93,9 @@ export async function trouble() {
   await until(async () => assert.equal(await page.locator("figure").getByText(/peak \d/).count(), 3));
   await page.click("#to-inboxes");
   const row = (name) => page.locator("tr", { has: page.getByText(name, { exact: true }) }).locator("td").allTextContents();
-  await until(async () => assert.match(`${await row("detect")};${await row("followed")}`, /^pool,12,.*,\d+ s,12,2;ordered,0,0 B,–,–,1$/));
+  await until(async () => assert.match(`${await row("detect")};${await row("followed")}`, /^pool, 12,.*,\d+ s,12,2;ordered, 0,0 B,–,–,1$/));
+  assert.equal((await row("stuck"))[1], "full 12");
+  assert.match(await helio("list", "stuck"), / full; /);
   await inspect(page, "inboxes");
   clients.forEach((client) => client.kill("SIGKILL"));
   await page.click("#pulse");

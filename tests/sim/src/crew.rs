@@ -235,9 +235,15 @@ impl Worker {
             .map_or(InboxSeq(1), |(place, _)| place.1);
         let lease = |lease, place| InboxAction::Lease { lease, lease_ms: 0, place, done: InboxSeq(0), wait_ms: 500 };
         let (action, doing) = match if common.is_ending { 99 } else { common.random.within(0, 24) } {
-            99 if !failed.is_empty() => (InboxAction::Discard { places: failed, is_received: false }, Doing::Telling),
+            99 if !failed.is_empty() => {
+                (InboxAction::Discard { places: failed, is_received: false, lease: 0 }, Doing::Telling)
+            }
             0 => (InboxAction::Revive { places: vec![some] }, Doing::Telling),
-            1 => (InboxAction::Discard { places: vec![some], is_received: some.0.is_multiple_of(2) }, Doing::Telling),
+            1 => {
+                let (is_received, lease) =
+                    (some.0.is_multiple_of(2), if some.0.is_multiple_of(3) { self.former } else { 0 });
+                (InboxAction::Discard { places: vec![some], is_received, lease }, Doing::Telling)
+            }
             2 => (InboxAction::Done { places: vec![some] }, Doing::Telling),
             // As if the network had delayed them.
             3 | 4 => (lease(self.former, InboxSeq(0)), Doing::Telling),
@@ -264,6 +270,9 @@ impl Worker {
                 InboxAction::Lease { lease: self.lease, lease_ms: 0, place: InboxSeq(0), done: place, wait_ms: 0 },
                 Doing::Leasing,
             ),
+            7 if place.0.is_multiple_of(2) => {
+                (InboxAction::Discard { places: vec![place], is_received: false, lease }, Doing::Telling)
+            }
             8.. if self.pool == 0 && common.pools[1].0 > 0 => {
                 let (content, length) = common.next_image();
                 self.sender.input = Some(PoolPlace { name: POOLS[0].to_owned(), inbox: common.pools[0], place });

@@ -120,7 +120,11 @@ impl PoolChecks {
         match action {
             InboxAction::Done { places } => places.contains(&place.1) && image.work.is_some(),
             InboxAction::Lease { done, .. } => *done == place.1 && image.work.is_some(),
-            InboxAction::Discard { places, .. } => places.contains(&place.1) && !self.is_held(image, now_ms),
+            InboxAction::Discard { places, lease: 0, .. } => places.contains(&place.1) && !self.is_held(image, now_ms),
+            InboxAction::Discard { places, lease, .. } => {
+                let is_leased = image.work.as_ref().is_some_and(|work| work.stage == Stage::Leased);
+                places.contains(&place.1) && is_leased && *lease == image.lease
+            }
             InboxAction::Tidy { .. } => {
                 let is_old = rules.keep_ms.is_some_and(|keep_ms| now_ms >= image.accepted_ms + keep_ms);
                 let left = state.inbox_status(place.0).map(|status| status.images);

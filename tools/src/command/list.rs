@@ -28,7 +28,7 @@ One line for each name:
   waiting  images that were accepted and not yet received; an image for several receivers counts for each
   places   places of the first and the last of them in the inbox, as in the file names of `helio inbox`
   oldest   how long ago the first of them was accepted
-  notes    of a pool, its images by their stage, and its workers; what expired or was dropped; the rules
+  notes    whether it is full; of a pool, its images by their stage, and its workers; what expired or was dropped; the rules
 
 Any node answers. If it cannot reach a leader, the list may be out of date. Then a line on standard error says so, and the \
 exit code is 4.
@@ -111,7 +111,7 @@ fn json_of(inbox: &InboxStatus) -> serde_json::Value {
     json!({
         "name": inbox.name, "inbox": inbox.inbox.0, "images": inbox.images, "bytes": inbox.bytes,
         "received_upto": inbox.acked.0, "last": inbox.acked.0 + inbox.images, "oldest_ms": oldest,
-        "expired": inbox.expired, "dropped": inbox.dropped, "rules": rules::json_of(&inbox.rules),
+        "expired": inbox.expired, "dropped": inbox.dropped, "rules": rules::json_of(&inbox.rules), "full": inbox.is_full,
         "pool": inbox.pool.map(|pool| json!({
             "fresh": inbox.images - pool.out(), "leased": pool.leased, "waiting": pool.waiting, "failed": pool.failed,
             "workers": inbox.receivers,
@@ -129,7 +129,8 @@ fn notes_of(inbox: &InboxStatus) -> String {
         )
     });
     let deleted = [(inbox.expired, "expired"), (inbox.dropped, "dropped")].into_iter().filter(|(count, _)| *count > 0);
-    let parts = pool.into_iter().chain(deleted.map(|(count, how)| format!("{} {how}", grouped(count))));
+    let full = inbox.is_full.then(|| "full".to_owned());
+    let parts = full.into_iter().chain(pool).chain(deleted.map(|(count, how)| format!("{} {how}", grouped(count))));
     parts.chain(rules::text_of(&inbox.rules)).collect::<Vec<_>>().join("; ")
 }
 

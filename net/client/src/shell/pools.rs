@@ -31,7 +31,7 @@ impl Client {
 
     /// Deletes images of a pool, unless they are leased. Returns how many.
     pub fn discard(&mut self, pool: &InboxStatus, places: &[InboxSeq]) -> Result<u64, ClientError> {
-        self.change_places(pool, places, |places| InboxAction::Discard { places, is_received: false })
+        self.change_places(pool, places, |places| InboxAction::Discard { places, is_received: false, lease: 0 })
     }
 
     /// One change, as it is. A `Worker` does that for a program.

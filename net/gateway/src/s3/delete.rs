@@ -98,7 +98,8 @@ fn meant_by<'a>(images: &'a Images, key: &str) -> Result<Option<&'a WaitingImage
 
 /// Returns the places that stay, because workers have them.
 async fn remove(call: &Call, shelf: &Shelf, places: &[InboxSeq]) -> Result<Vec<InboxSeq>, Fault> {
-    let (name, action) = (call.bucket.clone(), InboxAction::Discard { places: places.to_vec(), is_received: true });
+    let (name, action) =
+        (call.bucket.clone(), InboxAction::Discard { places: places.to_vec(), is_received: true, lease: 0 });
     let (inbox, mut viewer) = (shelf.images().inbox.inbox, call.viewer());
     viewer.meant = Meant { inbox: shelf.images().id.clone() };
     let discard = move |client: &mut Client| {

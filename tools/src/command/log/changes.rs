@@ -23,8 +23,9 @@ pub fn text_of(change: &InboxChange) -> String {
         InboxAction::Done { places } => format!("done at place {}", list(places)),
         InboxAction::GiveBack { lease, how, reason } => format!("lease {lease:016x} gives back ({how:?}): {reason:?}"),
         InboxAction::Revive { places } => format!("new attempts for place {}", list(places)),
-        InboxAction::Discard { places, is_received } => {
-            format!("{} at place {}", if *is_received { "received" } else { "deleted" }, list(places))
+        InboxAction::Discard { places, is_received, lease } => {
+            let under = if *lease == 0 { String::new() } else { format!(", if lease {lease:016x} has it") };
+            format!("{} at place {}{under}", if *is_received { "received" } else { "deleted" }, list(places))
         }
         InboxAction::Tidy { .. } => "leases end whose time is over, and limits are kept".to_owned(),
     };
@@ -49,8 +50,10 @@ pub fn json_of(change: &InboxChange) -> Value {
             json!({ "action": "give-back", "lease": id(lease), "how": format!("{how:?}").to_lowercase(), "reason": reason })
         }
         InboxAction::Revive { places } => of_places("revive", places),
-        InboxAction::Discard { places, is_received } => {
-            of_places(if *is_received { "receive" } else { "discard" }, places)
+        InboxAction::Discard { places, is_received, lease } => {
+            let mut body = of_places(if *is_received { "receive" } else { "discard" }, places);
+            body["lease"] = json!((*lease != 0).then(|| id(lease)));
+            body
         }
         InboxAction::Tidy { may_drop } => json!({ "action": "tidy", "may_drop": may_drop }),
     };

@@ -89,6 +89,7 @@ impl State {
             dropped,
             receivers: 0,
             pool: state.pool().map(|pool| pool.counts),
+            is_full: self.is_full(inbox),
         })
     }
 

@@ -78,6 +78,12 @@ impl State {
         Some((Refusal::NoSpace, text))
     }
 
+    /// See `InboxStatus::is_full`.
+    pub(super) fn is_full(&self, inbox: InboxId) -> bool {
+        let state = &self.inboxes[&inbox];
+        self.lack_of_room(inbox, 1, state.bytes / state.images().max(1)).is_some() && !self.makes_room(inbox)
+    }
+
     /// The limit that so many more images and bytes would exceed, by its flag. A single image may have any size.
     fn lack_of_room(&self, inbox: InboxId, images: u64, bytes: u64) -> Option<(&'static str, u64)> {
         let (state, rules) = (&self.inboxes[&inbox], self.rules_of(inbox));

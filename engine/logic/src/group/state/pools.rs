@@ -112,8 +112,8 @@ impl State {
             InboxAction::Revive { ref places } => {
                 changed.images = places.iter().filter(|&&place| self.revive((inbox, place))).count() as u64;
             }
-            InboxAction::Discard { ref places, is_received } => {
-                self.discard(&mut changed, places, is_received, &mut freed)
+            InboxAction::Discard { ref places, is_received, lease } => {
+                self.discard(&mut changed, (places, lease), is_received, &mut freed)
             }
             InboxAction::Tidy { may_drop } => {
                 self.end_leases();
@@ -251,12 +251,18 @@ impl State {
         true
     }
 
-    fn discard(&mut self, changed: &mut InboxChanged, places: &[InboxSeq], is_received: bool, freed: &mut Vec<Freed>) {
+    fn discard(
+        &mut self,
+        changed: &mut InboxChanged,
+        (places, lease): (&[InboxSeq], u64),
+        is_received: bool,
+        freed: &mut Vec<Freed>,
+    ) {
         let inbox = changed.inbox;
         let last = places.iter().filter(|place| **place <= self.inboxes[&inbox].last()).max();
         changed.is_unfinished = last.is_some_and(|last| !self.move_out(inbox, last.0));
         for &place in places {
-            if self.outs.images.get(&(inbox, place)).is_some_and(|out| out.work.stage != Stage::Leased) {
+            if self.outs.images.get(&(inbox, place)).is_some_and(|out| out.lease == lease) {
                 match is_received {
                     true => _ = self.finish_out((inbox, place), freed),
                     false => self.delete((inbox, place), Deletion::Dropped, freed),

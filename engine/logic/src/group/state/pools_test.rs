@@ -232,10 +232,25 @@ fn discarding_skips_leased_images() {
     let mut feed = Feed::pool(3);
     feed.lease(1);
     assert_eq!(
-        feed.change(InboxAction::Discard { places: vec![InboxSeq(1), InboxSeq(3)], is_received: false }).images,
+        feed.change(InboxAction::Discard { places: vec![InboxSeq(1), InboxSeq(3)], is_received: false, lease: 0 })
+            .images,
         1
     );
     assert_eq!(feed.places(), [1, 2]);
+}
+
+#[test]
+fn discarding_under_a_lease_takes_only_the_image_that_it_still_has() {
+    let mut feed = Feed::pool(3);
+    let discard = |lease| InboxAction::Discard { places: [1, 2, 3].map(InboxSeq).to_vec(), is_received: false, lease };
+    feed.lease(7);
+    feed.tidy_after(LEASE_MS);
+    assert_eq!(feed.change(discard(7)).images, 0, "its time is over");
+    feed.lease_at(8, 1);
+    feed.lease_at(9, 2);
+    assert_eq!([7, 9, 9].map(|lease| feed.change(discard(lease)).images), [0, 1, 0]);
+    assert_eq!(feed.places(), [1, 3]);
+    assert_eq!(feed.lease(9), None, "it has had its image");
 }
 
 #[test]
@@ -267,6 +282,19 @@ fn leased_images_count_towards_limits_but_not_against_their_own_result() {
     feed.lease(1);
     assert!(feed.state.why_full(feed.inbox, 10, None).is_some());
     assert_eq!(feed.state.why_full(feed.inbox, 10, Some((feed.inbox, InboxSeq(1)))), None);
+}
+
+#[test]
+fn inbox_is_full_while_it_would_refuse_an_image_like_its_others() {
+    let is_full = |rules, images| {
+        let feed = Feed::of(true, rules).with(images);
+        feed.state.inbox_status(feed.inbox).unwrap().is_full
+    };
+    let (few, small) =
+        (Rules { max_images: Some(2), ..Rules::default() }, Rules { max_bytes: Some(25), ..Rules::default() });
+    assert_eq!([0, 1, 2].map(|images| is_full(few, images)), [false, false, true]);
+    assert_eq!([0, 1, 2].map(|images| is_full(small, images)), [false, false, true]);
+    assert!(!is_full(Rules { drops_oldest: Some(true), ..few }, 2));
 }
 
 #[test]
