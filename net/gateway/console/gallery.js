@@ -35,12 +35,14 @@ export async function gallery([name = ""], draw, signal, query) {
   /** @type {number | undefined} Where the next step jumps. */
   let goal = Math.max(0, Math.trunc(Number(query.get("at")))) || 0;
   let nap = new AbortController();
+  let [noted, width] = [goal, innerWidth];
   // The slider runs along the order, so its values are negative if the newest come first.
   const sign = selection.isNewestFirst ? -1 : 1;
   const note = () => {
-    if (signal.aborted || goal !== undefined || !location.hash.startsWith(`#/inboxes/${encodeURIComponent(name)}?`)) return;
+    if (signal.aborted || goal !== undefined || innerWidth !== width || !location.hash.startsWith(`#/inboxes/${encodeURIComponent(name)}?`)) return;
     const { images, last_place: last } = selection.state;
     const [min = 0, max = 0] = [sign * (images[0]?.place ?? last), sign * last].sort((one, other) => one - other);
+    noted = roll.place;
     if (!slider.matches(":active")) Object.assign(slider, { min, max, value: roll.place ? sign * roll.place : min });
     if (location.hash !== selection.galleryAt(roll.place)) history.replaceState(null, "", selection.galleryAt(roll.place));
   };
@@ -55,6 +57,12 @@ export async function gallery([name = ""], draw, signal, query) {
     clearTimeout(noting);
     noting = window.setTimeout(note, NOTE_MS);
   }, { signal, passive: true });
+  // With other columns, the same distance from the top shows other images.
+  addEventListener("resize", () => {
+    if (innerWidth !== width && noted) goal ??= noted;
+    width = innerWidth;
+    nap.abort();
+  }, { signal });
   roll.element.addEventListener("click", note);
   signal.addEventListener("abort", () => nap.abort());
 

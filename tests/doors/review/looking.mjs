@@ -55,6 +55,8 @@ export async function crowd() {
   assert.equal((await inView(page))[0], before[0], "the place survives going back");
   await page.reload();
   assert.equal((await inView(page))[0], before[0]);
+  await page.setViewportSize({ width: 390, height: 800 });
+  await until(async () => assert.equal((await inView(page))[0], before[0], "the place survives turning a phone"));
 
   await page.press(".bar input", "End");
   await until(async () => assert.equal((await inView(page)).at(-1), 1));
