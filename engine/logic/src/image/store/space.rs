@@ -245,6 +245,8 @@ impl Space {
             if self.lacking > 0 && !self.files.is_empty() {
                 self.spare_blocks = SPARE_BLOCKS_GROWING;
             }
+            // The next measurement may be a second away.
+            self.room.free_bytes = self.room.free_bytes.saturating_sub(FILE_BYTES);
             self.room.files = self.room.files.saturating_sub(1);
             self.add_file(file, signature, Stage::Opening);
             self.on_open(file);
@@ -592,6 +594,15 @@ mod tests {
         assert_eq!(space.take_step(), None, "as much as it failed with");
         space.on_room(room(FILE_BYTES * 3));
         assert_eq!(space.take_step(), Some(FileStep::Create(FileId(1))));
+    }
+
+    #[test]
+    fn files_that_are_made_between_two_measurements_leave_the_reserve() {
+        let (mut space, _) = Space::recover([], room(FILE_BYTES * 2 + 5), FILE_BYTES);
+        assert_eq!(space.take_step(), Some(FileStep::Create(FileId(1))));
+        space.on_file_created(FileId(1), Ok(SIGNATURE));
+        space.allocate(FILE_BLOCKS, false).expect("the file is empty");
+        assert_eq!((space.take_step(), space.room_blocks()), (None, 0));
     }
 
     #[test]
