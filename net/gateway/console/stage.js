@@ -29,6 +29,8 @@ export class Stage {
       event.preventDefault();
       this.zoom(2 ** (-Math.sign(event.deltaY) * Math.min(Math.abs(event.deltaY), 100) / 200), this.#pointOf(event));
     }, { passive: false });
+    // Otherwise Chromium takes a swipe for a fling, and the next tap only stops that.
+    element.addEventListener("touchmove", (event) => event.preventDefault(), { passive: false });
     element.addEventListener("dblclick", (event) => this.zoom(this.#scale > 1 ? 0 : 3, this.#pointOf(event)));
     element.addEventListener("pointerdown", (event) => {
       element.setPointerCapture(event.pointerId);

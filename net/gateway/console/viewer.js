@@ -57,6 +57,8 @@ class View {
   /** Steps and decisions, one after the other. */
   #queue = Promise.resolve();
   #queued = 0;
+  /** Any other address means that the user has left. The page's signal ends a moment later. */
+  #address = location.hash;
 
   /**
    * @param {Selection} selection
@@ -86,11 +88,12 @@ class View {
    * @param {Image | undefined} image None if it is gone.
    */
   show(place, image) {
-    if (this.selection.signal.aborted) return;
+    if (this.selection.signal.aborted || location.hash !== this.#address) return;
     this.shown.loading.abort();
     this.shown = { place, image, loading: new AbortController() };
     // Going back leads to the gallery, not through every image.
     history.replaceState(null, "", this.selection.viewerAt(place));
+    this.#address = location.hash;
     this.#back.setAttribute("href", this.selection.galleryAt(place));
     this.#stage.zoom(0);
     this.#stage.show(...(image ? [] : [placeholder("Gone", "it was received, decided or deleted")]));

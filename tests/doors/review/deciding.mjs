@@ -73,6 +73,13 @@ export async function review() {
   await page.keyboard.press("Enter");
   await viewing(page, all[7]);
   assert.equal((await lines("list", "review"))[0].pool.failed, 1, "the question was answered with no");
+  // The viewer notices that its image is gone between leaving for the gallery and being told of that.
+  await page.addInitScript(() => addEventListener("hashchange", (event) => {
+    event.stopImmediatePropagation();
+    setTimeout(() => dispatchEvent(new Event("hashchange")), 2500);
+  }, { once: true }));
+  await page.reload();
+  await viewing(page, all[7]);
   await page.keyboard.press("Delete");
   await page.click("dialog .danger");
   await page.getByText("No image fits").waitFor();
