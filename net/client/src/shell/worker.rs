@@ -38,6 +38,8 @@ pub struct Job {
     /// It may have crashed its last worker: see `Shift`.
     pub is_suspect: bool,
     lease: u64,
+    pool: (ClusterId, InboxId),
+    unread: Option<Ending>, // how it ended, if the last attempt to read it failed
 }
 
 /// Why a worker's function has no result. Any error becomes `Failed` with `?`.
@@ -86,6 +88,7 @@ pub struct Worker {
     lease: u64, // for the next job; kept until it gets one, so a repeated request takes no second image
     renewing: Renewing,
     results: Option<Results>,
+    warns_of_no_result: bool,
 }
 
 #[derive(Debug)]
@@ -108,14 +111,23 @@ impl Worker {
         }
         options.cluster = client.cluster();
         let renewing = Renewing::start(options.clone(), name, pool.inbox)?;
-        Ok(Worker { options, client, pool, lease: new_lease(), renewing, results: None })
+        Ok(Worker { options, client, pool, lease: new_lease(), renewing, results: None, warns_of_no_result: true })
     }
 
     /// Results go to these receivers, from a sender of that name.
     pub fn with_results_to(mut self, sender: &str, receivers: &[String]) -> Result<Worker, ClientError> {
-        let (name, receivers) = (sender.to_owned(), receivers.to_vec());
-        self.results = Some(Results { sender: Sender::connect(self.options.clone(), sender)?, name, receivers });
+        self.results = Some(Results {
+            sender: Sender::connect(self.options.clone(), sender)?,
+            name: sender.to_owned(),
+            receivers: receivers.to_vec(),
+        });
         Ok(self)
+    }
+
+    /// The function returns `None` for some images on purpose, so `run` does not warn of that.
+    pub fn with_optional_results(mut self) -> Worker {
+        self.warns_of_no_result = false;
+        self
     }
 
     /// The cluster and the pool's inbox.
@@ -128,6 +140,11 @@ impl Worker {
         Duration::from_millis(self.pool.rules.attempt_ms())
     }
 
+    /// The largest result that the cluster takes; 0 if results have no receivers.
+    pub fn result_bytes_max(&self) -> u64 {
+        self.results.as_ref().map_or(0, |results| results.sender.image_bytes_max())
+    }
+
     /// Whether only failed images are left.
     pub fn is_drained(&mut self) -> Result<bool, ClientError> {
         let now = self.client.inbox(&self.pool.name)?;
@@ -137,7 +154,8 @@ impl Worker {
         Ok(now.images == now.pool.map_or(0, |pool| pool.failed))
     }
 
-    /// Calls `work` with each image, for ever. It returns the bytes of the result, or `None` if there is none.
+    /// Calls `work` with each image, for ever. It returns the bytes of the result, or `None` if there is none. If results have
+    /// receivers, the first `None` causes a warning through `tracing`.
     pub fn run(
         &mut self,
         mut work: impl FnMut(&Job, Vec<u8>) -> Result<Option<Vec<u8>>, Fault>,
@@ -174,7 +192,10 @@ impl Worker {
                 self.give_back(&job)?;
             } else if self.read_to_memory(&mut job, &mut bytes)?.is_none() {
                 match work(&job, bytes) {
-                    Ok(None) => done = job.head.seq,
+                    Ok(None) => {
+                        self.warn_of_no_result(&job);
+                        done = job.head.seq;
+                    }
                     Ok(Some(result)) => drop(self.send_result(&job, Arc::new(MemorySource(Arc::new(result))))?),
                     Err(fault) => drop(self.fail(&job, fault)?),
                 }
@@ -188,8 +209,12 @@ impl Worker {
         self.take_after(InboxSeq(0), timeout)
     }
 
-    /// The image is done, without a result.
+    /// The image is done, without a result. If `read` has failed, it stays, and this returns how the job ended then.
     pub fn done(&mut self, job: &Job) -> Result<Ending, ClientError> {
+        self.check_own(job)?;
+        if let Some(ending) = &job.unread {
+            return Ok(ending.clone());
+        }
         self.end(InboxAction::Done { places: vec![job.head.seq] })?;
         Ok(Ending::Done)
     }
@@ -212,6 +237,14 @@ impl Worker {
     /// Sends the result and finishes the image, in one commit. The result has the image's name, path and labels, and its id in
     /// `INPUT_LABEL`. While a receiver is full it waits, as long as the attempt may last. After an error it may be called again.
     pub fn send_result(&mut self, job: &Job, result: Arc<dyn ImageSource>) -> Result<Ending, SendError> {
+        self.check_own(job)?;
+        if let Some(ending) = &job.unread {
+            return Ok(ending.clone());
+        }
+        // The cluster cannot see that a sealed result is empty.
+        if result.length() == 0 {
+            return Ok(self.fail(job, Fault::Failed("its result is empty".to_owned()))?);
+        }
         let description = match description_of_result(job.head.image, &job.head.name, &job.head.details) {
             Ok(description) => description,
             Err(error) => return Ok(self.fail(job, Fault::Rejected(format!("its result cannot name it: {error}")))?),
@@ -235,7 +268,7 @@ impl Worker {
                 Err(SendError::Client(ClientError::Session(SessionFailure::SessionUnknown { .. }))) => {
                     *sender = Sender::connect(self.options.clone(), name)?;
                 }
-                Err(error @ SendError::Refused { refusal: Refusal::ImageTooLarge | Refusal::ImageEmpty, .. }) => {
+                Err(error @ SendError::Refused { refusal: Refusal::ImageTooLarge, .. }) => {
                     return Ok(self.fail(job, Fault::Failed(format!("its result was refused: {error}")))?);
                 }
                 // That is no fault of this image.
@@ -269,6 +302,27 @@ impl Worker {
         }
     }
 
+    /// In another pool, the job's place is that of another image.
+    fn check_own(&self, job: &Job) -> Result<(), ClientError> {
+        if job.pool == self.place() {
+            return Ok(());
+        }
+        let text = format!("this job is not from the pool {:?}: end it with the worker that took it", self.pool.name);
+        Err(ClientError::Refused { refusal: Refusal::BadRequest, text })
+    }
+
+    /// Only once, since a filter returns nothing on purpose.
+    fn warn_of_no_result(&mut self, job: &Job) {
+        let Some(results) = self.results.as_ref().filter(|_| self.warns_of_no_result) else { return };
+        self.warns_of_no_result = false;
+        tracing::warn!(
+            pool = self.pool.name,
+            place = job.head.seq.0,
+            "the function returned nothing: such images are deleted, and {} gets no result",
+            results.receivers.join(",")
+        );
+    }
+
     /// Finishes one image and asks for the next, with one record.
     fn take_after(&mut self, mut done: InboxSeq, timeout: Duration) -> Result<Option<Job>, ClientError> {
         let began = Instant::now();
@@ -282,7 +336,7 @@ impl Worker {
             }
             if let Some(image) = changed.leased {
                 self.renewing.hold(Some((lease, changed.lease_ms)));
-                return Ok(Some(job_of(self.pool.inbox, *image, lease)));
+                return Ok(Some(job_of(self.place(), *image, lease)));
             }
             if began.elapsed() >= timeout || wait_ms == 0 && !changed.is_over {
                 return Ok(None);
@@ -305,7 +359,7 @@ fn new_lease() -> u64 {
     random_u64().max(1)
 }
 
-fn job_of(inbox: InboxId, image: WaitingImage, lease: u64) -> Job {
+fn job_of((cluster, inbox): (ClusterId, InboxId), image: WaitingImage, lease: u64) -> Job {
     let WaitingImage { seq, image, fingerprint, sender, name, details, is_damaged, work, .. } = image;
     let (receivers, index) = (Vec::new(), LogIndex(0));
     let head = ImageHead { inbox, seq, image, fingerprint, receivers, sender, name, details, index, is_damaged };
@@ -314,6 +368,8 @@ fn job_of(inbox: InboxId, image: WaitingImage, lease: u64) -> Job {
         is_suspect: work.as_ref().is_some_and(Work::is_suspect),
         attempt: work.map_or(1, |work| work.attempts),
         lease,
+        pool: (cluster, inbox),
+        unread: None,
     }
 }
 

@@ -14,8 +14,8 @@ use crate::shell::store::load_keys;
 type Add<W> = fn(&mut W, Vec<u8>) -> io::Result<()>;
 
 impl Worker {
-    /// Writes the picture to `out`; a sealed one is opened with `SealOptions::own`. Returns `None` if it is whole. Otherwise the job
-    /// has ended, also with an error, and what was written is worthless.
+    /// Writes the picture to `out`, and flushes that; a sealed one is opened with `SealOptions::own`. Returns `None` if it is whole.
+    /// Otherwise the job has ended, also with an error, and what was written is worthless.
     pub fn read(&mut self, job: &mut Job, out: impl Write) -> Result<Option<Ending>, ClientError> {
         self.read_with(job, out, |out, piece| out.write_all(&piece))
     }
@@ -33,7 +33,10 @@ impl Worker {
     }
 
     fn read_with<W: Write>(&mut self, job: &mut Job, out: W, add: Add<W>) -> Result<Option<Ending>, ClientError> {
-        self.copy(job, out, add).map(|()| None).or_else(|error| self.on_unread(job, error).map(Some))
+        self.check_own(job)?;
+        let ending = self.copy(job, out, add).map(|()| None).or_else(|error| self.on_unread(job, error).map(Some));
+        job.unread = ending.as_ref().map_or(Some(Ending::Superseded), Clone::clone);
+        ending
     }
 
     fn copy<W: Write>(&mut self, job: &mut Job, mut out: W, add: Add<W>) -> Result<(), ClientError> {
@@ -54,15 +57,16 @@ impl Worker {
                 add(&mut out, bytes).map_err(unwritten)?;
                 piece = pieces.next()?;
             }
-            return Ok(());
+            return out.flush().map_err(unwritten);
         };
         let mut sealed = Stream { pieces, piece: Cursor::new(first), error: None };
-        let opened = seal::open_with(&keys, &mut sealed, out);
+        let opened = seal::open_with(&keys, &mut sealed, &mut out);
         match (sealed.error, opened) {
             (Some(error), _) => Err(error),
             (None, Err(OpenError::Io(error))) => Err(unwritten(error)),
             (None, Err(error)) => Err(unopened(Some(error))),
             (None, Ok(inside)) => {
+                out.flush().map_err(unwritten)?;
                 job.head = opened_head(head, inside);
                 Ok(())
             }
