@@ -13,6 +13,7 @@ mod details;
 mod errors;
 mod fanout;
 mod garbage;
+mod handlers;
 mod healing;
 mod inboxes;
 mod inspector;

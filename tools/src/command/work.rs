@@ -2,6 +2,7 @@
 
 mod arguments;
 mod child;
+mod running;
 
 use std::fs::File;
 use std::path::Path;
@@ -127,12 +128,13 @@ impl Hand<'_> {
         // The name of a sealed image is known only now.
         let input = folder.path().join(child::file_name(&job.head.name));
         std::fs::rename(folder.path().join("partial"), &input).map_err(|error| unwritten(&input, &error))?;
-        let output = (!self.arguments.result_to.is_empty()).then(|| file("result")).transpose()?;
-        let task = child::Task { command: &self.arguments.command, job, input: &input, output: output.as_ref() };
+        let result = (!self.arguments.result_to.is_empty()).then(|| file("result")).transpose()?;
+        let output = result.as_ref().map(|file| running::Output { file, bytes_max: self.worker.result_bytes_max() });
+        let task = child::Task { command: &self.arguments.command, job, input: &input, output };
         if let Some(fault) = task.run(self.worker.attempt_time()).map_err(Trouble::Here)? {
             return Ok(self.worker.fail(job, fault)?);
         }
-        let result = output.map(FileSource::of).transpose().map_err(|error| unwritten(folder.path(), &error))?;
+        let result = result.map(FileSource::of).transpose().map_err(|error| unwritten(folder.path(), &error))?;
         match result {
             Some(result) if client::ImageSource::length(&result) > 0 => {
                 self.worker.send_result(job, Arc::new(result)).map_err(Trouble::Cluster)

@@ -14,9 +14,9 @@ input. The environment has HELIO_IMAGE_PATH (or the name, if it has no path), HE
 HELIO_IMAGE_TYPE, HELIO_IMAGE_ID and HELIO_IMAGE_ATTEMPT.
 
 Exit code 0 of COMMAND means done, and 65 rejects the image. Anything else is a failed attempt, whose reason is the end of \
-standard error. A command that takes longer than the pool's --attempt-time is killed.
+standard error. Children that keep its output open are waited for. A command that takes longer than the pool's --attempt-time is killed.
 
-With --result-to, standard output is the result. It has the name, path and labels of the image, and the image's id in the label \
+With --result-to, standard output is a pipe that takes the result. It has the name, path and labels of the image, and the image's id in the label \
 `input`. COMMAND may run twice for one image, but only one result is delivered.
 
 Without --follow it ends when only failed images are left. SIGTERM and SIGINT let running jobs finish.

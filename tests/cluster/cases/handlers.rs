@@ -1,0 +1,163 @@
+//! An image of a pool is finished only after its command or function has run to the end, and with its whole result.
+
+use std::fs;
+use std::io::BufWriter;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{Client, Ending, Fault, MemorySource, Options, Routing, Sender, Worker};
+use cluster::{Cluster, Setup};
+
+use crate::setup::{HELIO, PATIENCE, Ran, names, run, wait_enabled};
+
+/// One node with the pool `detect` and the receiver `review`.
+struct Ground(Cluster);
+
+impl Ground {
+    fn new() -> Ground {
+        let mut setup = Setup { nodes: 1, ..Setup::new(HELIO) };
+        setup.settings.push("image_bytes_max = 1048576".to_owned());
+        let mut ground = Ground(Cluster::start(setup).unwrap());
+        wait_enabled(&mut ground.0, 1);
+        ground.helio("register detect --pool --attempts 1 --attempt-time 60s", &[]);
+        ground.helio("register review", &[]);
+        ground
+    }
+
+    fn helio(&self, words: &str, more: &[&str]) -> Ran {
+        let mut command = cluster::command(HELIO);
+        command.args(words.split(' ')).args(more).current_dir(self.0.folder());
+        command.env("HELIO_NODES", self.0.client_addresses().join(","));
+        run(command).ok()
+    }
+
+    fn options(&self) -> Options {
+        self.0.options(Routing::Home, PATIENCE)
+    }
+
+    fn send(&self, to: &str) {
+        let sender = Sender::connect(self.options(), "camera").unwrap();
+        sender.send_bytes(b"picture".to_vec(), "cat.png", &names(&[to])).unwrap();
+    }
+
+    /// Runs the script for a new image, and returns what the worker said.
+    fn work(&self, words: &str, script: &str) -> String {
+        self.send("detect");
+        self.helio(words, &["--", "sh", "-c", script]).stderr
+    }
+
+    fn worker(&self, pool: &str, to: &str) -> Worker {
+        Worker::open(self.options(), pool).unwrap().with_results_to(pool, &names(&[to])).unwrap()
+    }
+
+    fn waiting(&self, name: &str) -> u64 {
+        Client::new(self.options()).unwrap().inbox(name).unwrap().images
+    }
+}
+
+const WITH_RESULT: &str = "work detect --result-to review";
+
+fn source(bytes: &[u8]) -> Arc<MemorySource> {
+    Arc::new(MemorySource(Arc::new(bytes.to_vec())))
+}
+
+#[test]
+fn result_is_what_the_command_writes_into_a_pipe() {
+    let ground = Ground::new();
+    let mut results = client::Inbox::open(ground.options(), "review").unwrap();
+    for (script, expected) in [
+        ("cat; printf checked >/dev/stdout", b"picturechecked".to_vec()),
+        ("cat; (sleep 0.3; printf late) 2>&- &", b"picturelate".to_vec()),
+        ("head -c 200000 /dev/zero >&2; head -c 1048576 /dev/zero &", vec![0; 1 << 20]),
+    ] {
+        ground.work(WITH_RESULT, script);
+        assert!(results.receive(PATIENCE).unwrap().unwrap().bytes == expected, "{script}");
+    }
+}
+
+#[test]
+fn command_without_a_whole_result_leaves_its_image_in_the_pool() {
+    let ground = Ground::new();
+    for (script, reason) in [
+        ("true", "wrote no result"),
+        ("cat; exit 1", "exit status: 1"),
+        ("cat; kill -9 $$", "signal: 9"),
+        ("head -c 9000000 /dev/zero", "too large"),
+    ] {
+        let said = ground.work(WITH_RESULT, script);
+        assert!(said.contains(reason), "{said}");
+    }
+    ground.helio("register detect --attempt-time 1s", &[]);
+    let said = ground.work(WITH_RESULT, "cat; sleep 60 &");
+    assert!(said.contains("killed after 1 s"), "{said}");
+    assert_eq!([ground.waiting("detect"), ground.waiting("review")], [5, 0]);
+}
+
+#[test]
+fn children_of_a_command_are_waited_for_but_a_daemon_is_not() {
+    let ground = Ground::new();
+    ground.work("work detect", "(sleep 0.3; cat '{}') >copy &");
+    assert_eq!(fs::read(ground.0.folder().join("copy")).unwrap(), b"picture");
+    // This one lives until the worker closes its standard error.
+    ground.work("work detect", "setsid sh -c 'while echo >&2; do sleep 0.05; done' >/dev/null &");
+    assert_eq!(ground.waiting("detect"), 0);
+}
+
+#[test]
+fn job_that_could_not_be_read_is_not_finished() {
+    let ground = Ground::new();
+    ground.send("detect");
+    let mut worker = ground.worker("detect", "review");
+    let mut job = worker.take(PATIENCE).unwrap().unwrap();
+    let mut too_small = [0; 3];
+    assert!(worker.read(&mut job, BufWriter::new(&mut too_small[..])).is_err());
+    assert_eq!(worker.done(&job).unwrap(), Ending::Superseded);
+    assert_eq!(worker.send_result(&job, source(b"pic")).unwrap(), Ending::Superseded);
+    assert_eq!(ground.waiting("detect"), 1);
+}
+
+#[test]
+fn job_finishes_no_image_of_another_pool() {
+    let ground = Ground::new();
+    ground.helio("register other --pool", &[]);
+    ground.send("detect");
+    ground.send("other");
+    let job = ground.worker("detect", "review").take(PATIENCE).unwrap().unwrap();
+    let mut other = ground.worker("other", "review");
+    assert_eq!(other.take(PATIENCE).unwrap().unwrap().head.seq, job.head.seq);
+    assert!(other.done(&job).is_err());
+    assert!(other.send_result(&job, source(b"result")).is_err());
+    assert_eq!(ground.waiting("other"), 1);
+}
+
+#[test]
+fn empty_result_fails_the_attempt_even_if_it_would_be_sealed() {
+    let ground = Ground::new();
+    ground.helio("register vault --seal --seal-key vault.key", &[]);
+    for to in ["review", "vault"] {
+        ground.send("detect");
+        let mut worker = ground.worker("detect", to);
+        let job = worker.take(PATIENCE).unwrap().unwrap();
+        assert!(matches!(worker.send_result(&job, source(b"")), Ok(Ending::Fault(Fault::Failed(_)))), "{to}");
+    }
+    assert_eq!(ground.waiting("detect"), 2);
+}
+
+#[test]
+fn function_that_returns_nothing_for_its_receivers_causes_one_warning() {
+    let ground = Ground::new();
+    let log = ground.0.folder().join("warnings");
+    for (mut worker, warnings) in [
+        (ground.worker("detect", "review"), 1),
+        (ground.worker("detect", "review").with_optional_results(), 0),
+        (Worker::open(ground.options(), "detect").unwrap(), 0),
+    ] {
+        ground.send("detect");
+        ground.send("detect");
+        let subscriber = tracing_subscriber::fmt().with_writer(fs::File::create(&log).unwrap()).finish();
+        let work = || worker.run_until_idle(Duration::from_millis(100), |_, _| Ok(None));
+        tracing::subscriber::with_default(subscriber, work).unwrap();
+        assert_eq!(fs::read_to_string(&log).unwrap().matches("returned nothing").count(), warnings);
+        assert_eq!(ground.waiting("detect"), 0);
+    }
+}
