@@ -12,7 +12,6 @@ import json
 import os
 import tempfile
 import time
-import uuid
 from dataclasses import dataclass
 from datetime import datetime
 from typing import IO, Any, BinaryIO, Callable, Iterable, Iterator, Mapping, Optional, Union
@@ -22,8 +21,11 @@ from ._claim import Claim
 from ._details import Details, label_pairs, ns_of, ns_of_moment, text_of, type_of
 from ._door import Door
 from ._download import download
-from ._errors import ForeignError, HeliographError, SupersededError
+from ._errors import HeliographError, SupersededError
+from ._handler import Handler, is_uncalled
 from ._names import safe_name, safe_path
+from ._reads import Reads
+from ._saving import save
 from ._source import MEMORY_BYTES_MAX, PIECE_BYTES, opened
 from ._upload import Uploader
 from ._work import RULES, RejectedError, Worker
@@ -51,13 +53,14 @@ class Receipt:
 class Image:
     """An image that waits for its receiver."""
 
-    def __init__(self, helio: "Heliograph", page: Mapping[str, Any], facts: Mapping[str, Any]) -> None:
+    def __init__(self, helio: "Heliograph", page: Mapping[str, Any], facts: Mapping[str, Any], reads: Optional[Reads] = None) -> None:
         self._helio = helio
         #: For whom it waits.
         self.receiver: str = page["name"]
         #: The id of the inbox. A name that is registered anew gets another one, whose places begin at 1 again.
         self.inbox: str = page["inbox"]
-        self._failure: Optional[HeliographError] = None  # of the last attempt to read it
+        self._reads = reads or _reads_of(helio._door, page)
+        self._is_read = self._is_saved = False
         #: Its place in the inbox.
         self.place: int = facts["place"]
         #: Who sent it.
@@ -108,8 +111,13 @@ class Image:
 
     def pieces(self) -> Iterator[bytes]:
         """The bytes, a piece at a time, once all have arrived and are right. A large image waits in a temporary file."""
+        self._reads.failures[self.place] = RuntimeError("nothing has iterated over its `pieces()`")
+        return self._pieces()
+
+    def _pieces(self) -> Iterator[bytes]:
         with tempfile.SpooledTemporaryFile(MEMORY_BYTES_MAX) as file:
-            self._download(file)
+            with self._reads.attempt(self.place):
+                self._download(file)
             file.seek(0)
             while piece := file.read(PIECE_BYTES):
                 yield piece
@@ -117,43 +125,28 @@ class Image:
     def read(self) -> bytes:
         """All bytes."""
         file = io.BytesIO()
-        self._download(file)
+        with self._reads.attempt(self.place):
+            self._download(file)
         return file.getvalue()
 
-    def save(self, path: Union[str, "os.PathLike[str]"], *, keep_time: bool = False) -> None:
-        """Writes the image to a file, which appears only when it is whole and on the disk. `keep_time` gives it the sender's time."""
-        folder = os.path.dirname(os.path.abspath(path))
-        _make(folder)
-        partial = os.path.join(folder, f".heliograph-{uuid.uuid4().hex}")
-        try:
-            with open(partial, "xb") as file:
-                self._download(file)
-                file.flush()
-                if keep_time and self.modified_ns is not None:
-                    os.utime(partial, ns=(time.time_ns(), self.modified_ns))
-                os.fsync(file.fileno())
-            os.replace(partial, path)
-        except BaseException:
-            with contextlib.suppress(OSError):
-                os.unlink(partial)
-            raise
-        _sync(folder)
+    def save(self, path: Union[str, "os.PathLike[str]"], *, keep_time: bool = False, overwrite: bool = False) -> None:
+        """Writes the image to a file, which appears only when it is whole and on the disk. `keep_time` gives it the sender's time.
+
+        A file with other bytes at that path is kept under another name, unless `overwrite` is set.
+        """
+        # Whether a second copy matters is for the program to say.
+        with contextlib.nullcontext() if self._is_saved else self._reads.attempt(self.place):
+            save(os.fsdecode(path), self._download, self.modified_ns if keep_time else None, overwrite)
+        self._is_saved = True
 
     def _download(self, file: IO[bytes]) -> None:
         path = f"{_inbox(self.receiver)}/{self.place}?inbox={self.inbox}"
-        try:
-            download(self._helio._door, path, self.bytes, self.checksum, file)
-        except HeliographError as failure:
-            self._failure = failure
-            raise
-        self._failure = None
+        download(self._helio._door, path, self.bytes, self.checksum, file)
+        self._is_read = True
 
     def _check_read(self) -> None:
-        """Fails if the image could not be read although the cluster still has it."""
-        failure = self._failure
-        if failure and (failure.status not in (404, 410) or isinstance(failure, ForeignError)):
-            text = f"the image at place {self.place} is not acknowledged, since it could not be read: {failure}"
-            raise HeliographError(failure.status, text)
+        """Fails if the image or one before it could not be read although the cluster still has it."""
+        self._reads.check(self.place)
 
 
 class Heliograph:
@@ -175,19 +168,19 @@ class Heliograph:
 
     def register(self, name: str) -> None:
         """Gives the name an inbox, unless it has one."""
-        self._door.json("PUT", _inbox(name))
+        self._door.json("PUT", _inbox(name), expects="name")
 
     def register_pool(self, name: str, **rules: Union[int, bool]) -> None:
         """Makes a new name a pool, whose images are shared by workers. `rules` are those of `PUT /v1/pools/NAME`."""
         query = urlencode({rule: str(value).lower() for rule, value in rules.items()})
         if unknown := sorted(rules.keys() - set(RULES)):
             raise TypeError(f"a pool has no rule {unknown[0]}: it has {', '.join(RULES)}")
-        self._door.json("PUT", f"/v1/pools/{quote(name, safe='')}?{query}")
+        self._door.json("PUT", f"/v1/pools/{quote(name, safe='')}?{query}", expects="rules")
 
     def work(
         self,
         name: str,
-        handle: Callable[[Image], Optional[bytes]],
+        handle: Callable[[Image], object],
         *,
         result_to: Union[str, Iterable[str], None] = None,
         sender: Optional[str] = None,
@@ -195,12 +188,14 @@ class Heliograph:
     ) -> int:
         """Calls `handle` for images of a pool, as one of its workers. Returns how many it has finished.
 
-        Bytes that `handle` returns go to `result_to`, from `sender` or the pool's name. It may run twice for one image, but only one
-        result arrives. An exception is a failed attempt. Without `forever` this returns when only failed images are left.
+        Bytes that `handle` returns or yields go to `result_to`, from `sender` or the pool's name. It may run twice for one image,
+        but only one result arrives. An exception is a failed attempt.
+        Without `forever` this returns when only failed images are left.
         """
         receivers = result_to if isinstance(result_to, str) else ",".join(result_to or ())
         worker = Worker(self._door, name, {"from": sender or name, "to": receivers} if receivers else {})
-        return worker.run(lambda lease: Image(self, lease, lease["image"]), handle, forever)
+        with Handler(handle, self._door.patience) as handler:
+            return worker.run(lambda lease: Image(self, lease, lease["image"]), handler, forever)
 
     def send(
         self,
@@ -241,13 +236,18 @@ class Heliograph:
         wanted, start = urlencode(label_pairs(labels)), _after(after)
 
         def ask() -> Optional[dict[str, Any]]:
-            page = self._door.json("GET", _inbox(name) + (f"{start}{'&' if start else '?'}{wanted}" if wanted else start))
+            query = f"{start}{'&' if start else '?'}{wanted}" if wanted else start
+            page = self._door.json("GET", _inbox(name) + query, expects="received_upto")
             return page if "filter" in page or not wanted else None
 
         while True:
             page = self._door.json_of_newer(ask, "filter by label")
             if page["images"] or page["next_after"] is None:
-                return [Image(self, page, facts) for facts in page["images"]]
+                reads = after._reads if after else _reads_of(self._door, page)
+                images = [Image(self, page, facts, reads) for facts in page["images"]]
+                for image in images:
+                    image._is_filtered |= bool(after and after._is_filtered)
+                return images
             start = f"?inbox={page['inbox']}&after={page['next_after']}"
 
     def acknowledge(self, image: Image) -> None:
@@ -255,11 +255,12 @@ class Heliograph:
         if image._is_filtered:
             raise ValueError("this would also delete the images that the filter left out: list without `labels` to acknowledge")
         image._check_read()
-        self._door.json(**_acknowledgement(image))
+        self._door.json(**_acknowledgement(image), expects="received_upto")
 
-    def receive(self, name: str, handle: Callable[[Image], None], *, forever: bool = True) -> int:
+    def receive(self, name: str, handle: Callable[[Image], object], *, forever: bool = True) -> int:
         """Calls `handle` for each image, in order, and acknowledges it afterwards. Returns how many there were.
 
+        A coroutine, future or generator that `handle` returns is run to its end first.
         An image for which `handle` fails stays in the inbox. Without `forever` this returns when no image waits.
         A name has one receiver at a time: when a newer one begins, this one ends with `SupersededError`.
         """
@@ -277,20 +278,22 @@ class Heliograph:
             # While a handler runs for long, a successor must not get the images before it again.
             nonlocal told
             image = done
+            if image and not image._reads.is_clear(image.place):
+                return
             if image and image is not told and (has_ended or time.monotonic() - told_at > _ACKNOWLEDGE_SECONDS):
                 with contextlib.suppress(HeliographError), self._door.once(**_acknowledgement(image)) as answer:
-                    answer.document()
+                    answer.document("received_upto")
                     told = image
 
         try:
-            with Claim(self._door, _inbox(name), on_event) as claim:
+            with Handler(handle, self._door.patience) as handler, Claim(self._door, _inbox(name), on_event) as claim:
                 while True:
                     claim.check()
                     images = self.waiting(name, done)
                     for image in images:
                         if not claim.check() and image is not images[0]:
                             break
-                        if not self._offer(image, handle):
+                        if not self._offer(image, handler):
                             break
                         count, done = count + 1, image
                         if time.monotonic() - told_at > _ACKNOWLEDGE_SECONDS:
@@ -303,16 +306,17 @@ class Heliograph:
         finally:
             acknowledge()
 
-    def _offer(self, image: Image, handle: Callable[[Image], None]) -> bool:
+    def _offer(self, image: Image, handler: Handler) -> bool:
         """False if the image left its inbox before it was read: the former receiver had it, or it was dropped."""
         try:
-            handle(image)
+            value = handler.run(image)
         except HeliographError as failure:
-            if failure is not image._failure or failure.status != 404:
-                raise
-            if self._door.json("GET", f"{_inbox(image.receiver)}{_after(image)}")["received_upto"] < image.place:
+            reads = image._reads
+            if failure is not reads.failures.get(image.place) or failure.status != 404 or not reads.is_gone(image.place):
                 raise
             return False
+        if not image._is_read and is_uncalled(value):
+            raise TypeError(f"the function returned {value!r} without running it, so the image stays: call it")
         image._check_read()
         return True
 
@@ -333,19 +337,5 @@ def _after(image: Optional[Image]) -> str:
     return f"?inbox={image.inbox}&after={image.place}" if image else ""
 
 
-def _make(folder: str) -> None:
-    """Makes a folder and its parents, durably."""
-    if not os.path.isdir(folder):
-        _make(os.path.dirname(folder))
-        os.makedirs(folder, exist_ok=True)
-        _sync(os.path.dirname(folder))
-
-
-def _sync(folder: str) -> None:
-    """Makes the names in a folder durable. Windows has no call for that."""
-    if os.name == "posix":
-        descriptor = os.open(folder, os.O_RDONLY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+def _reads_of(door: Door, page: Mapping[str, Any]) -> Reads:
+    return Reads(door, f"{_inbox(page['name'])}?inbox={page['inbox']}")

@@ -93,14 +93,15 @@ class Answer:
                 self._door.leave(self._gateway)
             return b""
 
-    def document(self) -> dict[str, Any]:
-        """The body, which is a JSON object."""
+    def document(self, expects: str | None = None) -> dict[str, Any]:
+        """The body, which is a JSON object. Any server can say 200; the field `expects` shows that a gateway did."""
         with self._reading():
             text = self._answer.read(_DOCUMENT_BYTES_MAX)
-        try:
-            return document(text)
-        except HeliographError as failure:
-            raise self.fails(f"answered {self.status} with {_gist(text)}") from failure
+        with contextlib.suppress(HeliographError):
+            found = document(text)
+            if expects is None or expects in found:
+                return found
+        raise self.fails(f"answered {self.status} with {_gist(text)}")
 
     def fails(self, what: str) -> HeliographError:
         """The error for an answer that is of no use. Later requests go to the next address."""
@@ -113,7 +114,10 @@ class Answer:
         with contextlib.suppress(*_BROKEN):
             text = self._answer.read(_DOCUMENT_BYTES_MAX)
         with contextlib.suppress(HeliographError, KeyError):
-            return HeliographError(self.status, str(document(text)["detail"]))
+            problem = document(text)
+            # Many web frameworks write a `detail`, too.
+            kind = HeliographError if problem.get("status") == self.status else ForeignError
+            return kind(self.status, str(problem["detail"]))
         remedy = "check the address, and any proxy in between"
         if self.status == 413:
             remedy = "raise the proxy's limit for bodies (client_max_body_size in nginx)"
@@ -146,14 +150,20 @@ class Door:
         return len(self._gateways)
 
     def json(
-        self, method: str, path: str, *, headers: Mapping[str, str] | None = None, body: Body | None = None
+        self,
+        method: str,
+        path: str,
+        *,
+        expects: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        body: Body | None = None,
     ) -> dict[str, Any]:
         """The answer to a request, which is repeated until there is one."""
         retries = Retries(self)
         while True:
             try:
                 with self.once(method, path, headers=headers, body=body) as answer:
-                    return answer.document()
+                    return answer.document(expects)
             except HeliographError as failure:
                 retries.after(failure)
 

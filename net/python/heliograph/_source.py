@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import http.client
 import io
 import os
 import stat
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import IO, Any
 
 from ._checksum import crc64
@@ -74,6 +75,7 @@ def opened(image: Any) -> Iterator[Picture]:
 @contextmanager
 def _copied(file: Any) -> Iterator[Picture]:
     _rewind(file)
+    modified_ns = _modified_ns(file)
     with tempfile.SpooledTemporaryFile(MEMORY_BYTES_MAX) as copy:
         while (piece := file.read(PIECE_BYTES)) != b"":
             if piece is None:
@@ -82,7 +84,14 @@ def _copied(file: Any) -> Iterator[Picture]:
                 raise TypeError('the file is open as text: open it with "rb"')
             copy.write(piece)
         picture = Picture(copy)
-        picture.modified_ns = _modified_ns(file)
+        picture.modified_ns = modified_ns
+        if _modified_ns(file) != modified_ns:
+            raise SourceError(0, "the file changed while it was being read: send it when it is complete")
+        # An answer of `urlopen` does not say by itself that it broke off.
+        if isinstance(file, http.client.HTTPResponse) and file.length is not None:
+            length = int(file.headers.get("Content-Length", 0))
+            if picture.length != length:
+                raise SourceError(0, f"the download gave only {picture.length} of its {length} bytes: open it again")
         yield picture
 
 
@@ -106,3 +115,8 @@ def _rewind(file: Any) -> None:
     except (AttributeError, OSError):
         if can_seek:
             raise
+    position = 0
+    with suppress(AttributeError, NotImplementedError, OSError):
+        position = file.tell()
+    if position:
+        raise ValueError("a part of this stream was already read, and it cannot go back: open the picture again")

@@ -71,9 +71,19 @@ def _query(query: Mapping[str, str], details: Details) -> str:
     return f"{urlencode(query)}&{details.query}".rstrip("&")
 
 
-def _headers(picture: Picture, key: str) -> dict[str, str]:
+def send_result(door: Door, picture: Picture, path: str) -> None:
+    """Sends a worker's result. It needs no key: an image has only one."""
+    body = (picture.length, partial(picture.pieces, 0, picture.length))
+    _checked(picture, door.json("POST", path, expects="checksum", headers=_body_headers(picture), body=body))
+
+
+def _body_headers(picture: Picture) -> dict[str, str]:
     checksum = b64encode(picture.checksum.to_bytes(8, "big")).decode()
-    return {"Content-Type": "application/octet-stream", "Idempotency-Key": key, "x-amz-checksum-crc64nvme": checksum}
+    return {"Content-Type": "application/octet-stream", "x-amz-checksum-crc64nvme": checksum}
+
+
+def _headers(picture: Picture, key: str) -> dict[str, str]:
+    return {**_body_headers(picture), "Idempotency-Key": key}
 
 
 def _send_after(door: Door, picture: Picture, address: str, key: str) -> dict[str, Any] | None:
