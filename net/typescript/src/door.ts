@@ -18,6 +18,8 @@ export interface Asking {
   body?: Blob | Uint8Array;
   signal?: AbortSignal;
   cache?: "reload";
+  /** A field of the answer. Any server can say 200; this shows that a gateway did. */
+  expects?: string;
 }
 
 /** An answer whose body is still to be read, or to be closed. */
@@ -52,10 +54,10 @@ export class Answer {
   }
 
   /** The body, which is a JSON object. */
-  async document<T>(): Promise<T> {
+  async document<T>(expects?: string): Promise<T> {
     const text = await this.text();
     const found = parsed<T>(text);
-    if (!found) throw this.fails(`answered ${this.status} with ${gist(text)}`);
+    if (!found || (expects && !Object.hasOwn(found, expects))) throw this.fails(`answered ${this.status} with ${gist(text)}`);
     return found;
   }
 
@@ -78,8 +80,10 @@ export class Answer {
   /** The error that this answer reports. */
   async refusal(): Promise<HeliographError> {
     const text = await this.text();
-    const detail = parsed<{ detail?: unknown }>(text)?.detail;
-    if (detail !== undefined) return new HeliographError(this.status, String(detail));
+    const problem = parsed<{ detail?: unknown; status?: unknown }>(text);
+    // Many web frameworks write a `detail`, too.
+    const Kind = problem?.status === this.status ? HeliographError : ForeignError;
+    if (problem?.detail !== undefined) return new Kind(this.status, String(problem.detail));
     const remedy = this.status === 413 ? "raise the proxy's limit for bodies (client_max_body_size in nginx)" : CHECK;
     return new ForeignError(this.status, `${this.#address} answered ${this.status} with ${gist(text)}: ${remedy}`);
   }
@@ -105,7 +109,7 @@ export class Door {
   async json<T>(method: string, path: string, asking?: Asking): Promise<T> {
     for (const retries = new Retries(this); ; ) {
       try {
-        return await (await this.once(method, path, asking)).document<T>();
+        return await (await this.once(method, path, asking)).document<T>(asking?.expects);
       } catch (error) {
         await retries.after(error);
       }

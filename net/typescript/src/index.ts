@@ -7,8 +7,10 @@ import { Claim } from "./claim.js";
 import { type Details, type Labels, labelQuery } from "./details.js";
 import { Door } from "./door.js";
 import { type Wanted, download, downloadBlocks } from "./download.js";
-import { ForeignError, HeliographError } from "./errors.js";
+import { HeliographError } from "./errors.js";
+import { finish, isUncalled } from "./handler.js";
 import { safeName, safePath } from "./names.js";
+import { Reads } from "./reads.js";
 import { type Source, measure } from "./source.js";
 import { type Receipt, upload } from "./upload.js";
 import { type Rules, Worker, type Working, poolPath, queryOf } from "./work.js";
@@ -20,8 +22,11 @@ export type { Details, Labels, Receipt, Rules, Source, Working };
 /** Images are acknowledged together, but none waits for longer than this. */
 const ACKNOWLEDGE_MS = 500;
 
-/** Why the last attempt to read an image failed. */
-const failures = new WeakMap<Image, HeliographError>();
+/** What knows whether an image could be read. */
+const readsOf = new WeakMap<Image, Reads>();
+
+/** Images whose bytes the program has asked for. */
+const requested = new WeakSet<Image>();
 
 /** Images of a list that left others out. */
 const filtered = new WeakSet<Image>();
@@ -119,7 +124,8 @@ export class Image {
   readonly #wanted: Wanted;
 
   /** @internal */
-  constructor(door: Door, page: Pick<Page, "name" | "inbox" | "filter">, facts: Facts) {
+  constructor(door: Door, page: Pick<Page, "name" | "inbox" | "filter">, facts: Facts, reads = newReads(door, page)) {
+    readsOf.set(this, reads);
     this.to = page.name;
     this.inbox = page.inbox;
     this.#door = door;
@@ -156,24 +162,15 @@ export class Image {
   }
 
   /** The bytes, a piece at a time, once all have arrived and are right. An image above 64 MiB is fetched twice for that. */
-  async *stream(): AsyncGenerator<Uint8Array> {
-    failures.delete(this);
-    try {
-      yield* downloadBlocks(this.#door, this.#wanted);
-    } catch (error) {
-      this.#fail(error);
-    }
+  stream(): AsyncGenerator<Uint8Array> {
+    requested.add(this);
+    return readsOf.get(this)!.stream(this.place, this.length, downloadBlocks(this.#door, this.#wanted));
   }
 
   /** All bytes. */
   async bytes(): Promise<Uint8Array> {
-    failures.delete(this);
-    return download(this.#door, this.#wanted).catch((error) => this.#fail(error));
-  }
-
-  #fail(error: unknown): never {
-    if (error instanceof HeliographError) failures.set(this, error);
-    throw error;
+    requested.add(this);
+    return readsOf.get(this)!.whole(this.place, download(this.#door, this.#wanted));
   }
 }
 
@@ -188,18 +185,18 @@ export class Heliograph {
 
   /** Gives the name an inbox, unless it has one. */
   async register(name: string): Promise<void> {
-    await this.#door.json("PUT", inbox(name));
+    await this.#door.json("PUT", inbox(name), { expects: "name" });
   }
 
   /** Makes a new name a pool, whose images are shared by workers, or changes its rules. */
   async registerPool(name: string, rules: Rules = {}): Promise<void> {
-    await this.#door.json("PUT", poolPath(name, "", queryOf(rules)));
+    await this.#door.json("PUT", poolPath(name, "", queryOf(rules)), { expects: "rules" });
   }
 
   /**
    * Calls `handle` for images of a pool, as one of its workers. Returns how many it has finished.
    *
-   * Bytes that `handle` returns go to `resultTo`. It may run twice for one image, but only one result arrives. What it throws is a
+   * Bytes that `handle` returns or yields go to `resultTo`. It may run twice for one image, but only one result arrives. What it throws is a
    * failed attempt. The lease is renewed by a timer, so `handle` must not block the event loop for long.
    */
   work(name: string, handle: (image: Image) => unknown, working: Working = {}): Promise<number> {
@@ -222,11 +219,16 @@ export class Heliograph {
     const wanted = labelQuery(labels);
     for (let start = following(after); ; ) {
       const ask = async () => {
-        const page = await this.#door.json<Page>("GET", inbox(name) + (start + wanted).replace(/^&/, "?"));
+        const page = await this.#door.json<Page>("GET", inbox(name) + (start + wanted).replace(/^&/, "?"), { expects: "received_upto" });
         return page.filter || !wanted ? page : undefined;
       };
       const page = await this.#door.jsonOfNewer(ask, "filter by label");
-      if (page.images.length || !page.next_after) return page.images.map((facts) => new Image(this.#door, page, facts));
+      if (page.images.length || !page.next_after) {
+        const reads = (after && readsOf.get(after)) ?? newReads(this.#door, page);
+        const images = page.images.map((facts) => new Image(this.#door, page, facts, reads));
+        if (after && filtered.has(after)) for (const image of images) filtered.add(image);
+        return images;
+      }
       start = `?inbox=${page.inbox}&after=${page.next_after}`;
     }
   }
@@ -236,13 +238,14 @@ export class Heliograph {
     if (filtered.has(image)) {
       throw new TypeError("this would also delete the images that the filter left out: list without `labels` to acknowledge");
     }
-    checkRead(image);
+    await checkRead(image);
     await this.#door.json(...acknowledgement(image));
   }
 
   /**
    * Calls `handle` for each image, in order, and acknowledges it afterwards. Returns how many there were.
    *
+   * A promise or generator that `handle` returns is run to its end first.
    * An image for which `handle` fails stays in the inbox. A name has one receiver at a time: when a newer one begins, this one
    * ends with `SupersededError`.
    */
@@ -262,7 +265,8 @@ export class Heliograph {
     const claim = new Claim(this.#door, inbox(name), (hasEnded) => {
       const image = done;
       if (!image || image === told || (!hasEnded && Date.now() - toldAt <= ACKNOWLEDGE_MS)) return;
-      const asked = this.#door.once(...acknowledgement(image)).then((answer) => answer.document());
+      if (!readsOf.get(image)!.isClear(image.place)) return;
+      const asked = this.#door.once(...acknowledgement(image)).then((answer) => answer.document("received_upto"));
       asked.then(() => (told = image), () => {});
     });
     try {
@@ -291,15 +295,19 @@ export class Heliograph {
 
   /** False if the image left its inbox before it was read: the former receiver had it, or it was dropped. */
   async #offer(image: Image, handle: (image: Image) => unknown): Promise<boolean> {
+    let value: unknown;
     try {
-      await handle(image);
+      value = await finish(handle(image));
     } catch (error) {
-      if (failures.get(image) !== error || failures.get(image)?.status !== 404) throw error;
-      const page = await this.#door.json<Page>("GET", inbox(image.to) + following(image));
-      if (page.received_upto < image.place) throw error;
+      const reads = readsOf.get(image)!;
+      const isNotFound = error instanceof HeliographError && error.status === 404 && reads.failures.get(image.place) === error;
+      if (!isNotFound || !(await reads.isGone(image.place))) throw error;
       return false;
     }
-    checkRead(image);
+    if (!requested.has(image) && isUncalled(value)) {
+      throw new TypeError("the function returned a function, observable or stream without running it, so the image stays: await its work");
+    }
+    await checkRead(image);
     return true;
   }
 }
@@ -311,16 +319,16 @@ function inbox(name: string): string {
 /** The request that acknowledges an image. */
 function acknowledgement(image: Image): Parameters<Door["once"]> {
   const body = new TextEncoder().encode(JSON.stringify({ upto: image.place }));
-  return ["POST", `${inbox(image.to)}/ack?inbox=${image.inbox}`, { body }];
+  return ["POST", `${inbox(image.to)}/ack?inbox=${image.inbox}`, { body, expects: "received_upto" }];
 }
 
-/** Fails if the image could not be read although the cluster still has it. */
-function checkRead(image: Image): void {
-  const failure = failures.get(image);
-  if (failure && (![404, 410].includes(failure.status) || failure instanceof ForeignError)) {
-    const text = `the image at place ${image.place} is not acknowledged, since it could not be read: ${failure.message}`;
-    throw new HeliographError(failure.status, text);
-  }
+/** Fails if the image or one before it could not be read although the cluster still has it. */
+async function checkRead(image: Image): Promise<void> {
+  await readsOf.get(image)?.check(image.place);
+}
+
+function newReads(door: Door, page: Pick<Page, "name" | "inbox">): Reads {
+  return new Reads(door, `${inbox(page.name)}?inbox=${page.inbox}`);
 }
 
 /** The query for what follows an image in its inbox. */

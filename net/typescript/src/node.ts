@@ -1,7 +1,8 @@
-// What `fetch` cannot do, and Node.js can: read a key file, trust a cluster's authorities, and ask before sending a body.
+// What only Node.js can do: read a key file, trust a cluster's authorities, ask before sending a body, and wait for processes and streams.
 //
 // Nothing is imported until it is needed, and bundlers cannot see the imports. So browsers load this file, too.
 
+import type { ChildProcess } from "node:child_process";
 import type * as Files from "node:fs/promises";
 import type * as Http from "node:http";
 import type * as Https from "node:https";
@@ -33,6 +34,26 @@ export async function readText(path: string): Promise<string> {
   // Windows may have saved it as UTF-16, with or without a byte order mark. A key file begins with an ASCII character.
   const encoding = bytes[0] === 0xff || bytes[1] === 0 ? "utf-16le" : bytes[0] === 0xfe || bytes[0] === 0 ? "utf-16be" : "utf-8";
   return new TextDecoder(encoding).decode(bytes);
+}
+
+/** Fails unless the process ends with code 0. */
+export async function processEnded(child: ChildProcess): Promise<void> {
+  if (child.exitCode === null && child.signalCode === null) {
+    // It could not end with a full pipe.
+    for (const pipe of [child.stdout, child.stderr]) if (pipe?.readableFlowing === null) pipe.resume();
+    await new Promise((resolve, reject) => child.once("close", resolve).once("error", reject));
+  }
+  if (child.exitCode !== 0) throw new Error(`the process that the function returned ended with ${child.signalCode ?? child.exitCode}`);
+}
+
+/** Waits for what `pipe` or `end` has begun. A stream that stays open, such as a log, is not waited for. */
+export async function streamWritten(stream: Streams.Writable): Promise<void> {
+  // `finished` reports the error. Without a listener it would end the process.
+  const ignore = (): void => undefined;
+  stream.on("error", ignore);
+  if (stream.listenerCount("unpipe")) await new Promise((resolve) => stream.once("unpipe", resolve));
+  if (stream.writableEnded || stream.destroyed) await (await load<typeof Streams>("node:stream")).promises.finished(stream);
+  stream.off("error", ignore);
 }
 
 /** Connections that trust these authorities and no others. */

@@ -1,8 +1,12 @@
 // The bytes of a picture. They are measured first, and can be read again for every attempt.
 
 import { Checksum } from "./checksum.js";
+import { HeliographError } from "./errors.js";
 
 const PIECE_BYTES = 1 << 20;
+const READ_BEFORE = "a part of this stream was already read, and it cannot go back: open the picture again";
+/** Text that is sent as it is, such as SVG or JSON, does not end like a file's name. */
+const FILE_NAME = /^[^\n]{1,4096}\.[a-z][a-z0-9]{1,4}$/i;
 
 /** An open file of Node.js. */
 export interface OpenFile {
@@ -63,6 +67,9 @@ export async function* pieces(stream: ReadableStream<Uint8Array>): AsyncGenerato
 /** Programs without types may pass anything, and `fetch` would send its description. */
 async function whole(source: unknown): Promise<Blob | Uint8Array> {
   if (source instanceof Blob) return source;
+  if (typeof source === "string" && FILE_NAME.test(source)) {
+    throw new TypeError("this would send the file's name instead of its bytes: pass `await openAsBlob(path)`");
+  }
   if (typeof source === "string") return new TextEncoder().encode(source);
   if (ArrayBuffer.isView(source)) return copied(source);
   if (/^\[object (Shared)?ArrayBuffer]$/.test(Object.prototype.toString.call(source))) {
@@ -77,9 +84,7 @@ async function whole(source: unknown): Promise<Blob | Uint8Array> {
 }
 
 function stream(source: object): AsyncIterable<unknown> {
-  if ("readableDidRead" in source && source.readableDidRead) {
-    throw new TypeError("a part of this stream was already read, and it cannot go back: open the picture again");
-  }
+  if (wasRead(source)) throw new TypeError(READ_BEFORE);
   if ("getReader" in source) return pieces(source as ReadableStream<Uint8Array>);
   if (Symbol.asyncIterator in source) return source as AsyncIterable<unknown>;
   if ("fd" in source && "stat" in source) return fromStart(source as OpenFile);
@@ -88,13 +93,27 @@ function stream(source: object): AsyncIterable<unknown> {
   throw new TypeError("expected a Blob, bytes, an open file or a stream");
 }
 
+function wasRead(source: object): boolean {
+  if (!(source instanceof ReadableStream)) return "readableDidRead" in source && Boolean(source.readableDidRead);
+  try {
+    // Only `Response` can tell. It refuses such a stream, and leaves any other as it is.
+    return new Response(source).bodyUsed;
+  } catch {
+    return true;
+  }
+}
+
 async function* fromStart(file: OpenFile): AsyncGenerator<Uint8Array> {
-  const [buffer, canSeek] = [new Uint8Array(PIECE_BYTES), (await file.stat()).isFile()];
+  const buffer = new Uint8Array(PIECE_BYTES);
+  const before = await file.stat();
   for (let at = 0; ; ) {
-    const { bytesRead } = await file.read(buffer, 0, buffer.length, canSeek ? at : null);
-    if (!bytesRead) return;
+    const { bytesRead } = await file.read(buffer, 0, buffer.length, before.isFile() ? at : null);
+    if (!bytesRead) break;
     at += bytesRead;
     yield buffer.subarray(0, bytesRead);
+  }
+  if (before.isFile() && (await file.stat()).mtimeMs !== before.mtimeMs) {
+    throw new HeliographError(0, "the file changed while it was being read: send it when it is complete");
   }
 }
 

@@ -35,11 +35,7 @@ export async function upload(
   key: string,
 ): Promise<Receipt> {
   const { body, length, checksum } = picture;
-  const headers = {
-    "Content-Type": "application/octet-stream",
-    "Idempotency-Key": key,
-    "x-amz-checksum-crc64nvme": base64(checksum.match(/../g)!.map((digits) => parseInt(digits, 16))),
-  };
+  const headers = { ...bodyHeaders(picture), "Idempotency-Key": key };
   const { query: more, isDemanded } = described(picture, details);
   const path = `/v1/images${isDemanded ? "/described" : ""}?${new URLSearchParams(query)}${more}`;
   const post = async (): Promise<Receipt | undefined> => {
@@ -60,6 +56,22 @@ export async function upload(
     const facts = { from: query.from, to: query.to, filename: query.name, key, checksum };
     receipt = await new Resumable(door, picture, `/v1/uploads${more.replace("&", "?")}`, facts, error).send();
   }
+  return checked(picture, receipt);
+}
+
+/** Sends a worker's result. It needs no key: an image has only one. */
+export async function uploadResult(door: Door, picture: Picture, path: string): Promise<void> {
+  checked(picture, await door.json<Receipt>("POST", path, { headers: bodyHeaders(picture), body: picture.body, expects: "checksum" }));
+}
+
+function bodyHeaders({ checksum }: Picture): Record<string, string> {
+  return {
+    "Content-Type": "application/octet-stream",
+    "x-amz-checksum-crc64nvme": base64(checksum.match(/../g)!.map((digits) => parseInt(digits, 16))),
+  };
+}
+
+function checked({ length, checksum }: Picture, receipt: Receipt): Receipt {
   if (receipt.bytes === length && receipt.checksum === checksum) return receipt;
   throw new HeliographError(
     0,

@@ -2,7 +2,10 @@
 
 import type { Door } from "./door.js";
 import { ForeignError, HeliographError } from "./errors.js";
+import { finish } from "./handler.js";
 import { Shift } from "./shift.js";
+import { measure } from "./source.js";
+import { uploadResult } from "./upload.js";
 
 /** How long a request for a lease waits. A worker that is told to end waits for its answer. */
 const WAIT_MS = 1000;
@@ -11,6 +14,8 @@ const WAIT_FOR_END_MS = 200;
 /** The pause before a result is offered again to a receiver that is full. */
 const PAUSE_MS = 250;
 const REASON_CHARACTERS_MAX = 400;
+/** No cluster takes a larger image. */
+const RESULT_BYTES_MAX = 1 << 30;
 
 /** A worker's function throws this for an image with which no attempt can succeed. */
 export class RejectedError extends Error {
@@ -52,7 +57,7 @@ export interface Lease<Facts> {
 /** The user's function for one image, and a check that fails if the image could not be read. */
 export interface Job {
   run(): unknown;
-  checkRead(): void;
+  checkRead(): Promise<void>;
 }
 
 type Query = Record<string, string | number | boolean>;
@@ -72,6 +77,9 @@ export class Worker<Facts extends { place: number; work?: { is_suspect: boolean 
   readonly #door: Door;
   readonly #name: string;
   readonly #working: Working;
+  /** The receivers of results; empty if there are none. */
+  readonly #to: string;
+  #hasWarned = false;
   #query: Query = {};
   #lease = newLease();
 
@@ -79,6 +87,7 @@ export class Worker<Facts extends { place: number; work?: { is_suspect: boolean 
     this.#door = door;
     this.#name = name;
     this.#working = working;
+    this.#to = [working.resultTo ?? []].flat().join();
   }
 
   /** Returns how many images it has finished. */
@@ -90,7 +99,7 @@ export class Worker<Facts extends { place: number; work?: { is_suspect: boolean 
       let renewing: ReturnType<typeof setInterval> | undefined;
       await shift.begin();
       try {
-        const lease = await this.#ask<Lease<Facts>>("PUT", "", { wait_ms: forever ? WAIT_MS : WAIT_FOR_END_MS });
+        const lease = await this.#ask<Lease<Facts>>("PUT", "", "is_over", { wait_ms: forever ? WAIT_MS : WAIT_FOR_END_MS });
         this.#query = { inbox: lease.inbox };
         if (lease.image) {
           renewing = this.#renew(lease.lease_ms);
@@ -112,15 +121,16 @@ export class Worker<Facts extends { place: number; work?: { is_suspect: boolean 
   async #workOn(place: number, job: Job): Promise<boolean> {
     let result: unknown;
     try {
-      result = await job.run();
+      result = await this.#resultOf(job);
     } catch (error) {
       await this.#giveBack(error instanceof RejectedError ? "rejected" : "failed", String(error));
       return false;
     }
     try {
+      await job.checkRead();
       if (result !== undefined && result !== null) return await this.#send(place, result);
-      job.checkRead();
-      await this.#door.json("POST", poolPath(this.#name, `/images/${place}/done`, this.#query));
+      this.#warnOfNoResult();
+      await this.#door.json("POST", poolPath(this.#name, `/images/${place}/done`, this.#query), { expects: "images" });
       return true;
     } catch (error) {
       // Only the size and the labels of a result are the fault of its image.
@@ -133,21 +143,46 @@ export class Worker<Facts extends { place: number; work?: { is_suspect: boolean 
     }
   }
 
+  /** What the function returns, or all that it yields. Bytes are copied, since it may use its buffer again. */
+  async #resultOf(job: Job): Promise<unknown> {
+    const pieces: Uint8Array[] = [];
+    let length = 0;
+    const value = await finish(job.run(), (piece) => {
+      if (piece instanceof Uint8Array) {
+        pieces.push(new Uint8Array(piece));
+        length += piece.length;
+      } else if (this.#to) {
+        throw new TypeError("a worker's function yields its result as pieces of type Uint8Array");
+      }
+      if (length > RESULT_BYTES_MAX) throw new RangeError("the result is larger than any cluster takes");
+    });
+    if (!pieces.length) return value instanceof Uint8Array ? new Uint8Array(value) : value;
+    if (value !== undefined && value !== null) throw new TypeError("a worker's function yields its result or returns it, but not both");
+    return new Uint8Array(await new Blob(pieces as BlobPart[]).arrayBuffer());
+  }
+
+  /** Only once, since a filter returns nothing on purpose. */
+  #warnOfNoResult(): void {
+    if (!this.#to || this.#hasWarned) return;
+    this.#hasWarned = true;
+    console.warn(`heliograph: the function returned nothing: such images of ${this.#name} are deleted, and ${this.#to} gets no result`);
+  }
+
   async #send(place: number, result: unknown): Promise<boolean> {
-    const { resultTo = [], from = this.#name } = this.#working;
-    const to = [resultTo].flat().join();
-    if (!to || !(result instanceof Uint8Array)) {
+    const { from = this.#name } = this.#working;
+    if (!this.#to || !(result instanceof Uint8Array)) {
       throw new TypeError("a worker's function returns nothing, or a Uint8Array if `resultTo` names its receivers");
     }
     if (!result.length) throw new HeliographError(422, "the result is empty: return nothing for an image that has none");
-    const path = poolPath(this.#name, `/images/${place}/result`, { ...this.#query, from, to });
+    const path = poolPath(this.#name, `/images/${place}/result`, { ...this.#query, from, to: this.#to });
+    const picture = await measure(result);
     for (;;) {
       try {
-        await this.#door.json("POST", path, { body: result });
+        await uploadResult(this.#door, picture, path);
         return true;
       } catch (error) {
         if (!(error instanceof HeliographError) || error instanceof ForeignError || ![404, 507].includes(error.status)) throw error;
-        if ((await this.#ask<Lease<Facts>>("POST", "/renew")).is_over) return false;
+        if ((await this.#ask<Lease<Facts>>("POST", "/renew", "is_over")).is_over) return false;
         // The image is still leased, so it is a receiver that was not found.
         if (error.status === 404) throw error;
         await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
@@ -164,24 +199,24 @@ export class Worker<Facts extends { place: number; work?: { is_suspect: boolean 
     const renew = (): void => {
       if (isAsking) return;
       isAsking = true;
-      this.#ask("POST", "/renew").then(done, done);
+      this.#ask("POST", "/renew", "is_over").then(done, done);
     };
     return setInterval(renew, Math.max(leaseMs, 400) / 4);
   }
 
   async #giveBack(how: string, reason = ""): Promise<void> {
-    await this.#ask("POST", "/back", { how, reason: reason.slice(0, REASON_CHARACTERS_MAX) });
+    await this.#ask("POST", "/back", "images", { how, reason: reason.slice(0, REASON_CHARACTERS_MAX) });
   }
 
   async #isDrained(inbox: string): Promise<boolean> {
     const path = `/v1/inboxes/${encodeURIComponent(this.#name)}?inbox=${inbox}&limit=1`;
-    const page = await this.#door.json<{ waiting: number; pool: { failed: number } }>("GET", path);
+    const page = await this.#door.json<{ waiting: number; pool: { failed: number } }>("GET", path, { expects: "pool" });
     return page.waiting === page.pool.failed;
   }
 
   /** About the present lease. */
-  #ask<T>(method: string, rest: string, query: Query = {}): Promise<T> {
-    return this.#door.json<T>(method, poolPath(this.#name, `/leases/${this.#lease}${rest}`, { ...this.#query, ...query }));
+  #ask<T>(method: string, rest: string, expects: string, query: Query = {}): Promise<T> {
+    return this.#door.json<T>(method, poolPath(this.#name, `/leases/${this.#lease}${rest}`, { ...this.#query, ...query }), { expects });
   }
 }
 

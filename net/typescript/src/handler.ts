@@ -1,0 +1,52 @@
+// Runs a user's function to its real end. Only what it returns tells whether work is left: a wrapper hides what kind of function it is.
+
+import type { ChildProcess } from "node:child_process";
+import type { Writable } from "node:stream";
+
+import { isNode, processEnded, streamWritten } from "./node.js";
+
+type Steps = Generator<unknown, unknown, unknown> | AsyncGenerator<unknown, unknown, unknown>;
+/** Gets what a function yields, unless that is nothing. */
+export type OnYield = (value: unknown) => void;
+
+/** The final value of what a function has returned. */
+export async function finish(returned: unknown, onYield?: OnYield): Promise<unknown> {
+  const value = await finishOne(returned, onYield);
+  const isPlain = value instanceof Object && Object.getPrototypeOf(value) === Object.prototype;
+  const members: unknown[] = Array.isArray(value) || value instanceof Set ? [...value] : isPlain ? Object.values(value) : [];
+  await Promise.all(members.filter((member) => typeof member === "object").map((member) => finishOne(member, onYield)));
+  return value;
+}
+
+/** Whether this is code that waits to be called, subscribed to or iterated over. */
+export function isUncalled(value: unknown): boolean {
+  return typeof value === "function" || has(value, "subscribe", "pipe") || (has(value, Symbol.asyncIterator) && !has(value, "write"));
+}
+
+async function finishOne(returned: unknown, onYield?: OnYield): Promise<unknown> {
+  let value: unknown = await returned;
+  // Known by their methods, since compilers and other realms have classes of their own.
+  while (has(value, "next", "return")) value = await drain(value as Steps, onYield);
+  if (isNode && has(value, "kill", "spawn")) return processEnded(value as ChildProcess);
+  if (isNode && has(value, "_write", "end", "listenerCount") && !has(value, "read")) await streamWritten(value as Writable);
+  return value;
+}
+
+async function drain(steps: Steps, onYield?: OnYield): Promise<unknown> {
+  try {
+    let step = await steps.next();
+    while (!step.done) {
+      const value = await finish(step.value, onYield);
+      if (value !== undefined && value !== null) onYield?.(value);
+      step = await steps.next(value);
+    }
+    return step.value;
+  } catch (error) {
+    await steps.return(undefined);
+    throw error;
+  }
+}
+
+function has(value: unknown, ...methods: PropertyKey[]): boolean {
+  return methods.every((method) => typeof Object(value)[method] === "function");
+}
