@@ -4,7 +4,8 @@
 
 USER is the command that runs user.py or user.mjs. The key must be allowed to send to all names, to send as `camera`, and to
 receive for all names. This program needs the Python module, too. Tests whose names begin with `proxy` put a lying proxy in front
-of the first address; the others use the addresses as they are. `openssl` makes the certificates of proxies.
+of the first address; the others use the addresses as they are. `openssl` makes the certificates of proxies. Those that begin
+with `python` are about what only that module has.
 """
 
 import argparse
@@ -27,6 +28,7 @@ from heliograph import Heliograph, HeliographError
 from proxy import Proxy
 
 PATIENCE = 60
+OWN_MOUNTS = ["unshare", "--mount", *(["--map-root-user"] if os.getuid() else [])]
 PAGE = b"<html>\r\n<head><title>%b</title></head>\r\n<body><hr><center>nginx</center></body></html>"
 DETAILS = {
     "path": "写真/C:\\..\\x\n/a&b +%41.tif",
@@ -50,10 +52,18 @@ class Ground:
     def __init__(self, stack):
         self.stack, self.folder = stack, Path(stack.enter_context(tempfile.TemporaryDirectory()))
         self.name = self.register()
+        os.environ["HELIO_KNOWN_FOLDERS"] = str(self.folder / "known")
 
     def register(self):
         name = f"modules-{uuid.uuid4().hex[:12]}"
         helio.register(name)
+        return name
+
+    def pool(self, *pictures):
+        name = f"modules-{uuid.uuid4().hex[:12]}"
+        helio.register_pool(name, attempts=1)
+        for data in pictures:
+            helio.send(data, sender="camera", to=name)
         return name
 
     def start(self, command, **options):
@@ -92,12 +102,13 @@ class Ground:
 class User:
     """A process that does one job with the module."""
 
-    def __init__(self, ground, do, through=None, environment=None, **job):
+    def __init__(self, ground, do, through=None, environment=None, prefix=(), **job):
         self.folder = Path(tempfile.mkdtemp(dir=ground.folder))
         usual = {"name": ground.name, "patience": PATIENCE, "key_file": arguments.key_file, "way": "whole", "forever": False}
         addresses = [through.address] if through else arguments.addresses
         job = {**usual, "do": do, "addresses": addresses, "folder": self.folder, **job}
-        command, environment = [*user_command, json.dumps(job, default=str)], {**os.environ, **(environment or {})}
+        command = [*prefix, *user_command, json.dumps(job, default=str)]
+        environment = {**os.environ, **(environment or {})}
         self.process = ground.start(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment)
         self.lines, self.images = queue.Queue(), []
         threading.Thread(target=self.listen, daemon=True).start()
@@ -516,9 +527,149 @@ def test_workers_of_one_process_lose_no_image_to_one_that_crashes_it(ground):
     assert [image.read() for image in helio.waiting(pool)] == [b"poison"]
 
 
+def test_handler_of_any_kind_runs_to_its_end_or_its_image_stays(ground):
+    User(ground, "receive_kinds").result()
+
+
+def test_handler_that_leaves_its_work_undone_is_refused(ground):
+    ground.send()
+    User(ground, "receive_undone", patience=0.5).result()
+    assert ground.waiting() == [1]
+
+
+def test_worker_of_any_kind_gives_its_whole_result_or_its_image_stays(ground):
+    pool = ground.pool()
+    count = User(ground, "work_kinds", name=pool, to=ground.name).result()
+    assert count and [image.read() for image in helio.waiting(ground.name)] == [b"good"] * count
+    assert [image.read() for image in helio.waiting(pool)] == [b"bad"] * count
+
+
+def test_worker_warns_of_no_result_and_fails_an_empty_one(ground):
+    pool = ground.pool(b"nothing", b"nothing", b"empty")
+    warnings = User(ground, "work_warnings", name=pool, to=ground.name).result()
+    assert len(warnings) == 1 and "returned nothing" in warnings[0], warnings
+    assert [image.read() for image in helio.waiting(pool)] == [b"empty"]
+    assert User(ground, "work_warnings", name=ground.pool(b"nothing"), to=[]).result() == []
+
+
+def answering(ground, ending, status, body):
+    """A proxy at which something else answers the routes with this ending."""
+
+    def lie(exchange):
+        if exchange.route.endswith(ending):
+            exchange.read()
+            exchange.answer(status, {}, json.dumps(body).encode())
+
+    return ground.proxy(lie)
+
+
+def test_proxy_says_200_in_place_of_the_gateway(ground):
+    ground.send()
+    for ending, do, job in [
+        (ground.name, "register", {}),
+        (ground.name, "receive", {}),
+        ("/ack", "receive", {}),
+        ("/done", "work", {"name": ground.pool(b"nothing"), "to": []}),
+        ("/result", "work", {"name": ground.pool(b"picture"), "to": ground.name}),
+    ]:
+        User(ground, do, answering(ground, ending, 200, {"ok": True}), patience=0, **job).fails(0, "answered 200")
+
+
+def test_proxy_says_that_a_waiting_image_is_gone(ground):
+    ground.send()
+    # Another cluster, and a web framework.
+    for status, body in (404, {"status": 404, "detail": "unknown receiver"}), (410, {"detail": "Gone"}):
+        proxy = answering(ground, "/1", status, body)
+        User(ground, "receive", proxy, way="careless").fails(status, "not acknowledged")
+        pool = ground.pool(b"picture")
+        User(ground, "work_carelessly", proxy, name=pool, to=ground.name).fails(status, "not acknowledged")
+        assert ground.waiting() == [1] and len(helio.waiting(pool)) == 1
+
+
+def test_proxy_fails_an_image_before_the_acknowledged_one(ground):
+    ground.send(count=3)
+    User(ground, "acknowledge_readable", answering(ground, "/2", 502, {}), patience=0).fails(502, "place 2")
+    assert ground.waiting() == [2, 3]
+
+
+def test_proxy_cuts_a_result_short(ground):
+    def lie(exchange):
+        if exchange.route.endswith("/result"):
+            exchange.body = exchange.read()[:-1]
+
+    pool = ground.pool(b"picture")
+    User(ground, "work", ground.proxy(lie), name=pool, to=ground.name).fails(400, "")
+    assert not ground.waiting() and len(helio.waiting(pool)) == 1
+
+
+def test_proxy_is_a_source_that_gives_only_a_part(ground):
+    proxy = ground.proxy(lambda exchange: exchange.answer(200, {}, b"picture", 99 if exchange.route.endswith("cut") else None))
+    User(ground, "send_parts", url=f"{proxy.address}/v1", path=ground.picture(100)).result()
+    assert [image.read() for image in helio.waiting(ground.name)] == [b"picture"]
+
+
+def test_name_that_gets_another_inbox_loses_no_image(ground):
+    ground.send()
+    user = User(ground, "receive", holds=1, way="none")
+    until(user.places)
+    ground.run_native("unregister", ground.name, "--yes")
+    helio.register(ground.name)
+    ground.send()
+    user.go_on()
+    user.fails(409, "another inbox")
+    assert ground.waiting() == [1]
+
+
+def test_python_runs_coroutines_beside_a_running_loop(ground):
+    ground.send(count=2)
+    assert User(ground, "receive_in_loop").result() == 2
+
+
+def test_python_keeps_the_file_that_it_replaces(ground):
+    pictures = [ground.send(count=2), ground.send(), ground.send()]
+    user = User(ground, "save_to_one_path")
+    user.result()
+    assert user.files() == [pictures[2], pictures[0]]
+
+
+def test_python_keeps_an_image_that_it_could_not_save(ground):
+    ground.send()
+    User(ground, "save_carelessly", path=ground.picture(1) / "below").fails(0, "not acknowledged")
+    assert ground.waiting() == [1]
+
+
+def test_python_notices_another_link(ground):
+    link = ground.folder / "link"
+    for name in "first", "second":
+        (ground.folder / name).mkdir()
+    link.symlink_to("first")
+    ground.send()
+    assert User(ground, "save_carelessly", path=link / "monday/a").result() == 1
+    link.unlink()
+    link.symlink_to("second")
+    ground.send()
+    error = User(ground, "save_carelessly", path=link / "tuesday/a").end()["error"]
+    assert ground.waiting() == [2] and not list(link.iterdir())
+    subprocess.run(error.split("`")[1], shell=True, check=True)
+    assert User(ground, "save_carelessly", path=link / "tuesday/a").result() == 1
+
+
+def test_python_notices_another_mount(ground):
+    for known in ground.folder / "known", ground.picture(1) / "unwritable":
+        pool = ground.pool(b"picture")
+        environment = {"HELIO_KNOWN_FOLDERS": str(known), "PYTHONWARNINGS": "ignore"}
+        User(ground, "save_to_mounts", environment=environment, prefix=OWN_MOUNTS, name=pool).result()
+        assert [image.attempt for image in helio.waiting(pool)] == [0]
+
+
 def main():
     words = (arguments.only or "").split(",")
     tests = {name[5:]: test for name, test in globals().items() if name.startswith("test_") and name[5:].startswith(tuple(words))}
+    if not user_command[-1].endswith(".py"):
+        tests = {name: test for name, test in tests.items() if not name.startswith("python")}
+    if "python_notices_another_mount" in tests and subprocess.run([*OWN_MOUNTS, "true"], capture_output=True).returncode:
+        print("  not run: mounts need `unshare`")
+        del tests["python_notices_another_mount"]
     failed = 0
     for name, test in tests.items():
         began = time.monotonic()

@@ -2,11 +2,14 @@
 
 import assert from "node:assert/strict";
 import { Blob, Buffer } from "node:buffer";
+import { spawn } from "node:child_process";
+import console from "node:console";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createReadStream, openAsBlob } from "node:fs";
-import { appendFile, open, readFile, writeFile } from "node:fs/promises";
+import { appendFile, open, readFile, utimes, writeFile } from "node:fs/promises";
 import process from "node:process";
+import { Readable, Writable } from "node:stream";
 import { setTimeout } from "node:timers/promises";
 import { Heliograph, HeliographError, RejectedError, SupersededError } from "heliograph";
 
@@ -47,7 +50,10 @@ async function sendOpen() {
 
 async function waiting() {
   const images = await helio.waiting(job.name, undefined, { labels: job.labels });
-  if (job.labels && images.length) await assert.rejects(helio.acknowledge(images.at(-1)), TypeError);
+  if (job.labels && images.length) {
+    const following = await helio.waiting(job.name, images.at(-1));
+    for (const image of [images.at(-1), ...following]) await assert.rejects(helio.acknowledge(image), TypeError);
+  }
   return images.map(details);
 }
 
@@ -115,7 +121,106 @@ async function handle(image) {
   if (job.way === "careless") await image.bytes().catch(() => undefined);
 }
 
+/** Functions that return before they have taken their last step, whose value is their result. */
+function kindsOf(lastStep) {
+  const promise = (image) => setTimeout(10).then(() => lastStep(image));
+  function* generator(image) {
+    yield;
+    yield promise(image);
+  }
+  function* returning(image) {
+    yield setTimeout(1);
+    return promise(image);
+  }
+  async function* asyncGenerator(image) {
+    const buffer = Buffer.from((await image.bytes()).subarray(0, 2));
+    yield buffer;
+    buffer.set((await promise(image)).subarray(2, 4));
+    yield buffer;
+  }
+  const thenable = (image) => ({ then: (resolve, reject) => void promise(image).then(resolve, reject) });
+  return [promise, thenable, generator, returning, asyncGenerator, asyncGenerator.bind(null), async (image) => generator(image)];
+}
+
+const receiveWith = (handle) => helio.receive(job.name, handle, { forever: false });
+const workWith = (handle) => helio.work(job.name, handle, { resultTo: job.to, from: "camera", forever: false });
+
+/** Each kind fails in its last step the first time, and must get its image again. */
+async function receiveKinds() {
+  const steps = [];
+  const kinds = kindsOf((image) => {
+    const isFirst = !steps.includes(image.place);
+    steps.push(image.place);
+    if (isFirst) throw new Error("the last step failed");
+    return image.bytes();
+  });
+  const target = (image) => new Writable({ write: (_piece, _encoding, done) => void kinds[0](image).then(() => done(), done) });
+  kinds.push(
+    (image) => [image].map(kinds[0]),
+    (image) => Readable.from(image.stream()).pipe(target(image)),
+    async (image) => target(image).end(await image.bytes()),
+  );
+  await Promise.all(kinds.map(() => sent(Buffer.from("picture"))));
+  const handle = (image) => kinds[image.place - 1](image);
+  for (let left = kinds.length; left > 0; left--) await assert.rejects(receiveWith(handle), /last step/);
+  assert.equal(await receiveWith(handle), 1);
+  assert.deepEqual(steps, kinds.flatMap((_, at) => [at + 1, at + 1]));
+}
+
+async function receiveUndone() {
+  await assert.rejects(receiveWith((image) => () => image.bytes()), /without running/);
+  await assert.rejects(receiveWith((image) => void writeFile(`${job.folder}/a`, image.stream())), /not been read to the end/);
+  await assert.rejects(receiveWith((image) => void image.bytes().then((bytes) => writeFile(`${job.folder}/b`, bytes))), /still being read/);
+  await assert.rejects(receiveWith(() => spawn("sh", ["-c", "sleep 0.1; exit 3"])), /ended with 3/);
+}
+
+async function workKinds() {
+  const kinds = kindsOf(async (image) => {
+    assert.equal(Buffer.from(await image.bytes()).toString(), "good");
+    return Buffer.from("good");
+  });
+  for (const text of kinds.flatMap(() => ["bad", "good"])) await sent(Buffer.from(text));
+  return workWith((image) => kinds[(image.place - 1) >> 1](image));
+}
+
+async function workWarnings() {
+  const warnings = [];
+  console.warn = (text) => warnings.push(text);
+  await workWith((image) => (image.length === "empty".length ? new Uint8Array() : undefined));
+  return warnings;
+}
+
+async function acknowledgeReadable() {
+  for (const image of await helio.waiting(job.name)) {
+    if (await image.bytes().catch(() => undefined)) await helio.acknowledge(image);
+  }
+}
+
+async function sendParts() {
+  const download = async (name) => (await globalThis.fetch(`${job.url}/${name}`)).body;
+  const begun = new Blob(["pic", "ture"]).stream();
+  const reader = begun.getReader();
+  await reader.read();
+  reader.releaseLock();
+  await assert.rejects(sent(begun), /already read/);
+  await assert.rejects(sent(job.path), /name instead of its bytes/);
+  await assert.rejects(download("cut").then(sent));
+  const file = await open(job.path);
+  const read = (...where) => utimes(job.path, 0, 0).then(() => file.read(...where));
+  await assert.rejects(sent({ fd: file.fd, stat: () => file.stat(), read }), /changed/);
+  await file.close();
+  await sent(await download("whole"));
+}
+
 const jobs = {
+  register: () => helio.register(job.name),
+  receive_kinds: receiveKinds,
+  receive_undone: receiveUndone,
+  work_kinds: workKinds,
+  work_warnings: workWarnings,
+  work_carelessly: () => workWith((image) => image.bytes().catch(() => Buffer.from("placeholder"))),
+  acknowledge_readable: acknowledgeReadable,
+  send_parts: sendParts,
   sources,
   many,
   waiting,

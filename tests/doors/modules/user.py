@@ -1,21 +1,30 @@
 """Does one job with the Python module, for check.py. The job is a JSON argument, and each line of the output is JSON."""
 
+import asyncio
+import contextlib
+import functools
 import gzip
 import io
 import json
 import mmap
 import os
+import subprocess
 import sys
 import tempfile
 import threading
 import time
+import unittest
+import urllib.request
+import warnings
 from concurrent.futures import ThreadPoolExecutor
+from multiprocessing.pool import ThreadPool
 from pathlib import Path
 
 from heliograph import Heliograph, HeliographError, RejectedError, SupersededError, _checksum
 
 job = json.loads(sys.argv[1])
 helio = Heliograph(job["addresses"], key_file=job["key_file"], patience=job["patience"])
+raises = unittest.TestCase().assertRaisesRegex
 
 
 def say(**facts):
@@ -39,12 +48,8 @@ def send_open():
 def waiting():
     images = helio.waiting(job["name"], labels=job.get("labels"))
     if "labels" in job and images:
-        try:
-            helio.acknowledge(images[-1])
-        except ValueError:
-            pass
-        else:
-            raise AssertionError("an image of a filtered list was acknowledged")
+        for image in images[-1], *helio.waiting(job["name"], images[-1]):
+            raises(ValueError, "filter", helio.acknowledge, image)
     return [details(image) for image in images]
 
 
@@ -156,6 +161,210 @@ def work_side_by_side():
 
     with ThreadPoolExecutor(4) as threads:
         return sum(threads.map(lambda _: helio.work(job["name"], wait, forever=False), range(4)))
+
+
+def register():
+    helio.register(job["name"])
+
+
+def kinds_of(last_step):
+    """Functions that return before they have taken their last step, whose value is their result."""
+    threads = ThreadPoolExecutor()
+    pool = ThreadPool(1)
+    idle_loop = asyncio.new_event_loop()
+
+    async def coroutine(image):
+        await asyncio.sleep(0.01)
+        return last_step(image)
+
+    async def unawaited(image):
+        return coroutine(image)
+
+    class Awaitable:
+        def __init__(self, image):
+            self.image = image
+
+        def __await__(self):
+            return coroutine(self.image).__await__()
+
+    def returning(image):
+        yield
+        return last_step(image)
+
+    def generator(image):
+        buffer = bytearray(image.read()[:1])
+        yield buffer
+        buffer[:] = last_step(image)[1:]
+        yield buffer
+
+    async def async_generator(image):
+        yield image.read()[:1]
+        yield (await coroutine(image))[1:]
+
+    return [
+        coroutine,
+        unawaited,
+        Awaitable,
+        returning,
+        generator,
+        async_generator,
+        functools.partial(coroutine),
+        lambda image: threads.submit(last_step, image),
+        lambda image: threads.submit(coroutine, image),
+        lambda image: pool.apply_async(last_step, [image]),
+        lambda image: idle_loop.create_task(coroutine(image)),
+        lambda image: map(coroutine, [image]),
+    ]
+
+
+def receive_kinds():
+    """Each kind fails in its last step the first time, and must get its image again."""
+    steps = []
+
+    def last_step(image):
+        steps.append(image.place)
+        if steps.count(image.place) == 1:
+            raise RuntimeError("the last step failed")
+        return image.read()
+
+    kinds = kinds_of(last_step)
+
+    async def forgotten(image):
+        asyncio.create_task(kinds[0](image))
+
+    kinds += [forgotten, lambda image: [kinds[0](image)]]
+    for _ in kinds:
+        sent(b"picture")
+    receive = functools.partial(helio.receive, job["name"], lambda image: kinds[image.place - 1](image), forever=False)
+    for _ in kinds:
+        raises(RuntimeError, "last step", receive)
+    assert receive() == 1 and steps == sorted(2 * [*range(1, len(kinds) + 1)]), steps
+
+
+def receive_undone():
+    async def endless(_image):
+        asyncio.create_task(asyncio.Event().wait())
+
+    async def cancelled(_image):
+        raise asyncio.CancelledError
+
+    for handle, part in [
+        (lambda image: image.read, "without running"),
+        (contextlib.contextmanager(lambda image: (yield image.read())), "without running"),
+        (lambda image: [].append(image.pieces()), "nothing has iterated"),
+        (lambda _image: subprocess.Popen(["sh", "-c", "sleep 0.1; exit 3"]), "code 3"),
+        (endless, "left tasks running"),
+        (cancelled, "cancelled"),
+    ]:
+        raises(Exception, part, helio.receive, job["name"], handle, forever=False)
+
+
+def receive_in_loop():
+    loops = []
+
+    async def handle(_image):
+        await asyncio.sleep(0.01)
+        loops.append(asyncio.get_running_loop())
+
+    async def main():
+        raises(TypeError, "blocks", helio.receive, job["name"], lambda _image: asyncio.Future(), forever=False)
+        return helio.receive(job["name"], handle, forever=False)
+
+    count = asyncio.run(main())
+    assert loops == [loops[0]] * count
+    return count
+
+
+def work_with(handle):
+    return helio.work(job["name"], handle, result_to=job.get("to"), sender="camera", forever=False)
+
+
+def work_kinds():
+    def last_step(image):
+        assert image.read() == b"good"
+        return b"good"
+
+    kinds = kinds_of(last_step)
+    for data in [b"bad", b"good"] * len(kinds):
+        sent(data)
+    return work_with(lambda image: kinds[(image.place - 1) // 2](image))
+
+
+def work_warnings():
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always", RuntimeWarning)
+        work_with(lambda image: b"" if image.read() == b"empty" else None)
+    assert all(warning.filename == __file__ for warning in caught), caught[0]
+    return [str(warning.message) for warning in caught]
+
+
+def work_carelessly():
+    def handle(image):
+        with contextlib.suppress(HeliographError):
+            return image.read()
+        return b"placeholder"
+
+    return work_with(handle)
+
+
+def acknowledge_readable():
+    for image in helio.waiting(job["name"]):
+        try:
+            image.read()
+        except HeliographError:
+            continue
+        helio.acknowledge(image)
+
+
+def send_parts():
+    class Forward(io.BytesIO):
+        def seekable(self):
+            return False
+
+    class Changing(io.FileIO):
+        def read(self, size):
+            os.utime(self.name, (0, 0))
+            return super().read(size)
+
+    download = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
+    for begun in download(f"{job['url']}/whole"), Forward(b"picture"):
+        begun.read(2)
+        raises(Exception, "open .* again", sent, begun)
+    raises(HeliographError, "7 of its 99", sent, download(f"{job['url']}/cut"))
+    raises(HeliographError, "changed", sent, Changing(job["path"]))
+    sent(download(f"{job['url']}/whole"))
+
+
+def save_to_one_path():
+    path = Path(job["folder"], "cat.jpg")
+    path.touch()
+    with warnings.catch_warnings(record=True) as caught:
+        helio.receive(job["name"], lambda image: image.save(path, overwrite=image.place == 4), forever=False)
+    assert [warning.filename for warning in caught] == [__file__]
+
+
+def save_carelessly():
+    def handle(image):
+        with contextlib.suppress(OSError):
+            image.save(job["path"])
+
+    return helio.receive(job["name"], handle, forever=False)
+
+
+def save_to_mounts():
+    """Needs a mount namespace of its own."""
+    shell = functools.partial(subprocess.run, shell=True, check=True)
+    os.chdir(job["folder"])
+    (image,) = helio.waiting(job["name"])
+    shell("mkdir drive other 'the mount' && mount -t tmpfs drive drive && mount --bind drive 'the mount'")
+    image.save("the mount/monday/a")
+    for change in "umount", "mount --bind other", "mount -t tmpfs drive":
+        shell(f"{change} 'the mount'")
+        raises(OSError, "mount its drive", image.save, "the mount/monday/b")
+        raises(OSError, "mount its drive", work_with, lambda image: image.save("the mount/tuesday/b"))
+        assert not os.listdir("the mount")
+    shell("mount --bind drive 'the mount' && rm -r drive/monday")
+    image.save("the mount/monday/b")
 
 
 try:
