@@ -11,11 +11,17 @@ fn check(steps: &str) {
 #[test]
 fn every_flag_is_understood() {
     check(include_str!("238621f/bench_flags.steps"));
+    check(include_str!("981ba18/bench_flags.steps"));
 }
 
 #[test]
 fn commands_measure() {
     check(include_str!("238621f/bench.steps"));
+}
+
+#[test]
+fn commands_of_the_second_release_measure() {
+    check(include_str!("981ba18/bench.steps"));
 }
 
 #[test]

@@ -15,6 +15,13 @@ mod frozen {
     pub mod library;
     #[path = "238621f/signatures.rs"]
     mod signatures;
+
+    #[path = "981ba18"]
+    pub mod second {
+        pub mod library;
+        mod signatures;
+        mod types;
+    }
 }
 
 use std::fs;
@@ -95,6 +102,48 @@ fn stored_sealed_image_opens_with_the_stored_key() {
     site.run("$ sh check opened sealed-1.png");
 }
 
+/// What 981ba18 added.
+mod second_release {
+    use super::{frozen, site};
+
+    #[test]
+    fn every_flag_is_understood() {
+        site().run(include_str!("981ba18/flags.steps"));
+    }
+
+    #[test]
+    fn commands_label_work_and_watch() {
+        site().run(include_str!("981ba18/commands.steps"));
+    }
+
+    #[test]
+    fn every_key_of_the_configuration_is_understood() {
+        site().run(include_str!("981ba18/config.steps"));
+    }
+
+    #[test]
+    fn every_route_answers() {
+        site().run(include_str!("981ba18/http.steps"));
+    }
+
+    #[test]
+    fn every_s3_operation_answers() {
+        site().run(include_str!("981ba18/s3.steps"));
+    }
+
+    #[test]
+    fn rust_program_works() {
+        frozen::second::library::run(site()).unwrap();
+    }
+
+    #[test]
+    fn stored_pools_drives_folders_and_journal_continue() {
+        let mut site = site();
+        site.run(include_str!("981ba18/unpack.steps"));
+        site.run(include_str!("981ba18/stored.steps"));
+    }
+}
+
 /// The lines that `sha256sum` prints for all files in `folder`.
 fn checksums(folder: &Path) -> Vec<String> {
     let lines = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).flat_map(|path| {
@@ -110,7 +159,7 @@ fn checksums(folder: &Path) -> Vec<String> {
 
 #[test]
 fn frozen_files_are_unchanged() {
-    let found = ["238621f", "3dc9b88"].map(|release| checksums(&Path::new(COMPAT).join(release))).concat();
+    let found = ["238621f", "3dc9b88", "981ba18"].map(|release| checksums(&Path::new(COMPAT).join(release))).concat();
     let listed: Vec<String> = include_str!("SHA256SUMS").lines().map(str::to_owned).collect();
     let odd = found.iter().chain(&listed).filter(|line| !found.contains(line) || !listed.contains(line));
     let odd: Vec<&String> = odd.collect();

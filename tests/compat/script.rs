@@ -6,6 +6,8 @@
 mod http;
 #[path = "script/pattern.rs"]
 mod pattern;
+#[path = "script/signature.rs"]
+mod signature;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -133,7 +135,11 @@ impl Site {
             ">" => {
                 let read = |file| fs::read(self.path(file)).unwrap();
                 let body = all("upload").map(read).chain(all("body").map(Vec::from)).next().unwrap_or_default();
-                return http::ask(name, text, &all("with").collect::<Vec<_>>(), &body)
+                let mut headers: Vec<&str> = all("with").collect();
+                let sign = |file| signature::sign(&fs::read_to_string(self.path(file)).unwrap(), name, text, &headers);
+                let added: Vec<String> = all("sign").flat_map(sign).collect();
+                headers.extend(added.iter().map(String::as_str));
+                return http::ask(name, text, &headers, &body)
                     .unwrap_or_else(|error| Outcome { aside: error.to_string(), ..Outcome::default() });
             }
             "!" => {
@@ -193,11 +199,16 @@ impl Site {
                 "keep" => http::header(&outcome.aside, second)
                     .map(|value| self.variables.insert(first.to_owned(), value.to_owned()))
                     .is_some(),
+                "element" => text
+                    .split_once(&format!("<{second}>"))
+                    .and_then(|(_, rest)| rest.split_once('<'))
+                    .map(|(value, _)| self.variables.insert(first.to_owned(), value.to_owned()))
+                    .is_some(),
                 "json" => {
                     patterns.push(serde_json::from_str(rest).unwrap_or_else(|error| panic!("{rest}: {error}")));
                     values.is_ok()
                 }
-                "exit" | "status" | "soon" | "with" | "body" | "upload" | "|" => true,
+                "exit" | "status" | "soon" | "with" | "sign" | "body" | "upload" | "|" => true,
                 _ => panic!("not a detail: {word}"),
             };
             if !holds {

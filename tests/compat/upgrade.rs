@@ -16,6 +16,7 @@ use cluster::ledger::{Findings, bytes_of};
 use cluster::nodes::READY_PATIENCE;
 use cluster::{Cluster, Ledger, Problem, Process, Received, Setup, problem};
 use proto::ids::InboxSeq;
+use proto::versions::Version;
 use serde_json::Value;
 
 const TODAY: &str = env!("CARGO_BIN_EXE_helio");
@@ -64,7 +65,8 @@ fn main() -> ExitCode {
             code = ExitCode::FAILURE;
         }
     }
-    match upgrade_details::check(program) {
+    let check = if knows_pools(program) { upgrade_details::check_kept } else { upgrade_details::check_left_out };
+    match check(program) {
         Ok(()) => println!("paths and labels beside the release: as described"),
         Err(wrong) => {
             println!("FAILED: paths and labels beside the release: {wrong}");
@@ -72,6 +74,13 @@ fn main() -> ExitCode {
         }
     }
     code
+}
+
+/// The first release has neither pools nor details.
+fn knows_pools(program: &Path) -> bool {
+    let mut command = cluster::command(program.to_str().unwrap());
+    command.args(["work", "--help"]);
+    output_of(command).is_ok()
 }
 
 /// Kills each of today's nodes in turn.
@@ -91,8 +100,10 @@ fn upgrade_each(cluster: &mut Cluster, released: &Released) -> Result<(), Proble
     let mut numbers = cluster.numbers();
     numbers.sort_by_key(|number| *number != leader);
     numbers.swap(0, 1);
+    // Just after a release, today's build still has its version.
+    let is_older = cluster.status(leader)?.version < Version::OWN;
     for number in numbers {
-        if check_upgraded(released).is_ok() {
+        if is_older && check_upgraded(released).is_ok() {
             return Err(Problem(format!("the cluster counts as upgraded before node {number} is")));
         }
         let ended = cluster.stop(number)?;

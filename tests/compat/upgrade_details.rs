@@ -16,13 +16,47 @@ struct User<'a> {
     folder: &'a Path,
 }
 
-pub fn check(released: &Path) -> Result<(), Problem> {
+/// For a release that knows details and pools: both programs use them, before and after the upgrade.
+pub fn check_kept(released: &Path) -> Result<(), Problem> {
     let folder = tempfile::tempdir().unwrap();
-    let user = User { released, folder: folder.path() };
-    for (path, bytes) in [("card/100/a.png", "one"), ("card/101/b.png", "two")] {
-        let path = user.folder.join(path);
-        fs::create_dir_all(path.parent().unwrap()).and_then(|()| fs::write(path, bytes)).unwrap();
-    }
+    let user = User::with_card(released, folder.path());
+    let mut old = Cluster::start(Setup { nodes: 1, others: vec![released.to_owned()], ..Setup::new(TODAY) })?;
+    let new = Cluster::start(Setup { nodes: 1, ..Setup::new(TODAY) })?;
+    old.wait_for("the release enables its version", PATIENCE, |old| user.released(old, "cluster upgraded"))?;
+    user.released(&old, "register review linked")?;
+    user.today(&old, "register detect --pool --attempts 2")?;
+    let send = |key: &str| format!("send -r card --from camera --to detect --label line=3 --idempotency-key {key}");
+    user.released(&old, &send("before"))?;
+    user.today(&old, "work detect --result-to review -- cat")?;
+    user.today(&old, &send("during"))?;
+
+    user.today(&new, &format!("link add old {}", old.address(1).client))?;
+    user.today(&new, "register linked@old")?;
+    user.released(&new, "send -r card --to linked@old --label line=3")?;
+    old.wait_for("details cross the link", PATIENCE, |old| {
+        match user.today(old, "peek linked --label line=3 --json")? {
+            list if list.contains("101/b.png") => Ok(()),
+            list => Err(Problem(list)),
+        }
+    })?;
+
+    // Each program repeats what the other one sent, and nothing arrives twice.
+    old.stop(1)?;
+    old.start_node(1)?;
+    old.wait_for("the cluster uses today's version", PATIENCE, |old| user.today(old, "cluster upgraded"))?;
+    user.today(&old, &send("before"))?;
+    user.released(&old, &send("during"))?;
+    user.released(&old, "register detect --max-images 10")?;
+    user.released(&old, "work detect --result-to review -- cat")?;
+    assert_eq!(user.released(&old, "peek review --label line=3 --json")?.matches("101/b.png").count(), 2);
+    assert_eq!(user.names(&old, "review")?, ["a.png", "b.png"].repeat(2));
+    Ok(())
+}
+
+/// For the first release, which knows only file names.
+pub fn check_left_out(released: &Path) -> Result<(), Problem> {
+    let folder = tempfile::tempdir().unwrap();
+    let user = User::with_card(released, folder.path());
     let mut old = Cluster::start(Setup { nodes: 1, others: vec![released.to_owned()], ..Setup::new(TODAY) })?;
     let new = Cluster::start(Setup { nodes: 1, ..Setup::new(TODAY) })?;
     user.released(&old, "register gallery linked")?;
@@ -63,7 +97,15 @@ pub fn check(released: &Path) -> Result<(), Problem> {
     Ok(())
 }
 
-impl User<'_> {
+impl<'a> User<'a> {
+    fn with_card(released: &'a Path, folder: &'a Path) -> User<'a> {
+        for (path, bytes) in [("card/100/a.png", "one"), ("card/101/b.png", "two")] {
+            let path = folder.join(path);
+            fs::create_dir_all(path.parent().unwrap()).and_then(|()| fs::write(path, bytes)).unwrap();
+        }
+        User { released, folder }
+    }
+
     fn command(&self, program: &Path, cluster: &Cluster, line: &str) -> Command {
         let mut command = cluster::command(program.to_str().unwrap());
         command.args(line.split_whitespace()).current_dir(self.folder).env("HELIO_NODES", &cluster.address(1).client);
