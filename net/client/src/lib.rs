@@ -42,6 +42,7 @@ mod backoff;
 pub mod credentials;
 pub mod error;
 pub mod file_name;
+pub mod folder;
 pub mod inbox;
 pub mod limits;
 mod line;
