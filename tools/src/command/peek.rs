@@ -1,7 +1,8 @@
 //! `helio peek`: lists the images that wait for a receiver, or copies one of them into a file. All stay in the inbox.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::fs::{File, Permissions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -10,6 +11,7 @@ use proto::checksum::{crc64, crc64_combine};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use serde_json::json;
+use tempfile::NamedTempFile;
 
 use super::list::age;
 use super::retry::{has_failed, need_pool};
@@ -66,14 +68,7 @@ pub fn run(arguments: &PeekArguments) -> Result<(), Failure> {
             if out == Path::new("-") {
                 return copy(&mut client, &arguments.name, image, &mut io::stdout().lock());
             }
-            let failed = |error| Failure::new(Cause::File, format!("{}: {error}", out.display()));
-            let mut file = OpenOptions::new().write(true).create_new(true).open(out).map_err(failed)?;
-            let copied = copy(&mut client, &arguments.name, image, &mut file);
-            if copied.is_err() {
-                // Part of a picture is worse than none.
-                let _ = fs::remove_file(out);
-            }
-            copied
+            save(out, |file| copy(&mut client, &arguments.name, image, file))
         }
         _ => {
             let text = "to copy an image, give both its place and --out FILE; --out - writes it to standard output";
@@ -159,11 +154,49 @@ fn json_of(image: &WaitingImage) -> serde_json::Value {
     details::added_to(line, "path", &image.details)
 }
 
+/// Writes a new file, which has its name only once it is whole and durable: the user may delete the image next.
+fn save(path: &Path, write: impl FnOnce(&mut File) -> Result<(), Failure>) -> Result<(), Failure> {
+    let failed = |error: io::Error| {
+        let remedy = if error.kind() == ErrorKind::AlreadyExists { "; name another file" } else { "" };
+        Failure::new(Cause::File, format!("{}: {error}{remedy}", path.display()))
+    };
+    if path.symlink_metadata().is_ok() {
+        return Err(failed(rustix::io::Errno::EXIST.into()));
+    }
+    let folder = path.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
+    let mut builder = tempfile::Builder::new();
+    builder.prefix(".heliograph-partial.").permissions(Permissions::from_mode(0o666));
+    let mut partial = builder.tempfile_in(folder).map_err(failed)?;
+    write(partial.as_file_mut())?;
+    publish(partial, path).and_then(|()| sync_folder(folder)).map_err(failed)
+}
+
+fn publish(partial: NamedTempFile, path: &Path) -> io::Result<()> {
+    let (file, partial) = partial.into_parts();
+    file.sync_all()?;
+    nix::unistd::close(file)?; // Some shares report a failed write only here.
+    let Err(refused) = partial.persist_noclobber(path) else { return Ok(()) };
+    // Filesystems such as exFAT through FUSE can only rename by replacing. So the name is claimed first, if it is free.
+    File::create_new(path)?;
+    Ok(refused.path.persist(path)?)
+}
+
+/// Some folders cannot be read by this user, and some shares cannot sync one.
+fn sync_folder(folder: &Path) -> io::Result<()> {
+    File::open(folder).and_then(|folder| folder.sync_all()).or_else(|error| match error.kind() {
+        ErrorKind::PermissionDenied | ErrorKind::InvalidInput | ErrorKind::Unsupported => Ok(()),
+        _ => Err(error),
+    })
+}
+
 /// Copies an image piece by piece, and compares its checksum at the end.
 fn copy(client: &mut Client, name: &str, image: &WaitingImage, out: &mut impl Write) -> Result<(), Failure> {
     let (mut done, mut checksum) = (0, 0);
     while done < image.fingerprint.length {
         let piece = client.peek(name, image.seq, done)?;
+        if piece.is_empty() {
+            break;
+        }
         out.write_all(&piece).map_err(|error| Failure::new(Cause::File, format!("cannot write the image: {error}")))?;
         checksum = crc64_combine(checksum, crc64(&piece), piece.len() as u64);
         done += piece.len() as u64;
@@ -173,4 +206,32 @@ fn copy(client: &mut Client, name: &str, image: &WaitingImage, out: &mut impl Wr
         return Err(Failure::new(Cause::Failed, "the image changed while it was read; try again"));
     }
     flushed
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::io::Write;
+
+    use super::save;
+    use crate::exit::{Cause, Failure};
+
+    #[test]
+    fn copy_has_its_name_only_when_whole_and_replaces_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("a.jpg");
+        for outcome in [Ok(()), Err(Failure::new(Cause::Failed, "cut off"))] {
+            let saved = save(&path, |file| {
+                file.write_all(b"copy").unwrap();
+                assert!(!path.exists(), "a kill would leave a part of the picture");
+                fs::write(&path, "other").unwrap();
+                outcome
+            });
+            assert!(saved.is_err());
+            assert!(save(&path, |_| unreachable!()).unwrap_err().text.contains("name another file"));
+            assert_eq!(fs::read(&path).unwrap(), b"other");
+            fs::remove_file(&path).unwrap();
+            assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+        }
+    }
 }
