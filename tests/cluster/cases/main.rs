@@ -38,6 +38,8 @@ mod slow;
 mod snapshots;
 mod stalls;
 mod storage;
+mod target_site;
+mod targets;
 mod trees;
 mod typed;
 mod versions;

@@ -1,14 +1,17 @@
-//! Full disks. Each test gets a small filesystem: a tmpfs in a user and mount namespace of a child process. So it needs no root, and leaves
-//! no mount. Where such namespaces are forbidden, the tests count as ignored.
+//! Full disks and changing mounts. Each test gets a small filesystem: a tmpfs in a user and mount namespace of a child process. So it needs no root, and leaves
+//! no mount. Where such namespaces are forbidden, the tests count as ignored. So do `ROOT_TESTS` without root, loop devices and FUSE.
 
 #![allow(clippy::unwrap_used)]
 
 mod drives;
 mod files;
+mod mounts;
 mod nodes;
 #[allow(dead_code)] // The other process tests use the rest.
 #[path = "../cases/setup.rs"]
 mod setup;
+#[path = "../cases/target_site.rs"]
+mod target_site;
 
 use std::env;
 use std::path::Path;
@@ -22,33 +25,51 @@ const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
 /// A name, the bytes of the filesystem, and what runs on it.
 type Test = (&'static str, u64, fn(&Path));
 
-const TESTS: [Test; 3] = [
+const TESTS: [Test; 5] = [
+    ("nothing_is_received_into_a_folder_whose_mount_has_changed", mounts::FILESYSTEM_BYTES, mounts::changed),
+    ("bare_mount_point_is_refused_until_the_user_accepts_it", mounts::FILESYSTEM_BYTES, mounts::bare),
     ("full_drive_does_not_stop_the_others", drives::FILESYSTEM_BYTES, drives::run),
     ("full_filesystem_leaves_no_partial_files_and_existing_ones_still_work", files::FILESYSTEM_BYTES, files::run),
     ("full_disk_is_reported_and_accepted_images_survive_it", nodes::FILESYSTEM_BYTES, nodes::run),
 ];
 
+const ROOT_TESTS: [Test; 2] = [
+    ("drive_or_share_is_known_again_under_another_device_number", mounts::FILESYSTEM_BYTES, mounts::devices),
+    ("file_stays_unacknowledged_if_its_last_sync_fails_or_outlasts_its_path", mounts::FILESYSTEM_BYTES, mounts::syncs),
+];
+
+/// The options of `unshare`, and a script that succeeds if the tests can run.
+type Needs = (&'static [&'static str], &'static str);
+
+const USER: Needs = (&["--user", "--map-root-user", "--mount"], "true");
+/// FUSE servers end with their process namespace.
+const ROOT: Needs = (
+    &["--mount", "--pid", "--fork", "--mount-proc"],
+    "losetup --find && ls /dev/fuse && mkfs.ext4 -V && bindfs --version",
+);
+
 fn main() -> ExitCode {
     if let Some(folder) = env::var_os(FOLDER) {
         let wanted = env::args().nth(1).unwrap();
-        let (.., run) = TESTS.into_iter().find(|(name, ..)| *name == wanted).unwrap();
+        let (.., run) = TESTS.into_iter().chain(ROOT_TESTS).find(|(name, ..)| *name == wanted).unwrap();
         run(Path::new(&folder));
         return ExitCode::SUCCESS;
     }
-    let trials = TESTS.map(|(name, bytes, _)| Trial::ignorable_test(name, move || in_namespace(name, bytes)));
-    libtest_mimic::run(&Arguments::from_args(), trials.into()).exit_code()
+    let trial = |(name, bytes, _): Test, needs| Trial::ignorable_test(name, move || in_namespace(name, bytes, needs));
+    let trials = TESTS.map(|test| trial(test, USER)).into_iter().chain(ROOT_TESTS.map(|test| trial(test, ROOT)));
+    libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
 }
 
 /// Runs one test in a child that has the filesystem.
-fn in_namespace(name: &str, bytes: u64) -> Result<Completion, Failed> {
+fn in_namespace(name: &str, bytes: u64, (options, probe): Needs) -> Result<Completion, Failed> {
     let folder = tempfile::tempdir()?;
     let script = format!("mount -t tmpfs -o size={bytes} heliograph \"$0\" && exec \"$@\"");
     let mounted = || {
         let mut command = Command::new("unshare");
-        command.args(["--user", "--map-root-user", "--mount", "sh", "-c", &script]).arg(folder.path());
+        command.args(options).args(["sh", "-c", &script]).arg(folder.path());
         command
     };
-    match mounted().arg("true").output() {
+    match mounted().args(["sh", "-c", probe]).output() {
         Ok(output) if output.status.success() => {}
         Ok(output) => return Ok(Completion::ignored_with(String::from_utf8_lossy(&output.stderr).trim())),
         Err(error) => return Ok(Completion::ignored_with(format!("cannot run unshare: {error}"))),

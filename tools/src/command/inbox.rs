@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use client::file_name::{printable, printable_path};
 use client::session::SessionFailure;
-use client::{ClientError, DirectoryInbox, Naming, PoolDirectory, StoredFile};
+use client::{Client, ClientError, DirectoryInbox, Naming, PoolDirectory, StoredFile};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use proto::error::Refusal;
 use serde_json::json;
@@ -46,6 +46,10 @@ A name has one receiver at a time: a new one ends the one before. Of a pool, the
 The file .heliograph-inbox in DIR records what was received, and from which cluster. With it, a later run stores no image \
 twice and refuses to mix two receivers. Keep it as long as you receive images there. Other files in DIR are ignored and \
 never replaced. Images that are arriving have names that begin with .heliograph-partial.
+
+The command remembers where DIR is, in ~/.local/state/heliograph/folders. If its drive is not mounted, or a mount or link \
+puts another folder in its place, it ends with code 10 and the images stay in the inbox. The message says how to accept a \
+change that you intended. You may delete or rename DIR between runs.
 
 Examples:
   helio inbox gallery --out pictures --follow
@@ -143,7 +147,7 @@ fn work(arguments: &InboxArguments, mut pool: PoolDirectory) -> Result<(), Failu
                 moved_at = Instant::now();
             }
             Ok(None) if arguments.follow || moved_at.elapsed().as_secs_f64() < arguments.wait => {}
-            Ok(None) if pool.is_drained()? => return Ok(()),
+            Ok(None) if pool.is_drained()? => return report_unstored(arguments, &pool),
             Ok(None) => {}
             Err(error @ ClientError::TimedOut { .. }) if arguments.follow => note!("helio: {error}; trying again"),
             Err(error) => return Err(error.into()),
@@ -151,6 +155,21 @@ fn work(arguments: &InboxArguments, mut pool: PoolDirectory) -> Result<(), Failu
     }
     let text = format!("interrupted; images may still wait for {}", arguments.name);
     if arguments.follow { Ok(()) } else { Err(Failure::new(Cause::Interrupted, text)) }
+}
+
+/// Fails if this worker could not store an image, unless later attempts have left no failed ones in the pool.
+fn report_unstored(arguments: &InboxArguments, pool: &PoolDirectory) -> Result<(), Failure> {
+    let (cause, reason) = match (pool.unopened_attempts(), pool.damaged_attempts()) {
+        (0, 0) => return Ok(()),
+        (0, _) => (Cause::Damaged, "no node has their bytes any more"),
+        _ => (Cause::Sealed, "they cannot be opened with the keys on this machine"),
+    };
+    let name = &arguments.name;
+    let status = Client::new(connect::options(&arguments.nodes)?)?.inbox(name)?;
+    if status.pool.is_none_or(|pool| pool.failed == 0) {
+        return Ok(());
+    }
+    Err(Failure::new(cause, format!("some images were not stored: {reason}; see `helio peek {name} --failed`")))
 }
 
 /// Receives images until interrupted. Without --follow it also ends when none came for a while and the home has no more.

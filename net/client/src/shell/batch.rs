@@ -1,7 +1,7 @@
 //! Gives whole images their names, so that many share the syncs.
 //!
 //! ```text
-//! sync the files -> enter their names in the record, sync it -> rename each -> sync their folders
+//! sync and close the files -> enter their names in the record, sync it -> rename each -> sync their folders -> check the path
 //! ```
 //! So a name always has all its bytes, and the record has every name. After a crash at any point the images come again. One
 //! counts as received only if the record names it and that file has the right bytes.
@@ -77,13 +77,27 @@ impl Batch {
             }
         }
         sync_all(&files).map_err(|error| self.directory.at("", error))?;
-        drop(files); // Some network shares do not rename an open file.
         self.directory.check_path()?;
+        for (image, file) in images.iter().zip(files) {
+            self.close(image, file).map_err(|error| self.directory.at(&image.partial, error))?;
+        }
         let mut rest = images;
         while !rest.is_empty() {
             rest = &rest[self.keep_first(rest, stored)?..];
         }
         Ok(())
+    }
+
+    /// Some shares ignore a sync, and report a failed write only when the file is closed. Some do not rename an open file.
+    fn close(&self, image: &Whole, file: File) -> io::Result<()> {
+        nix::unistd::close(file)?;
+        if self.directory.length_of(&image.partial)? == Some(image.content.length) {
+            return Ok(());
+        }
+        Err(io::Error::other(
+            "was changed or removed while it was written, so its image stays in the inbox: give each receiver its own \
+             directory, and keep other programs away from files named .heliograph-*",
+        ))
     }
 
     /// Keeps the first images whose names do not depend on each other. Returns how many; at least one.
@@ -95,6 +109,8 @@ impl Batch {
             Ok(())
         });
         self.directory.sync_all(&names).map_err(|error| self.directory.disown(&names, error))?;
+        // The syncs may have taken long. The files stay, and count if their folder comes back.
+        self.directory.check_path()?;
         stored.extend(images.iter().zip(&names).map(|(Whole { head, content, ending, .. }, name)| StoredFile {
             is_renamed: naming::is_renamed(head, name, ending, self.naming),
             path: self.directory.path_of(name),

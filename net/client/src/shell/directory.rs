@@ -2,21 +2,22 @@
 //!
 //! All names are relative to the open directory, so nothing is written into another one that took over the path. A name may
 //! have folders before it. They are opened one by one and never through a symbolic link, so no name leads outside. No
-//! existing file is replaced. One process uses the directory at a time: the lock ends with the process.
+//! existing file is replaced. A lock keeps out other receivers, except those that reach a share through another mount.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::ops::Deref;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{
-    AtFlags, Mode, OFlags, RenameFlags, linkat, mkdirat, openat, renameat, renameat_with, statat, unlinkat,
+    AtFlags, Dir, Mode, OFlags, RenameFlags, linkat, mkdirat, openat, renameat, renameat_with, statat, unlinkat,
 };
 use rustix::io::Errno;
 
 use crate::error::ClientError;
+use crate::folder::{self, KnownFolders, Replaced};
 
 /// The directory itself, or a folder in it.
 enum Folder<'a> {
@@ -38,43 +39,42 @@ impl Deref for Folder<'_> {
 #[derive(Debug)]
 pub(super) struct Directory {
     path: PathBuf,
-    handle: File, // holds the lock
+    top: folder::Folder, // holds the lock
 }
 
 impl Directory {
-    /// Opens the directory, or creates it, and locks it.
+    /// Opens the directory, or creates it, and locks it. Refuses one that has taken the place of a known folder.
     pub fn open(path: &Path) -> Result<Directory, ClientError> {
-        fs::create_dir_all(path).map_err(|error| {
+        let top = KnownFolders::of_user().create(path).map_err(|error| {
+            if Replaced::of(&error).is_some() {
+                return at(path, error);
+            }
             let text = match error.kind() {
                 ErrorKind::AlreadyExists => "is a file: name a directory".to_owned(),
                 ErrorKind::NotADirectory => "a part of this path is a file: name a directory".to_owned(),
+                _ if path.is_dir() => format!("cannot be opened: {error}"),
                 ErrorKind::PermissionDenied => "cannot be created by this user: name another directory".to_owned(),
                 _ => format!("cannot be created: {error}"),
             };
             at(path, io::Error::new(error.kind(), text))
         })?;
-        let handle = File::open(path).map_err(|error| at(path, error))?;
-        handle.try_lock().map_err(|error| match error {
+        top.handle().try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => {
                 let text = "another receiver writes to this directory: stop it, or choose another directory";
                 at(path, io::Error::new(ErrorKind::ResourceBusy, text))
             }
             TryLockError::Error(error) => at(path, error),
         })?;
-        Ok(Directory { path: path.to_owned(), handle })
+        Ok(Directory { path: path.to_owned(), top })
     }
 
     /// Fails if the path no longer leads to this directory: the user would not find the files there.
     pub fn check_path(&self) -> Result<(), ClientError> {
-        let here = self.handle.metadata().map_err(|error| self.at("", error))?;
-        match fs::metadata(&self.path) {
-            Ok(there) if (there.dev(), there.ino()) == (here.dev(), here.ino()) => Ok(()),
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(self.at("", error)),
-            _ => {
-                let text = "was moved or removed while images were received: start the receiver again";
-                Err(self.at("", io::Error::new(ErrorKind::NotFound, text)))
-            }
-        }
+        self.top.check().map_err(|error| {
+            let text =
+                format!("{error}; further images stay in the inbox: check the folder, and start the receiver again");
+            self.at("", io::Error::new(error.kind(), text))
+        })
     }
 
     /// The path that it was opened with.
@@ -90,7 +90,7 @@ impl Directory {
     /// Creates an empty file at the top, to write and read. A file that has the name is removed.
     pub fn create(&self, name: &str) -> io::Result<File> {
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
-        let create = || Ok(openat(&self.handle, name, flags, Mode::from_raw_mode(0o666))?.into());
+        let create = || Ok(openat(self.top.handle(), name, flags, Mode::from_raw_mode(0o666))?.into());
         create().or_else(|error: io::Error| match error.kind() {
             ErrorKind::AlreadyExists => self.remove(name).and_then(|()| create()),
             _ => Err(error),
@@ -116,10 +116,19 @@ impl Directory {
         Ok(exists((&folder, name))?)
     }
 
+    /// The length of a file at the top; `None` if there is none.
+    pub fn length_of(&self, name: &str) -> io::Result<Option<u64>> {
+        match statat(self.top.handle(), name, AtFlags::SYMLINK_NOFOLLOW) {
+            Ok(found) => Ok(Some(found.st_size as u64)),
+            Err(Errno::NOENT) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Finds or creates a folder in a folder, and so on. Each level gets the first of its names that works. Returns the path,
     /// with a '/' after each folder. New folders are durable only after `sync`.
     pub fn make_folders(&self, levels: impl Iterator<Item = impl Iterator<Item = String>>) -> io::Result<String> {
-        let (mut folder, mut path) = (Folder::Top(&self.handle), String::new());
+        let (mut folder, mut path) = (Folder::Top(self.top.handle()), String::new());
         for names in levels {
             let mut made = Err(ErrorKind::NotFound.into());
             for name in names {
@@ -137,7 +146,7 @@ impl Directory {
     /// Renames a file at the top, unless the new name is taken: then returns false.
     pub fn rename_new(&self, from: &str, to: &str) -> io::Result<bool> {
         let (folder, to) = self.folder_of(to)?;
-        match rename_new((&self.handle, from), (&folder, to)) {
+        match rename_new((self.top.handle(), from), (&folder, to)) {
             Ok(()) => Ok(true),
             Err(Errno::EXIST) => Ok(false),
             Err(error) => Err(error.into()),
@@ -153,9 +162,19 @@ impl Directory {
         }
     }
 
+    /// Removes the files at the top that have such names, as far as this user may.
+    pub fn remove_matching(&self, is_match: fn(&str) -> bool) -> io::Result<()> {
+        for entry in Dir::read_from(self.top.handle())? {
+            if let Some(name) = entry?.file_name().to_str().ok().filter(|name| is_match(name)) {
+                let _ = self.remove(name);
+            }
+        }
+        Ok(())
+    }
+
     /// On return the directory itself is durable, and so are its parents, which may be new, too.
     pub fn sync_path(&self) -> io::Result<()> {
-        let device = self.handle.metadata()?.dev();
+        let device = self.top.handle().metadata()?.dev();
         for above in std::path::absolute(&self.path)?.ancestors().skip(1) {
             // A directory that this user cannot open, or that is on another filesystem, is not new.
             let Ok(above) = File::open(above) else { break };
@@ -182,7 +201,7 @@ impl Directory {
         folders.into_iter().try_for_each(|folder| sync_folder(&self.folder_of(folder)?.0))
     }
 
-    /// Removes files that could not be synced, and returns the error. Another sync might succeed without having written anything,
+    /// Removes new files that could not be synced, and returns the error. Another sync might succeed without having written anything,
     /// so they must not count when their images come again.
     pub fn disown(&self, names: &[impl AsRef<str>], error: io::Error) -> ClientError {
         names.iter().for_each(|name| drop(self.remove(name.as_ref())));
@@ -201,7 +220,7 @@ impl Directory {
 
     /// As `folder_of`, and shows `on_the_way` each folder above that one.
     fn walk<'a>(&self, name: &'a str, on_the_way: fn(&File) -> io::Result<()>) -> io::Result<(Folder<'_>, &'a str)> {
-        let (mut folder, mut rest) = (Folder::Top(&self.handle), name);
+        let (mut folder, mut rest) = (Folder::Top(self.top.handle()), name);
         while let Some((first, after)) = rest.split_once('/') {
             on_the_way(&folder)?;
             (folder, rest) = (Folder::Inner(open_folder(&folder, first)?), after);

@@ -25,8 +25,12 @@ use crate::troubles::Troubles;
 /// nor skips one. The directory belongs to one inbox of one cluster for ever. Files that are not in the record are
 /// neither counted nor replaced.
 ///
-/// One process at a time uses a directory. If it is moved or removed meanwhile, the next call fails. Files may be moved
-/// away at any time; if that happens before the acknowledgement is committed, the image may come again after a restart.
+/// One process at a time uses a directory. If its path leads elsewhere meanwhile, nothing more is acknowledged, and the next call
+/// fails. Files may be moved away at any time; if that happens before the acknowledgement is committed, the image may come again
+/// after a restart.
+///
+/// Its location is remembered in [`KnownFolders::of_user`](crate::folder::KnownFolders::of_user). If a mount or link has changed
+/// since, `open` fails with a `ClientError::File` that holds a [`Replaced`](crate::folder::Replaced).
 #[derive(Debug)]
 pub struct DirectoryInbox {
     inbox: Inbox,

@@ -3,13 +3,15 @@
 use std::path::Path;
 use std::time::Duration;
 
+use proto::error::Refusal;
+
 use crate::error::ClientError;
 use crate::shell::inbox::ImageSink;
 use crate::shell::naming::Naming;
 use crate::shell::options::Options;
 use crate::shell::record::Owner;
 use crate::shell::store::{Store, StoredFile};
-use crate::shell::worker::{Job, Worker};
+use crate::shell::worker::{Ending, Job, Worker};
 
 /// As a `DirectoryInbox`, for a pool. An image is done once its file is durable. If the process dies between these two steps, another
 /// worker may get the image, too.
@@ -17,6 +19,8 @@ use crate::shell::worker::{Job, Worker};
 pub struct PoolDirectory {
     worker: Worker,
     store: Store,
+    unopened: u64,
+    damaged: u64,
 }
 
 impl PoolDirectory {
@@ -38,10 +42,11 @@ impl PoolDirectory {
             _ => store.bind(Owner { cluster, inbox, receiver: name.to_owned() })?,
         }
         store.naming = naming;
-        Ok(PoolDirectory { worker, store })
+        Ok(PoolDirectory { worker, store, unopened: 0, damaged: 0 })
     }
 
-    /// The next image as a file, durable and done; `None` if no new one came within `timeout`.
+    /// The next image as a file, durable and done; `None` if no new one came within `timeout`, or if the attempt failed because
+    /// of the image. That one stays in the pool: see `unopened_attempts` and `damaged_attempts`.
     pub fn receive(&mut self, timeout: Duration) -> Result<Option<StoredFile>, ClientError> {
         self.store.check_path()?;
         let Some(job) = self.worker.take(timeout)? else { return Ok(None) };
@@ -50,7 +55,7 @@ impl PoolDirectory {
             Err(error) => {
                 self.store.abort();
                 self.store.discard();
-                self.worker.on_unread(&job, error).map(|_| None)
+                self.on_unstored(&job, error).map(|()| None)
             }
         }
     }
@@ -58,6 +63,26 @@ impl PoolDirectory {
     /// See `Worker::is_drained`.
     pub fn is_drained(&mut self) -> Result<bool, ClientError> {
         self.worker.is_drained()
+    }
+
+    /// How many attempts have failed because a sealed image did not open with the keys on this machine.
+    pub fn unopened_attempts(&self) -> u64 {
+        self.unopened
+    }
+
+    /// How many attempts have failed because the cluster did not have an image's bytes.
+    pub fn damaged_attempts(&self) -> u64 {
+        self.damaged
+    }
+
+    fn on_unstored(&mut self, job: &Job, error: ClientError) -> Result<(), ClientError> {
+        self.unopened += u64::from(matches!(error, ClientError::Unopened { .. }));
+        self.damaged += u64::from(matches!(error, ClientError::Refused { refusal: Refusal::Damaged, .. }));
+        let reason = error.to_string();
+        if let Ending::Fault(_) = self.worker.on_unread(job, error)? {
+            tracing::warn!(place = %job.head.seq, attempt = job.attempt, reason, "the image is not stored, and stays in the pool");
+        }
+        Ok(())
     }
 
     fn keep(&mut self, job: &Job) -> Result<Option<StoredFile>, ClientError> {

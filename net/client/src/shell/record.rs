@@ -118,6 +118,11 @@ impl Record {
         self.file.write_all_at(&line(&text, LINE_BYTES), line_offset(*seq))
     }
 
+    /// Removes the entry of this place, so that its image is received again.
+    pub fn erase(&self, seq: InboxSeq) -> io::Result<()> {
+        self.file.write_all_at(&line("", LINE_BYTES), line_offset(seq))
+    }
+
     /// On return everything written so far is durable, including what an earlier process wrote.
     pub fn sync(&self) -> io::Result<()> {
         self.file.sync_data()

@@ -3,7 +3,7 @@
 //! ```text
 //! DIR/000000000042-photo.jpg     image 42 of the inbox: durable, whole, its checksum verified
 //! DIR/000000000043-b.jpg.damaged image 43, of which no node has the bytes any more: a text that says so
-//! DIR/.heliograph-partial        an image that is being received; further ones have -1, -2 and so on after that
+//! DIR/.heliograph-partial-RUN-N  an image that is being received; RUN is random, N counts
 //! DIR/.heliograph-inbox          whose images these are, and what was received: `record`
 //! DIR/DCIM/photo.jpg             an image under its own path, if the user wants that: `naming`
 //! ```
@@ -34,10 +34,10 @@ use crate::shell::batch::{Batch, Whole};
 use crate::shell::directory::Directory;
 use crate::shell::inbox::{ImageSink, opened_head};
 use crate::shell::naming::Naming;
-use crate::shell::options::SealOptions;
+use crate::shell::options::{SealOptions, random_u64};
 use crate::shell::record::{Entry, Owner, RECORD, Record};
 
-/// The file of the image that is being received.
+/// How the names of files begin that are being received.
 pub(super) const PARTIAL: &str = ".heliograph-partial";
 
 /// Enough for a batch that is being kept, the next one, and an image that has begun.
@@ -51,6 +51,7 @@ pub(super) struct Store {
     record: Option<Arc<Record>>, // none before `bind`
     current: Option<(ImageHead, File)>,
     partial: String,           // the name of the current file, if there is one
+    run: u64,                  // in partial names, so that no receiver on another machine takes our file for its own
     number: usize,             // of the next partial name; they are used in turn
     whole: Vec<(Whole, File)>, // at most BATCH_IMAGES_MAX, in the order of the inbox
     seals: SealOptions,
@@ -66,9 +67,10 @@ impl Store {
         if let Some(found) = record.as_ref().map(|record| &record.owner.receiver).filter(|found| *found != receiver) {
             return Err(ClientError::DirectoryOfOtherReceiver { path: path.to_owned(), found: found.clone() });
         }
-        // That also removes what a receiver left when it was killed.
-        let clear = |_| (0..PARTIALS).try_for_each(|number| directory.remove(&partial_name(number)));
-        let probe = directory.create(PARTIAL).and_then(clear);
+        let run = random_u64();
+        // That also removes what a receiver left when it was killed. No image was acknowledged under such a name.
+        let probe =
+            directory.create(&partial_name(run, 0)).map(drop).and_then(|()| directory.remove_matching(is_partial));
         probe.map_err(|error| match error.kind() {
             ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => directory
                 .at("", io::Error::new(error.kind(), "cannot be written to by this user: name another directory")),
@@ -78,6 +80,7 @@ impl Store {
             directory: Arc::new(directory),
             naming: Naming::Places,
             record: record.map(Arc::new),
+            run,
             number: 0,
             current: None,
             partial: String::new(),
@@ -97,7 +100,7 @@ impl Store {
         match &self.record {
             Some(record) => assert_eq!(record.owner, owner, "the inbox is opened only if it is the one of the record"),
             None => {
-                let made = Record::create(&self.directory, PARTIAL, owner);
+                let made = Record::create(&self.directory, &partial_name(self.run, 0), owner);
                 self.record = Some(Arc::new(made.map_err(|error| self.directory.at(RECORD, error))?));
             }
         }
@@ -225,7 +228,13 @@ impl Store {
             return Ok(false);
         }
         let synced = file.sync_all().and_then(|()| record.sync()).and_then(|()| directory.sync(&entry.file));
-        synced.map_err(|error| directory.disown(&[&entry.file], error))?;
+        if let Err(error) = synced {
+            // Another sync might succeed without having written anything, so the file must not count again. But it stays: an
+            // earlier run may have acknowledged it, or the cluster may have lost the image.
+            let _ = record.erase(entry.seq);
+            return Err(directory.at(&entry.file, error));
+        }
+        directory.check_path()?;
         Ok(true)
     }
 }
@@ -244,7 +253,7 @@ impl ImageSink for Store {
 
     fn begin(&mut self, head: &ImageHead) -> Result<(), ClientError> {
         self.abort();
-        self.partial = partial_name(self.number);
+        self.partial = partial_name(self.run, self.number);
         let file = self.directory.create(&self.partial).map_err(|error| self.directory.at(&self.partial, error))?;
         self.current = Some((head.clone(), file));
         Ok(())
@@ -301,8 +310,14 @@ impl Write for Summing {
     }
 }
 
-fn partial_name(number: usize) -> String {
-    if number == 0 { PARTIAL.to_owned() } else { format!("{PARTIAL}-{number}") }
+fn partial_name(run: u64, number: usize) -> String {
+    format!("{PARTIAL}-{run:016x}-{number}")
+}
+
+/// Whether a receiver has made this name. Those of earlier versions have no run, and their first has no number.
+fn is_partial(name: &str) -> bool {
+    let Some(rest) = name.strip_prefix(PARTIAL) else { return false };
+    rest.is_empty() || rest.starts_with('-') && rest.chars().all(|letter| letter == '-' || letter.is_ascii_hexdigit())
 }
 
 /// The private keys in a file, if there is one.

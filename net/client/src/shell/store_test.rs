@@ -86,7 +86,7 @@ fn image_has_its_name_only_when_it_is_whole() {
     store.begin(&head(3, "../a.jpg", b"abc")).unwrap();
     store.write(b"ab").unwrap();
     store.write(b"c").unwrap();
-    assert_eq!(names(&path), [RECORD, PARTIAL]);
+    assert!(matches!(&names(&path)[..], [record, partial] if record == RECORD && partial.starts_with(PARTIAL)));
     let file = finish(&mut store).unwrap();
     assert_eq!(names(&path), [RECORD, "000000000003-a.jpg"]);
     assert_eq!(fs::read(file.path).unwrap(), b"abc");
@@ -343,4 +343,60 @@ fn sealed_image_becomes_a_file_only_with_its_key() {
     let later = ImageHead { seq: InboxSeq(2), ..image.clone() };
     let kept = receive(&mut open(true), &later, &sealed).unwrap();
     assert_eq!((kept.clone(), fs::read(&kept).unwrap()), (path.join("000000000002-sealed.tar.age"), sealed));
+}
+
+#[test]
+fn stored_image_does_not_count_while_its_directory_is_elsewhere() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("live");
+    let moved = directory.path().join("moved");
+    let image = head(1, "a", b"abc");
+    let mut store = open(&path);
+    receive(&mut store, &image, b"abc").unwrap();
+    fs::rename(&path, &moved).unwrap();
+    assert!(store.has(&image).is_err());
+    fs::rename(&moved, &path).unwrap();
+    assert!(store.has(&image).unwrap());
+}
+
+#[test]
+fn partial_file_that_another_program_has_cut_or_taken_is_not_kept() {
+    for disturb in [|file: PathBuf| fs::write(file, "a"), fs::remove_file] {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        let mut store = open(path);
+        store.begin(&head(1, "a", b"abc")).unwrap();
+        store.write(b"abc").unwrap();
+        disturb(path.join(&names(path)[1])).unwrap();
+        let error = finish(&mut store).unwrap_err().to_string();
+        assert!(error.contains("stays in the inbox"), "{error}");
+        assert_eq!(names(path), [RECORD]);
+    }
+}
+
+#[test]
+fn receivers_that_share_no_lock_do_not_take_each_others_partial_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let here = directory.path().join("here");
+    let there = directory.path().join("there");
+    let mut ours = open(&here);
+    let mut theirs = open(&there);
+    ours.begin(&head(1, "a", b"abc")).unwrap();
+    ours.write(b"abc").unwrap();
+    theirs.begin(&head(2, "b", b"xyz")).unwrap();
+    theirs.write(b"xyz").unwrap();
+    // As if both were one folder of a share.
+    copy(&there, &here, &names(&there)[1..]);
+    assert_eq!(fs::read(finish(&mut ours).unwrap().path).unwrap(), b"abc");
+}
+
+#[test]
+fn start_removes_only_partial_files_of_receivers() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    for ending in ["", "-256", "-00000000075bcd15-3", "-1.jpg", "Ab12Cd"] {
+        fs::write(path.join(format!("{PARTIAL}{ending}")), "x").unwrap();
+    }
+    open(path);
+    assert_eq!(names(path), [RECORD, ".heliograph-partial-1.jpg", ".heliograph-partialAb12Cd"]);
 }

@@ -78,7 +78,7 @@ enum Power {
     Off,
 }
 
-/// `No -> Armed` by `hold_flush`, `Armed -> Held` by the next flush, `-> No` by `cut`, `fail_flushes` or `release`.
+/// `-> Armed` by `hold_flush`, `Armed -> Held` by the next flush, `-> No` by `cut`, `fail_flushes` or `release`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Hold {
     No,
@@ -115,9 +115,11 @@ impl Drive {
         self.lock().flush_takes = by;
     }
 
-    /// Blocks the next flush until `cut`, `fail_flushes` or `release`, so that something is unsynced at that moment.
+    /// Blocks the next flush until `cut`, `fail_flushes` or `release`, so that something is unsynced at that moment. A flush
+    /// that is held already continues.
     pub fn hold_flush(&self) {
         self.lock().hold = Hold::Armed;
+        self.shared.changed.notify_all();
     }
 
     /// Waits until a flush is held. `false` if none came within `patience`.
