@@ -159,3 +159,19 @@ fn pool_behind_a_link_gets_images_and_sends_its_results_back() {
     let _worker = cluster::Process::start(&mut work, &east.folder().join("worker.log")).unwrap();
     assert_eq!(names(&west, 1), ["a.png"]);
 }
+
+#[test]
+fn outbox_survives_a_wrong_address_and_the_removal_of_its_link() {
+    let [west, mut east, stranger] = [lone(), lone(), lone()];
+    let nodes = &west.address(1).client;
+    link(nodes, &east.address(1).client);
+    east.stop(1).unwrap();
+    let picture = west.folder().join("only.png");
+    fs::write(&picture, "a picture").unwrap();
+    helio(nodes, &["send", picture.to_str().unwrap(), "--to", "gallery@east"]).ok();
+    helio(nodes, &["link", "add", "east", &stranger.address(1).client]).fails(3, "reset");
+    helio(nodes, &["link", "forget", "east"]).ok();
+    assert!(helio(nodes, &["link", "remove", "east"]).ok().stdout.contains("1 image still to be sent"));
+    east.start_node(1).unwrap();
+    assert_eq!(names(&east, 1), ["only.png"]);
+}

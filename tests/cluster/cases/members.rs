@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use client::{Options, Routing};
+use client::{Options, Routing, Sender};
 use cluster::{Cluster, Problem, Process, Setup};
 use serde_json::Value;
 
@@ -255,4 +255,31 @@ fn cluster_that_grew_from_one_node_survives_its_loss_and_removes_it() {
         let options = Options { deadline: Some(PATIENCE), ..Options::new(others.split(',').map(str::to_owned)) };
         assert_eq!(cluster::receive(options, name, 4, PATIENCE).unwrap().len(), 4);
     }
+}
+
+#[test]
+fn node_with_the_only_copies_is_not_reported_as_drained() {
+    let cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
+    helio(&cluster.address(1).client, &["register", "gallery"]).ok();
+    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    sender.send_bytes(vec![7; 100], "only.png", &["gallery".to_owned()]).unwrap();
+    helio(&cluster.address(1).client, &["cluster", "drain", "1"]).fails(3, "no other node");
+    assert_eq!(cluster.status(1).unwrap().ring.members()[0].weight, 1);
+}
+
+#[test]
+fn stopped_node_with_the_only_copy_is_not_removed() {
+    let mut cluster = crate::setup::cluster_with(&["copies = 1"]);
+    let nodes = cluster.client_addresses().join(",");
+    helio(&nodes, &["register", "gallery"]).ok();
+    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let receipt = sender.send_bytes(vec![7; 100], "only.png", &["gallery".to_owned()]).unwrap();
+    let holder = receipt.holders[0].address.node;
+    cluster.kill(holder.0).unwrap();
+    let is_down = |cluster: &mut Cluster| match cluster.status(holder.0 % 3 + 1)?.ring.member(holder) {
+        Some(member) if !member.up => Ok(()),
+        member => Err(Problem(format!("{member:?}"))),
+    };
+    cluster.wait_for("the node counts as down", PATIENCE, is_down).unwrap();
+    helio(&nodes, &["cluster", "remove", &holder.0.to_string()]).fails(3, "only.png");
 }

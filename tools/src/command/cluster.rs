@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 pub use self::arguments::ClusterCommand;
 use self::arguments::ClusterSetArguments;
 use crate::connect::{self, Nodes, Watch};
-use crate::exit::Failure;
+use crate::exit::{Cause, Failure};
 use crate::survey;
 use crate::table::{Table, counted};
 
@@ -166,11 +166,14 @@ fn remove(nodes: &Nodes, node: NodeId, lose: bool) -> Result<(), Failure> {
 
 fn drain(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
     let (_watch, mut client) = connect::watched(nodes)?;
+    check_successor(&client.status()?, node)?;
     let seat = Seat { node, weight: Some(0), zone: None };
     client.change_cluster(ClusterChange::Seat(seat))?;
     let mut told = 0;
     loop {
-        let NodeStatus { ring, few_copies, .. } = client.status()?;
+        let status = client.status()?;
+        check_successor(&status, node)?;
+        let NodeStatus { ring, few_copies, .. } = status;
         // The node that answers may not have applied the change yet.
         let is_known = ring.member(node).is_some_and(|member| member.weight == 0);
         if is_known && few_copies == 0 {
@@ -183,6 +186,20 @@ fn drain(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
         }
         thread::sleep(DRAIN_LOOK);
     }
+}
+
+/// If no other node takes copies, no image counts as lacking one, although this node may have the only one.
+fn check_successor(status: &NodeStatus, node: NodeId) -> Result<(), Failure> {
+    let takes_copies =
+        |member: &Arc<Member>| member.node != node && member.weight > 0 && !status.gone.contains(&member.node);
+    if status.ring.members().iter().any(takes_copies) {
+        return Ok(());
+    }
+    let remedy = "add a node, or give one a weight with `helio cluster set --node ID --weight 1`";
+    Err(Failure::new(
+        Cause::Refused,
+        format!("node {node} cannot be drained, since no other node takes its images: {remedy}"),
+    ))
 }
 
 fn upgraded(nodes: &Nodes) -> Result<(), Failure> {
