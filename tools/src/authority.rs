@@ -7,29 +7,35 @@
 //! gateway-H.pem   a certificate for HTTPS at the host H
 //! *.pem           keys of clients, which only name the authorities
 //! ```
+//! One command uses the folder at a time. It replaces a file only by a newer key of the same holder in the same cluster.
 
-use std::fs;
-use std::io::{self, Write};
+use std::fs::{self, File, TryLockError};
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
+use std::{io, thread};
 
-use client::{Credentials, text_file, warn_if_public};
+use client::{text_file, warn_if_public};
 use proto::ids::NodeId;
 use proto::tunnel::{ADMINISTRATOR, ANY_NODE, name_of_node};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, DnsName};
 use time::{Duration, OffsetDateTime};
-use x509_parser::extensions::GeneralName;
+
+use crate::key_file::{AUTHORITY_NAME, Content, blocks, names_in, trusts_any, without_authorities};
+use crate::secret_file::{Draft, make_folder};
 
 /// Authorities are replaced before that.
 const AUTHORITY_DAYS: i64 = 3650;
 const AUTHORITIES_FILE: &str = "authority.pem";
 const ADMINISTRATOR_FILE: &str = "admin.pem";
-const BEGIN: &str = "-----BEGIN ";
+/// How long a command waits for another one in the same folder.
+const LOCK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
+const LOCK_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 /// The name in the certificate of every gateway.
 const ANY_GATEWAY: &str = "gateway.heliograph";
 /// The end of all names that say who somebody is within the cluster.
@@ -41,12 +47,32 @@ const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 pub struct Folder {
     path: PathBuf,
     authorities: Vec<Authority>,
+    known: Vec<CertificateDer<'static>>, // the authorities at the start; a key that trusts none of them is of another cluster
+    _lock: File,
+}
+
+/// The files of a folder after `Folder::renew`.
+#[derive(Default)]
+pub struct Renewal {
+    pub renewed: Vec<PathBuf>,
+    /// Copies, keys of other clusters, and files that are no keys.
+    pub skipped: Vec<PathBuf>,
+}
+
+/// Whose key a file has.
+enum Holder {
+    Node(NodeId),
+    Administrator,
+    Gateway(Vec<String>),
+    Client,
 }
 
 /// A certificate that signs others, and its private key.
 struct Authority {
     certificate: String,
     private: String,
+    der: CertificateDer<'static>,
+    since: OffsetDateTime, // later than that of every authority that the folder had before
 }
 
 /// Why keys cannot be made.
@@ -66,8 +92,8 @@ pub enum KeysError {
         /// Which folder.
         path: PathBuf,
     },
-    /// A gateway's certificate would replace another key.
-    #[error("{path} is another key, which would be lost: move it away, or name another host first", path = path.display())]
+    /// A new key would replace something else than its predecessor.
+    #[error("{path} is another key or file, which would be lost: move it away, or check that authority.pem is of the same cluster", path = path.display())]
     Taken {
         /// Which file.
         path: PathBuf,
@@ -91,11 +117,13 @@ pub enum KeysError {
 impl Folder {
     /// Makes a folder with a new authority.
     pub fn create(path: &Path) -> Result<Folder, KeysError> {
-        if path.join(AUTHORITIES_FILE).exists() {
+        let lock = make_folder(path).and_then(|()| lock(path)).map_err(failed(path))?;
+        // The authority alone says nothing: it is meant to be kept elsewhere.
+        let is_key = |file: &String| file == AUTHORITIES_FILE || file == ADMINISTRATOR_FILE || node_of(file).is_some();
+        if pem_files(path).map_err(failed(path))?.iter().any(is_key) {
             return Err(KeysError::Exists { path: path.to_owned() });
         }
-        fs::create_dir_all(path).map_err(|error| KeysError::File { path: path.to_owned(), error })?;
-        let folder = Folder { path: path.to_owned(), authorities: vec![Authority::new()] };
+        let folder = Folder::new(path, vec![Authority::new(valid_since())], lock);
         folder.keep()?;
         Ok(folder)
     }
@@ -103,42 +131,41 @@ impl Folder {
     /// Opens a folder that exists.
     pub fn open(path: &Path) -> Result<Folder, KeysError> {
         let file = path.join(AUTHORITIES_FILE);
-        let text = match text_file::read(&file) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(KeysError::Missing { path: path.to_owned() });
-            }
-            Err(error) => return Err(KeysError::File { path: file, error }),
+        let unread = |error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound => KeysError::Missing { path: path.to_owned() },
+            _ => failed(&file)(error),
         };
+        let lock = lock(path).map_err(unread)?;
+        let text = text_file::read(&file).map_err(unread)?;
         warn_if_public(&file);
-        let blocks = blocks(&text);
-        let authorities: Vec<Authority> = blocks
-            .chunks_exact(2)
-            .map(|pair| Authority { certificate: pair[0].to_owned(), private: pair[1].to_owned() })
-            .collect();
-        if authorities.is_empty() {
-            let error = "it has no certificate with a private key".to_owned();
+        let authorities: Option<Vec<Authority>> = blocks(&text).chunks(2).map(Authority::parse).collect();
+        let Some(authorities) = authorities.filter(|authorities| !authorities.is_empty()) else {
+            let error = "a certificate or its private key is missing or damaged; copy the whole file again".to_owned();
             return Err(KeysError::Malformed { path: file, error });
-        }
-        Ok(Folder { path: path.to_owned(), authorities })
+        };
+        Ok(Folder::new(path, authorities, lock))
     }
 
-    /// From now on, keys trust a new authority, too. It does not sign yet: those who have older keys would refuse it.
-    pub fn add_authority(&mut self) -> Result<(), KeysError> {
-        self.authorities.push(Authority::new());
-        self.keep()
+    /// From `renew` on, keys trust a new authority, too. It does not sign yet: those who have older keys would refuse it.
+    pub fn add_authority(&mut self) {
+        let after_others = self.authorities.iter().map(|other| other.since + Duration::SECOND);
+        self.authorities.push(Authority::new(after_others.fold(valid_since(), Ord::max)));
     }
 
-    /// The newest authority signs from now on. The others are still trusted.
-    pub fn use_newest(&mut self) -> Result<(), KeysError> {
-        self.authorities.rotate_right(1);
-        self.keep()
+    /// From `renew` on, the newest authority signs. The others are still trusted.
+    pub fn use_newest(&mut self) {
+        let newest = (0..self.trusted()).max_by_key(|&at| self.authorities[at].since).unwrap_or(0);
+        self.authorities[..=newest].rotate_right(1);
     }
 
-    /// Only the authority that signs is trusted from now on.
-    pub fn drop_others(&mut self) -> Result<(), KeysError> {
+    /// From `renew` on, only the authority that signs is trusted.
+    pub fn drop_others(&mut self) {
         self.authorities.truncate(1);
-        self.keep()
+    }
+
+    /// Whether no authority is newer than the one that signs.
+    pub fn newest_signs(&self) -> bool {
+        self.authorities.iter().all(|other| other.since <= self.authorities[0].since)
     }
 
     /// How many authorities are trusted.
@@ -148,9 +175,9 @@ impl Folder {
 
     /// Makes a key for a node, valid for so many days. Without `hosts`, it keeps those of its former key.
     pub fn make_node(&self, node: NodeId, hosts: Option<&[String]>, days: u32) -> Result<PathBuf, KeysError> {
-        let file = format!("node-{}.pem", node.0);
-        let hosts = hosts.map_or_else(|| self.names_in(&file), <[String]>::to_vec);
-        let names = with_hosts(vec![name_of_node(node), ANY_NODE.to_owned()], &hosts);
+        let file = file_of(node);
+        let former = self.former_names(&file, &name_of_node(node))?;
+        let names = with_hosts(vec![name_of_node(node), ANY_NODE.to_owned()], hosts.unwrap_or(&former));
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let about = format!("Key of node {} of a Heliograph cluster", node.0);
         self.make(&file, &about, names, usages, days)
@@ -160,9 +187,7 @@ impl Folder {
     pub fn make_gateway(&self, hosts: &[String], days: u32) -> Result<PathBuf, KeysError> {
         let first = hosts.first().map_or("localhost", |host| host.trim_start_matches("*."));
         let file = format!("gateway-{first}.pem");
-        if self.path.join(&file).exists() && !self.is_gateway(&file) {
-            return Err(KeysError::Taken { path: self.path.join(file) });
-        }
+        self.former_names(&file, ANY_GATEWAY)?;
         self.write_gateway(&file, hosts, days)
     }
 
@@ -173,27 +198,74 @@ impl Folder {
         self.make(ADMINISTRATOR_FILE, about, names, vec![ExtendedKeyUsagePurpose::ClientAuth], days)
     }
 
-    /// Makes all keys in the folder anew. Those of clients keep their token. Returns their files.
-    pub fn renew(&self, days: u32) -> Result<Vec<PathBuf>, KeysError> {
-        let of_folder = |error| KeysError::File { path: self.path.clone(), error };
-        let mut names: Vec<String> = Vec::new();
-        for entry in fs::read_dir(&self.path).map_err(of_folder)? {
-            let name = entry.map_err(of_folder)?.file_name().to_string_lossy().into_owned();
-            if name.ends_with(".pem") && name != AUTHORITIES_FILE {
-                names.push(name);
+    /// Makes this cluster's keys in the folder anew, and stores changes of the authorities. Keys of clients keep their token.
+    pub fn renew(&self, days: u32) -> Result<Renewal, KeysError> {
+        let mut renewal = Renewal::default();
+        let mut keys = Vec::new();
+        for file in
+            pem_files(&self.path).map_err(failed(&self.path))?.into_iter().filter(|file| file != AUTHORITIES_FILE)
+        {
+            match self.holder_of(&file)? {
+                Some(holder) => keys.push((file, holder)),
+                None => renewal.skipped.push(self.path.join(file)),
             }
         }
-        names.sort_unstable();
-        let renew = |name: String| {
-            let node = name.strip_prefix("node-").and_then(|rest| rest.strip_suffix(".pem")?.parse().ok());
-            match node {
-                Some(node) => self.make_node(NodeId(node), None, days),
-                None if name == ADMINISTRATOR_FILE => self.make_administrator(days),
-                None if self.is_gateway(&name) => self.write_gateway(&name, &self.names_in(&name), days),
-                None => self.renew_client(&name),
+        // An authority is stored before any key names it, and until none does. So an interrupted step can be repeated.
+        let is_dropping = self.trusted() < self.known.len();
+        if !is_dropping && !self.authorities.iter().map(|authority| &authority.der).eq(&self.known) {
+            self.keep()?;
+        }
+        for (file, holder) in keys {
+            renewal.renewed.push(match holder {
+                Holder::Node(node) => self.make_node(node, None, days)?,
+                Holder::Administrator => self.make_administrator(days)?,
+                Holder::Gateway(hosts) => self.write_gateway(&file, &hosts, days)?,
+                Holder::Client => self.renew_client(&file)?,
+            });
+        }
+        if is_dropping {
+            self.keep()?;
+        }
+        Ok(renewal)
+    }
+
+    fn new(path: &Path, authorities: Vec<Authority>, lock: File) -> Folder {
+        let known = authorities.iter().map(|authority| authority.der.clone()).collect();
+        Folder { path: path.to_owned(), authorities, known, _lock: lock }
+    }
+
+    /// `None` for a file that is not to be renewed. Fails if it has the name of a node's or the administrator's key all the same.
+    fn holder_of(&self, file: &str) -> Result<Option<Holder>, KeysError> {
+        let path = self.path.join(file);
+        if let Content::Key(key) = Content::of(&path).map_err(failed(&path))?
+            && trusts_any(&key, &self.known)
+        {
+            if key.certificate().is_none() {
+                return Ok(Some(Holder::Client));
             }
+            let names = names_in(&key);
+            if names.iter().any(|name| name == ANY_GATEWAY) {
+                return Ok(Some(Holder::Gateway(names)));
+            }
+        }
+        match node_of(file) {
+            Some(node) => self.former_names(file, &name_of_node(node)).map(|_| Some(Holder::Node(node))),
+            None if file == ADMINISTRATOR_FILE => {
+                self.former_names(file, ADMINISTRATOR).map(|_| Some(Holder::Administrator))
+            }
+            None => Ok(None),
+        }
+    }
+
+    /// The names in the certificate that a new one for `holder` will replace. Fails if the file has anything else.
+    fn former_names(&self, file: &str, holder: &str) -> Result<Vec<String>, KeysError> {
+        let path = self.path.join(file);
+        let names = match Content::of(&path).map_err(failed(&path))? {
+            Content::Nothing => return Ok(Vec::new()),
+            Content::Key(key) if trusts_any(&key, &self.known) => names_in(&key),
+            Content::Key(_) | Content::Other => Vec::new(),
         };
-        names.into_iter().map(renew).collect()
+        if names.iter().any(|name| name == holder) { Ok(names) } else { Err(KeysError::Taken { path }) }
     }
 
     fn write_gateway(&self, file: &str, hosts: &[String], days: u32) -> Result<PathBuf, KeysError> {
@@ -202,22 +274,10 @@ impl Folder {
         self.make(file, about, names, vec![ExtendedKeyUsagePurpose::ServerAuth], days)
     }
 
-    fn is_gateway(&self, file: &str) -> bool {
-        self.names_in(file).iter().any(|name| name == ANY_GATEWAY)
-    }
-
-    /// The names and addresses in the own certificate of a file; none if there is no such file or certificate.
-    fn names_in(&self, file: &str) -> Vec<String> {
-        let credentials = Credentials::load(&self.path.join(file)).ok();
-        credentials.and_then(|credentials| names_of(credentials.certificate()?)).unwrap_or_default()
-    }
-
-    fn renew_client(&self, name: &str) -> Result<PathBuf, KeysError> {
-        let path = self.path.join(name);
-        let text = text_file::read(&path).map_err(|error| KeysError::File { path: path.clone(), error })?;
-        let own = text.find(BEGIN).map_or(&text[..], |at| &text[..at]);
-        write_secret(&path, &format!("{own}{}", self.trust()))?;
-        Ok(path)
+    fn renew_client(&self, file: &str) -> Result<PathBuf, KeysError> {
+        let path = self.path.join(file);
+        let text = text_file::read(&path).map_err(failed(&path))?;
+        self.write(file, &(without_authorities(&text) + &self.trust()))
     }
 
     fn make(
@@ -230,7 +290,7 @@ impl Folder {
     ) -> Result<PathBuf, KeysError> {
         let path = self.path.join(AUTHORITIES_FILE);
         let malformed = |error: rcgen::Error| KeysError::Malformed { path: path.clone(), error: error.to_string() };
-        let Authority { certificate, private } = &self.authorities[0];
+        let Authority { certificate, private, .. } = &self.authorities[0];
         let signs = KeyPair::from_pem(private).map_err(malformed)?;
         let issuer = Issuer::from_ca_cert_pem(certificate, signs).map_err(malformed)?;
         let mut params = CertificateParams::new(names).map_err(malformed)?;
@@ -238,7 +298,7 @@ impl Folder {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
-        set_validity(&mut params, i64::from(days));
+        set_validity(&mut params, valid_since(), i64::from(days));
         let own = new_pair();
         let certificate = params.signed_by(&own, &issuer).map_err(malformed)?;
         let valid_until = params.not_after.date();
@@ -248,8 +308,12 @@ impl Folder {
             own.serialize_pem(),
             self.trust()
         );
+        self.write(file, &text)
+    }
+
+    fn write(&self, file: &str, text: &str) -> Result<PathBuf, KeysError> {
         let path = self.path.join(file);
-        write_secret(&path, &text)?;
+        Draft::new(&path, text).and_then(Draft::renew).map_err(failed(&path))?;
         Ok(path)
     }
 
@@ -262,25 +326,44 @@ impl Folder {
         let mut text =
             "Authorities of a Heliograph cluster. Whoever has this file can make any key: keep it offline.\n"
                 .to_owned();
-        for Authority { certificate, private } in &self.authorities {
+        for Authority { certificate, private, .. } in &self.authorities {
             text += certificate;
             text += private;
         }
-        write_secret(&self.path.join(AUTHORITIES_FILE), &text)
+        self.write(AUTHORITIES_FILE, &text).map(drop)
     }
 }
 
 impl Authority {
-    fn new() -> Authority {
+    fn new(since: OffsetDateTime) -> Authority {
         let mut params = CertificateParams::default();
         let number: String = new_pair().public_key_raw().iter().skip(1).take(4).map(|b| format!("{b:02x}")).collect();
-        params.distinguished_name = named(&format!("Heliograph authority {number}"));
+        params.distinguished_name = named(&format!("{AUTHORITY_NAME} {number}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        set_validity(&mut params, AUTHORITY_DAYS);
+        set_validity(&mut params, since, AUTHORITY_DAYS);
         let own = new_pair();
         let certificate = params.self_signed(&own).expect("the parameters are constants");
-        Authority { certificate: certificate.pem(), private: own.serialize_pem() }
+        Authority {
+            certificate: certificate.pem(),
+            private: own.serialize_pem(),
+            der: certificate.der().clone(),
+            since,
+        }
+    }
+
+    fn parse(blocks: &[&str]) -> Option<Authority> {
+        let [certificate, private] = *blocks else { return None };
+        let der = CertificateDer::from_pem_slice(certificate.as_bytes()).ok()?;
+        let since = x509_parser::parse_x509_certificate(&der).ok()?.1.validity().not_before.to_datetime();
+        KeyPair::from_pem(private).ok()?;
+        // An editor may have left the last line open, and the next authority would continue it.
+        Some(Authority {
+            certificate: certificate.to_owned(),
+            private: format!("{}\n", private.trim_end()),
+            der,
+            since,
+        })
     }
 }
 
@@ -309,19 +392,6 @@ fn with_hosts(mut names: Vec<String>, hosts: &[String]) -> Vec<String> {
     names
 }
 
-fn names_of(certificate: &[u8]) -> Option<Vec<String>> {
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
-    let text = |name: &GeneralName<'_>| match *name {
-        GeneralName::DNSName(name) => Some(name.to_owned()),
-        GeneralName::IPAddress(bytes) => {
-            let short = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-            short.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok().map(|address| address.to_string())
-        }
-        _ => None,
-    };
-    Some(parsed.subject_alternative_name().ok()??.value.general_names.iter().filter_map(text).collect())
-}
-
 fn named(name: &str) -> DistinguishedName {
     let mut names = DistinguishedName::new();
     names.push(DnType::CommonName, name);
@@ -333,40 +403,49 @@ fn new_pair() -> KeyPair {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("the system provides random numbers")
 }
 
-/// It begins an hour ago, for machines whose clock is late.
-fn set_validity(params: &mut CertificateParams, days: i64) {
-    let now = OffsetDateTime::now_utc();
-    (params.not_before, params.not_after) = (now - Duration::hours(1), now + Duration::days(days));
+/// An hour ago, for machines whose clock is late.
+fn valid_since() -> OffsetDateTime {
+    OffsetDateTime::now_utc() - Duration::HOUR
 }
 
-/// The PEM blocks of a text.
-fn blocks(text: &str) -> Vec<&str> {
-    let starts: Vec<usize> = text.match_indices(BEGIN).map(|(at, _)| at).collect();
-    let ends = starts.iter().skip(1).copied().chain([text.len()]);
-    starts.iter().zip(ends).map(|(&start, end)| &text[start..end]).collect()
+fn set_validity(params: &mut CertificateParams, since: OffsetDateTime, days: i64) {
+    params.not_before = since;
+    params.not_after = OffsetDateTime::now_utc() + Duration::days(days);
 }
 
-/// Writes a file that only its owner can read, whole or not at all.
-pub fn write_secret(path: &Path, text: &str) -> Result<(), KeysError> {
-    let failed = |error| KeysError::File { path: path.to_owned(), error };
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let new = folder.join(format!(".{name}.new"));
-    let mut file =
-        fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new).map_err(failed)?;
-    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
-    fs::rename(&new, path).map_err(failed)
+/// Waits until no other command uses the folder.
+fn lock(path: &Path) -> io::Result<File> {
+    let folder = File::open(path)?;
+    let started = Instant::now();
+    // A filesystem without locks is used all the same.
+    while let Err(TryLockError::WouldBlock) = folder.try_lock() {
+        if started.elapsed() > LOCK_TIMEOUT {
+            return Err(io::Error::other("another command uses this folder: try again when it has ended"));
+        }
+        thread::sleep(LOCK_PAUSE);
+    }
+    Ok(folder)
 }
 
-/// The text of a client's key file.
-pub fn client_file(name: &str, token: &[u8], authorities: &[CertificateDer<'_>]) -> String {
-    let token: String = token.iter().map(|byte| format!("{byte:02x}")).collect();
-    let certificates: String = authorities.iter().map(|authority| pem_of(authority)).collect();
-    format!(
-        "Key of {name} for a Heliograph cluster. Whoever has it can act as {name}: keep it secret.\nName: {name}\nToken: {token}\n{certificates}"
-    )
+/// The names of the files that may be keys, sorted.
+fn pem_files(path: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(path)? {
+        names.extend(entry?.file_name().into_string().ok().filter(|name| name.ends_with(".pem")));
+    }
+    names.sort_unstable();
+    Ok(names)
 }
 
-fn pem_of(certificate: &[u8]) -> String {
-    pem::encode(&pem::Pem::new("CERTIFICATE", certificate))
+fn file_of(node: NodeId) -> String {
+    format!("node-{}.pem", node.0)
+}
+
+fn node_of(file: &str) -> Option<NodeId> {
+    let node = NodeId(file.strip_prefix("node-")?.strip_suffix(".pem")?.parse().ok()?);
+    (file_of(node) == file).then_some(node)
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> KeysError {
+    move |error| KeysError::File { path: path.to_owned(), error }
 }

@@ -17,6 +17,7 @@ mod handlers;
 mod healing;
 mod inboxes;
 mod inspector;
+mod key_files;
 mod links;
 mod logs;
 mod majority;

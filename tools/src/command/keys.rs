@@ -1,6 +1,7 @@
 //! `helio keys`: who may use a cluster.
 
 mod arguments;
+mod client_files;
 mod s3;
 mod twin;
 
@@ -17,10 +18,12 @@ use serde_json::json;
 
 pub use self::arguments::KeysCommand;
 use self::arguments::{AuthorityStep, KeysClientArguments};
+use self::client_files::{ClientFiles, credentials_path};
 use self::twin::twin_of;
-use crate::authority::{Folder, KeysError, client_file, write_secret};
+use crate::authority::{Folder, KeysError};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
+use crate::key_file::trusts_any;
 use crate::moment::{self, now_ms};
 use crate::table::Table;
 
@@ -78,7 +81,7 @@ fn renew(mut folder: Folder, authority: Option<AuthorityStep>, days: u32) -> Res
     let next = match authority {
         None => "",
         Some(AuthorityStep::Add) => {
-            folder.add_authority()?;
+            folder.add_authority();
             "When all nodes and clients have them, run `helio keys renew --authority use`."
         }
         Some(step) if folder.trusted() < 2 => {
@@ -86,16 +89,24 @@ fn renew(mut folder: Folder, authority: Option<AuthorityStep>, days: u32) -> Res
             return Err(Failure::new(Cause::Usage, text));
         }
         Some(AuthorityStep::Use) => {
-            folder.use_newest()?;
+            folder.use_newest();
             "When all nodes and administrators have them, run `helio keys renew --authority drop`."
         }
+        Some(AuthorityStep::Drop) if !folder.newest_signs() => {
+            let text =
+                "--authority drop would delete the new authority, which does not sign yet: run --authority use first";
+            return Err(Failure::new(Cause::Usage, text));
+        }
         Some(AuthorityStep::Drop) => {
-            folder.drop_others()?;
+            folder.drop_others();
             "Keys that the former authority signed are worthless once all nodes have these."
         }
     };
-    let renewed = folder.renew(days)?;
-    renewed.iter().for_each(|path| tell(path));
+    let renewal = folder.renew(days)?;
+    for path in &renewal.skipped {
+        note!("{}: left as it is; it is a copy of a key, or no key of this cluster", path.display());
+    }
+    renewal.renewed.iter().for_each(|path| tell(path));
     say!("\nCopy these files over the former ones. Nodes and clients use them within a second, without a restart.");
     if !next.is_empty() {
         say!("{next}");
@@ -151,16 +162,17 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
         )
     })?;
     let (options, own) = administrator(nodes)?;
-    let credentials = s3.then(|| s3::credentials(s3_secret, &grant, &token)).transpose()?;
-    let mut administrator = Client::new(options.clone())?;
-    administrator.change_cluster(change)?;
     let path = out.clone().unwrap_or_else(|| format!("{name}.pem").into());
-    write_secret(&path, &client_file(name, &token, own.authorities()))?;
+    let mut files = ClientFiles::prepare(&path, name, &token, &own)?;
+    if *s3 {
+        files.add_credentials(&s3::credentials(s3_secret, &grant, &token)?)?;
+    }
+    Client::new(options)?.change_cluster(change)?;
+    files.publish()?;
     say!("{}: the key of {name}, who {}", path.display(), rights(&grant));
     say!("Copy it to ~/.config/heliograph/key.pem on the client's machine, or name it there in HELIO_KEY.");
-    if let Some(text) = credentials {
-        let path = path.with_extension("s3");
-        write_secret(&path, &text)?;
+    if *s3 {
+        let path = credentials_path(&path);
         say!(
             "{}: its credentials for S3 tools, with the same rights. `helio keys revoke {name}` ends both.",
             path.display()
@@ -194,12 +206,21 @@ fn short(key: &KeyId) -> String {
     key.to_string()[..16].to_owned()
 }
 
+/// What revokes one key.
+struct Revocation {
+    name: String,
+    changes: Vec<ClusterChange>,
+    /// Nothing shows that it is a key of this cluster. It is revoked all the same: nodes may still trust a former authority.
+    is_foreign: bool,
+}
+
 fn revoke(nodes: &Nodes, keys: &[String], files: &[PathBuf]) -> Result<(), Failure> {
-    let mut client = Client::new(administrator(nodes)?.0)?;
+    let (options, own) = administrator(nodes)?;
+    let mut client = Client::new(options)?;
     // Fails without a leader. A node that has one lists every key that was made before.
     client.probe(&[])?;
     let known = client.grants()?;
-    let mut revocations: Vec<(String, Vec<ClusterChange>)> = Vec::new();
+    let mut revocations: Vec<Revocation> = Vec::new();
     for wanted in keys {
         let is_meant =
             |grant: &&Grant| grant.name == *wanted || wanted.len() >= 8 && grant.key.to_string().starts_with(wanted);
@@ -210,35 +231,56 @@ fn revoke(nodes: &Nodes, keys: &[String], files: &[PathBuf]) -> Result<(), Failu
         for grant in found {
             // For a leader of an older version, `Revoke` of a revoked certificate makes it valid again.
             let changes = if grant.is_revoked() { Vec::new() } else { vec![ClusterChange::Revoke(grant.key)] };
-            revocations.push((format!("{} {}", grant.name, short(&grant.key)), changes));
+            revocations.push(Revocation {
+                name: format!("{} {}", grant.name, short(&grant.key)),
+                changes,
+                is_foreign: false,
+            });
         }
     }
     for path in files {
-        revocations.push(revocation_of(path)?);
+        revocations.push(revocation_of(path, &own, &known)?);
     }
-    for (name, changes) in revocations {
+    let mut foreign = Vec::new();
+    for Revocation { name, changes, is_foreign } in revocations {
         for change in changes {
             client.change_cluster(change)?;
         }
-        say!("{name}: revoked");
+        if is_foreign {
+            foreign.push(name);
+        } else {
+            say!("{name}: revoked");
+        }
     }
-    Ok(())
+    if foreign.is_empty() {
+        return Ok(());
+    }
+    let remedy = "It opens nothing here. To revoke it in another cluster, name that one with --nodes and --key";
+    Err(Failure::new(
+        Cause::Refused,
+        format!("{}: a key of another cluster or a former authority. {remedy}", foreign.join(", ")),
+    ))
 }
 
-/// The id of the key in a file, and what revokes it.
-fn revocation_of(path: &Path) -> Result<(String, Vec<ClusterChange>), Failure> {
+/// For the key in a file. `own` is the administrator's, and `known` are the cluster's grants.
+fn revocation_of(path: &Path, own: &Credentials, known: &[Grant]) -> Result<Revocation, Failure> {
     let unusable = |error: &dyn std::fmt::Display| Failure::new(Cause::Usage, format!("{}: {error}", path.display()));
     let credentials = Credentials::load(path).map_err(|error| unusable(&error))?;
-    match (credentials.certificate(), credentials.token()) {
+    let (key, changes) = match (credentials.certificate(), credentials.token()) {
         // Nothing else knows the certificates, so it is noted that this one allows nothing, in both of its forms.
         (Some(certificate), _) => {
             let keys = [Some(key_id(certificate)), twin_of(certificate).map(|twin| key_id(&twin))];
             let changes = keys.into_iter().flatten().map(|key| ClusterChange::Grant(Grant::revoked(key)));
-            Ok((short(&key_id(certificate)), changes.collect()))
+            (key_id(certificate), changes.collect())
         }
-        (None, []) => Err(unusable(&"this file has neither a token nor a private key: name the key file itself")),
-        (None, token) => Ok((short(&key_id(token)), vec![ClusterChange::Revoke(key_id(token))])),
-    }
+        (None, []) => {
+            return Err(unusable(&"this file has neither a token nor a private key: name the key file itself"));
+        }
+        (None, token) => (key_id(token), vec![ClusterChange::Revoke(key_id(token))]),
+    };
+    let is_granted = known.iter().any(|grant| grant.key == key && !grant.is_revoked());
+    let is_foreign = !is_granted && !trusts_any(&credentials, own.authorities());
+    Ok(Revocation { name: if is_foreign { path.display().to_string() } else { short(&key) }, changes, is_foreign })
 }
 
 /// What a grant allows, in words.

@@ -1,8 +1,5 @@
 //! `helio register`.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -15,6 +12,7 @@ use serde_json::json;
 use super::rules::{self, RuleArguments};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
+use crate::secret_file::{Draft, file_failure, make_folder};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -129,22 +127,12 @@ fn register_sealed(client: &mut Client, arguments: &RegisterArguments, name: &st
 
 /// The keys in the file. If there is none, it gets a new one, which only this user can read.
 fn load_or_make(path: &Path) -> Result<Keys, Failure> {
-    let failed = |error: io::Error| Failure::new(Cause::File, format!("{}: {error}", path.display()));
-    match text_file::read(path) {
-        Ok(text) => {
-            warn_if_public(path);
-            Keys::parse(&text).map_err(|error| Failure::new(Cause::File, format!("{}: {error}", path.display())))
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let keys = Keys::generate();
-            let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-            fs::create_dir_all(folder).map_err(failed)?;
-            let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(failed)?;
-            // The key must be safe before anybody uses it.
-            file.write_all(keys.to_text().as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
-            fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
-            Ok(keys)
-        }
-        Err(error) => Err(failed(error)),
+    if !path.exists() {
+        // The key must be safe before anybody uses it. Of two commands at once, both use the one that was stored first.
+        path.parent().map_or(Ok(()), make_folder).map_err(file_failure(path))?;
+        Draft::new(path, Keys::generate().to_text()).and_then(Draft::create).map_err(file_failure(path))?;
     }
+    let text = text_file::read(path).map_err(file_failure(path))?;
+    warn_if_public(path);
+    Keys::parse(&text).map_err(|error| Failure::new(Cause::File, format!("{}: {error}", path.display())))
 }

@@ -34,7 +34,7 @@ Examples, for three nodes:
     },
     /// Make keys for further nodes
     #[command(after_help = "\
-A key that the folder has already is replaced. Copy the new file over the node's old one; it needs no restart.
+The node's former key in the folder is replaced. Copy the new file over the node's old one; it needs no restart.
 
 Examples:
   helio keys node 4 5
@@ -103,7 +103,8 @@ Examples:
     },
     /// Make all keys in a folder anew, before they expire
     #[command(after_help = "\
-Copy the new files over the former ones: nodes and clients use them at once, without a restart.
+Copy the new files over the former ones: nodes and clients use them at once, without a restart. Files that are no keys of this \
+cluster stay as they are.
 
 Example, in the folder where `helio keys init` was run:
   helio keys renew
@@ -163,7 +164,7 @@ pub struct KeysClientArguments {
     /// The secret of the S3 doors. It is made if its folder has none
     #[arg(long, requires = "s3", default_value = "heliograph-keys/s3.secret", value_name = "FILE")]
     pub s3_secret: PathBuf,
-    /// The file for the key [default: NAME.pem]
+    /// The file for the key. If it has the key of another client or cluster, that is kept as FILE.~1~ [default: NAME.pem]
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
     #[command(flatten)]

@@ -7,12 +7,21 @@ use gateway::S3Secret;
 use proto::grants::{Grant, matches};
 use proto::name::check_name;
 
-use crate::authority::write_secret;
 use crate::exit::{Cause, Failure};
+use crate::secret_file::{Draft, file_failure, is_taken};
 
-/// Writes a new secret for the doors.
-pub fn make_secret(path: &Path) -> Result<(), Failure> {
-    Ok(write_secret(path, &S3Secret::new_text().map_err(|error| Failure::new(Cause::Machine, error))?)?)
+/// Writes a new secret for the doors, unless there is one: all credentials depend on it. Returns whether it did.
+pub fn make_secret(path: &Path) -> Result<bool, Failure> {
+    if is_taken(path) {
+        return Ok(false);
+    }
+    let text = S3Secret::new_text().map_err(|error| Failure::new(Cause::Machine, error))?;
+    Ok(Draft::new(path, text).and_then(Draft::create).map_err(file_failure(path))?.is_none())
+}
+
+/// Whether a text has nothing but what `credentials` makes for this sender.
+pub fn is_only_for(text: &str, sender: &str) -> bool {
+    text.starts_with(&format!("[default]\naws_access_key_id = {sender}.")) && text.lines().count() == 3
 }
 
 /// The text of a file in the format of `~/.aws/credentials`.
@@ -23,8 +32,7 @@ pub fn credentials(secret: &Path, grant: &Grant, token: &[u8; TOKEN_BYTES]) -> R
     let unnamed =
         "S3 tools cannot choose their sender's name: let --send-as allow the key's own name, or give one without *";
     let sender = sender.ok_or_else(|| Failure::new(Cause::Usage, unnamed))?;
-    if !secret.exists() && secret.parent().is_some_and(|folder| folder.is_dir() || folder.as_os_str().is_empty()) {
-        make_secret(secret)?;
+    if secret.parent().is_some_and(|folder| folder.is_dir() || folder.as_os_str().is_empty()) && make_secret(secret)? {
         say!(
             "{}: a new secret. Copy it to each machine with an S3 door, and name it there with --s3-secret.",
             secret.display()

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use client::text_file;
 use proto::ids::InboxId;
 
-use crate::authority::write_secret;
 use crate::exit::{Cause, Failure};
+use crate::secret_file::{Draft, make_folder};
 
 /// The folder of one migration. One process uses it at a time.
 pub struct Progress {
@@ -43,7 +43,7 @@ pub struct Journal {
 
 impl Progress {
     pub fn open(path: &Path) -> Result<Progress, Failure> {
-        let lock = fs::create_dir_all(path).and_then(|()| File::open(path)).map_err(failure(path))?;
+        let lock = make_folder(path).and_then(|()| File::open(path)).map_err(failure(path))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
@@ -76,7 +76,7 @@ impl Progress {
         };
         // An editor may have saved it in its own way. What a crash left need not be text at all.
         if let Some(text) = text_file::decode(&bytes).ok().filter(|text| text.as_bytes() != bytes) {
-            write_secret(&path, &text)?;
+            Draft::new(&path, &text).and_then(Draft::replace).map_err(failure(&path))?;
             bytes = text.into_bytes();
         }
         // A crash may have cut off the last line.

@@ -1,0 +1,87 @@
+//! Puts a client's new key and S3 credentials in place. They replace only this client's former ones for this cluster. Those of
+//! another client or cluster get a numbered copy first, and a key takes the place of no other kind of file.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use client::{Credentials, text_file};
+
+use super::s3;
+use crate::exit::{Cause, Failure};
+use crate::key_file::{Content, client_file, trusts_any};
+use crate::secret_file::{Draft, file_failure, keep_copy};
+
+/// Files that are written, but do not have their names yet. So the cluster gets no key that cannot be stored.
+pub struct ClientFiles<'a> {
+    path: &'a Path,
+    name: &'a str,
+    administrator: &'a Credentials,
+    key: Draft,
+    credentials: Option<Draft>,
+}
+
+impl<'a> ClientFiles<'a> {
+    pub fn prepare(
+        path: &'a Path,
+        name: &'a str,
+        token: &[u8],
+        administrator: &'a Credentials,
+    ) -> Result<ClientFiles<'a>, Failure> {
+        former_key(path)?;
+        let key =
+            Draft::new(path, client_file(name, token, administrator.authorities())).map_err(file_failure(path))?;
+        Ok(ClientFiles { path, name, administrator, key, credentials: None })
+    }
+
+    pub fn add_credentials(&mut self, text: &str) -> Result<(), Failure> {
+        let path = credentials_path(self.path);
+        if path == self.path {
+            let text = "the S3 credentials would replace the key: let --out end in .pem, not in .s3";
+            return Err(Failure::new(Cause::Usage, text));
+        }
+        self.credentials = Some(Draft::new(&path, text).map_err(file_failure(&path))?);
+        Ok(())
+    }
+
+    pub fn publish(self) -> Result<(), Failure> {
+        let ClientFiles { path, name, administrator, key, credentials } = self;
+        let mut is_renewal = false;
+        if let Some(key) = key.create().map_err(file_failure(path))? {
+            let former = former_key(path)?;
+            is_renewal =
+                former.iter().any(|key| key.name() == Some(name) && trusts_any(key, administrator.authorities()));
+            replace(key, path, former.is_some() && !is_renewal).map_err(file_failure(path))?;
+        }
+        let path = credentials_path(path);
+        if let Some(credentials) = credentials.map_or(Ok(None), Draft::create).map_err(file_failure(&path))? {
+            let is_former = is_renewal && text_file::read(&path).is_ok_and(|text| s3::is_only_for(&text, name));
+            replace(credentials, &path, !is_former).map_err(file_failure(&path))?;
+        }
+        Ok(())
+    }
+}
+
+/// Where the S3 credentials of a key go.
+pub fn credentials_path(key: &Path) -> PathBuf {
+    key.with_extension("s3")
+}
+
+fn former_key(path: &Path) -> Result<Option<Credentials>, Failure> {
+    match Content::of(path).map_err(file_failure(path))? {
+        Content::Nothing => Ok(None),
+        Content::Key(key) if !key.token().is_empty() => Ok(Some(key)),
+        Content::Key(_) | Content::Other => {
+            let text =
+                format!("{} is no client's key, and would be lost: name another file with --out", path.display());
+            Err(Failure::new(Cause::File, text))
+        }
+    }
+}
+
+fn replace(draft: Draft, path: &Path, needs_copy: bool) -> io::Result<()> {
+    if needs_copy {
+        let copy = keep_copy(path)?;
+        note!("{} may have been for another client or cluster; it is kept as {}", path.display(), copy.display());
+    }
+    draft.replace()
+}
