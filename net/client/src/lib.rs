@@ -75,6 +75,7 @@ pub use shell::naming::Naming;
 pub use shell::options::{Options, SealOptions};
 pub use shell::pool_directory::PoolDirectory;
 pub use shell::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample};
+pub use shell::receiver_of;
 pub use shell::sender::{
     OpenKey, PendingImage, PendingKey, PendingTrack, Recalled, Receipt, Sender, Track, TrackState,
 };

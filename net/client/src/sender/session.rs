@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use proto::client::{Begin, ClientReply, ClientRequest};
 use proto::description::{Description, Details};
 use proto::error::Refusal;
-use proto::ids::{ImageId, RequestId, Sequence, SessionId};
+use proto::ids::{ClusterId, ImageId, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, RECEIVERS_MAX, SESSION_WINDOW};
 use proto::links::queue_of;
 use proto::name::{NameError, check_file_name, check_name, check_receiver};
@@ -228,6 +228,11 @@ impl SenderSession {
         let (session, up) = (self.session()?, self.line.up()?);
         (self.keys.is_empty() && !self.is_repeated)
             .then_some((up.link, ClientRequest::EndSession { session, key: self.key }))
+    }
+
+    /// The cluster; unknown until it has answered.
+    pub(crate) fn cluster(&self) -> ClusterId {
+        self.line.cluster()
     }
 
     /// The connection, if it is up.

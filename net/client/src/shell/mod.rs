@@ -34,3 +34,5 @@ mod store_test;
 mod syncing;
 mod wire;
 pub mod worker;
+
+pub use self::record::receiver::receiver_of;

@@ -13,6 +13,8 @@
 //! A line is overwritten in place, so the record never grows beyond 2.6 MB and lines that were never used take no room
 //! on the disk. A line torn by a power cut has a wrong checksum and counts as absent.
 
+pub(super) mod receiver;
+
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::FileExt;

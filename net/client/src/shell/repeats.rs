@@ -23,6 +23,9 @@ use crate::limits::REPEAT_KEPT;
 use crate::shell::options::SealOptions;
 use crate::shell::source::{FileSource, ImageSource, read_through};
 
+/// Begins the name of a file that is being written.
+const PARTIAL: &str = ".heliograph-sealing-";
+
 /// See the top of this file.
 #[derive(Debug)]
 pub(super) struct Repeats {
@@ -86,13 +89,13 @@ impl Repeats {
                 return known.open(note.clone());
             }
         }
-        let mut sealed = NamedTempFile::new_in(folder)?;
+        let mut sealed = NamedTempFile::with_prefix_in(PARTIAL, folder)?;
         seal(&mut sealed)?;
         sealed.as_file().sync_all()?;
         let fingerprint = read_through(&FileSource::of(sealed.reopen()?)?)?.fingerprint;
         let made = Note { fingerprint, seals };
         sealed.persist(made.path_of_bytes(&note))?;
-        let mut text = NamedTempFile::new_in(folder)?;
+        let mut text = NamedTempFile::with_prefix_in(PARTIAL, folder)?;
         write!(text, "{} {:016x} {seals:016x}", fingerprint.length, fingerprint.checksum)?;
         text.as_file().sync_all()?;
         match text.persist_noclobber(&note) {
@@ -173,11 +176,18 @@ impl ImageSource for Gone {
 /// Removes what no cluster remembers any more.
 fn remove_old(folder: &Path) {
     let Ok(entries) = fs::read_dir(folder) else { return };
-    for entry in entries.filter_map(Result::ok) {
+    for entry in entries.filter_map(Result::ok).filter(|entry| entry.file_name().to_str().is_some_and(is_own)) {
         let changed = entry.metadata().and_then(|metadata| metadata.modified());
         let age = changed.map(|changed| SystemTime::now().duration_since(changed).unwrap_or_default());
         if age.is_ok_and(|age| age > REPEAT_KEPT) {
             let _ = fs::remove_file(entry.path());
         }
     }
+}
+
+/// A program may name a folder that has other files, too.
+fn is_own(name: &str) -> bool {
+    let shape = name.strip_suffix(".age").unwrap_or(name).replace(|letter: char| letter.is_ascii_hexdigit(), "0");
+    let note = format!("{:032}-{:016}", 0, 0);
+    name.starts_with(PARTIAL) || shape == note || shape == format!("{note}.{:016}", 0)
 }

@@ -21,7 +21,7 @@ use proto::checksum::{crc32, session_key};
 use proto::client::{ChunkHead, ClientRequest};
 use proto::description::Description;
 use proto::error::Refusal;
-use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, Sequence, SessionId};
+use proto::ids::{ClusterId, Fingerprint, Holder, ImageId, LogIndex, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::PoolPlace;
 use proto::versions::Version;
@@ -191,6 +191,16 @@ impl Sender {
     /// The session's id.
     pub fn session(&self) -> SessionId {
         self.session
+    }
+
+    /// The cluster that all its receipts are from. Put it into `Options::cluster` before you ask about them.
+    pub fn cluster(&self) -> ClusterId {
+        self.shared.lock().cluster
+    }
+
+    /// Whether it can send nothing more, as when another cluster has taken the addresses of its own.
+    pub fn has_ended(&self) -> bool {
+        self.shared.lock().ended
     }
 
     /// Sends a file and waits until it is accepted; `on_progress` is told (durable bytes, all bytes).
@@ -554,6 +564,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct SharedState {
     opened: Option<SessionId>,
+    cluster: ClusterId,
     under_way: usize, // <= SHELL_IMAGES_MAX
     troubles: Troubles,
     image_bytes_max: u64, // since it was opened
@@ -764,6 +775,7 @@ impl Driver {
             }
             SenderEvent::SessionOpened { session } => {
                 tracing::debug!(%session, "session opened");
+                self.shared.lock().cluster = self.session.cluster();
                 let told = (Some(session), self.session.image_bytes_max(), self.session.enabled());
                 self.shared.change(|state| (state.opened, state.image_bytes_max, state.enabled) = told);
             }
