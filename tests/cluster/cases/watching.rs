@@ -1,5 +1,7 @@
 //! `helio send --watch`. Real writers, FUSE and power cuts are among the process faults.
 
+mod evidence;
+
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;

@@ -1,6 +1,7 @@
 //! A watched folder is moved to another while everything fails. The target must equal what was written.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -113,6 +114,7 @@ pub fn drives(case: &mut Case) -> Result<(), Problem> {
     let mut written = power_cuts(case, &mut cluster)?;
     if Command::new("bindfs").arg("--version").output().is_ok() {
         written.extend(without_events(case, &mut cluster)?);
+        written.extend(stalled_writer(case, &mut cluster)?);
     } else {
         case.outcome.not_run.push("a watched folder without events: it needs bindfs".to_owned());
     }
@@ -165,26 +167,56 @@ fn without_events(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>
         cluster.wait_for("it is mounted", PATIENCE, |_| fs::metadata(source.join("fuse")).map_err(problem("fuse")))?;
         Ok::<_, Problem>((Mounted::at(&source), server))
     };
-    let wait_until_said = |cluster: &mut Cluster, part: &str, count: usize| {
-        cluster.wait_for(part, PATIENCE, |_| match fs::read_to_string(&log).unwrap_or_default() {
-            said if said.matches(part).count() >= count => Ok(()),
-            said => Err(Problem(said)),
-        })
-    };
     let mounted = mount(cluster)?;
     let _watcher = watch(cluster, &source, &case.path("journal"), &["--scan-every", "200ms"], &log)?;
-    wait_until_said(cluster, "accepted as", 20)?;
+    wait_until_said(cluster, &log, "accepted as", 20)?;
     written.extend(write(&behind, "fuse", 20..40)?);
-    wait_until_said(cluster, "accepted as", 40)?;
+    wait_until_said(cluster, &log, "accepted as", 40)?;
     drop(mounted);
     case.count("watched folder unmounted");
-    wait_until_said(cluster, "was unmounted", 1)?;
+    wait_until_said(cluster, &log, "was unmounted", 1)?;
     case.pass(1000, 1000)?;
     written.extend(write(&behind, "fuse", 40..60)?);
     let _mounted = mount(cluster)?;
-    wait_until_said(cluster, "accepted as", 60)?;
+    wait_until_said(cluster, &log, "accepted as", 60)?;
     case.pass(1000, 1000)?;
     Ok(written)
+}
+
+/// A writer behind a share sets the length, stalls, and fills the file later. All attributes stay in the cache meanwhile.
+fn stalled_writer(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>, Problem> {
+    let behind = case.path("server");
+    let source = case.path("share");
+    let log = case.path("share.txt");
+    let file = behind.join("stalled.jpg");
+    let versions = [[0; 3000], [7; 3000]];
+    [&behind, &source].into_iter().try_for_each(fs::create_dir).map_err(problem("folder"))?;
+    let writer = fs::File::create(&file).map_err(problem("writer"))?;
+    writer.set_len(3000).map_err(problem("writer"))?;
+    let modified = writer.metadata().and_then(|metadata| metadata.modified()).map_err(problem("writer"))?;
+    let mut bindfs = Command::new("bindfs");
+    bindfs.args(["-f", "--ctime-from-mtime", "-o", "kernel_cache,attr_timeout=600"]).args([&behind, &source]);
+    let _server = Process::spawn(&mut bindfs).map_err(problem("bindfs"))?;
+    cluster
+        .wait_for("it is mounted", PATIENCE, |_| fs::metadata(source.join("stalled.jpg")).map_err(problem("fuse")))?;
+    let _mounted = Mounted::at(&source);
+    let journal = case.path("share-journal");
+    let watcher = watch(cluster, &source, &journal, &["--remove"], &log)?;
+    wait_until_said(cluster, &log, "accepted as", 1)?;
+    case.pass(500, 500)?;
+    watcher.kill().map_err(problem("helio send"))?;
+    writer.write_all_at(&versions[1], 0).and_then(|()| writer.set_modified(modified)).map_err(problem("writer"))?;
+    case.count("writer stalled behind a share");
+    let _watcher = watch(cluster, &source, &journal, &["--remove", "--remove-after", "500ms"], &log)?;
+    wait_until_empty(cluster, &behind)?;
+    Ok(versions.map(|bytes| Written::of("stalled.jpg".to_owned(), &bytes, None)).into())
+}
+
+fn wait_until_said(cluster: &mut Cluster, log: &Path, part: &str, count: usize) -> Result<(), Problem> {
+    cluster.wait_for(part, PATIENCE, |_| match fs::read_to_string(log).unwrap_or_default() {
+        said if said.matches(part).count() >= count => Ok(()),
+        said => Err(Problem(said)),
+    })
 }
 
 fn start_cluster(case: &mut Case, places: Vec<cluster::nodes::Place>) -> Result<Cluster, Problem> {

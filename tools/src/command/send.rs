@@ -1,6 +1,7 @@
 //! `helio send`: sends images with their paths, times and labels, many at once, and perhaps each under its idempotency key.
 
 mod arguments;
+mod filesystem;
 mod image;
 mod keyed;
 mod patterns;
@@ -15,6 +16,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use client::{Description, Details, ImageSource, OpenKey, PendingImage, Receipt, Sender};
+use proto::ids::ClusterId;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_receiver};
 
@@ -54,6 +56,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
             Err((subject, failure)) => tally.failed(&subject, &failure),
         }
     }
+    let mut cluster = ClusterId::UNKNOWN;
     if !images.is_empty() {
         tally.bar.set_length(images.iter().map(Image::bytes).sum());
         let bar = tally.bar.clone();
@@ -68,6 +71,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
             }
             Err(failure) => return Err(failure),
         };
+        cluster = sender.cluster();
         watch.follow(&sender);
         let keys = arguments.idempotency_key.as_ref().map(|key| Keys::new(&sender, key, &images));
         let (sender, tally, under) = (&sender, &mut tally, VecDeque::new());
@@ -75,7 +79,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
     }
     let receipts = std::mem::take(&mut tally.receipts);
     let accepted = tally.finish();
-    let received = receipts::wait(arguments, &receipts);
+    let received = receipts::wait(arguments, cluster, &receipts);
     accepted.and(received)
 }
 

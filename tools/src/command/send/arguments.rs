@@ -37,7 +37,8 @@ too, when an operator deletes it or unregisters its receiver.
 
 With --watch the command sends the files of one directory, now and as they appear, until it is interrupted. Each is sent \
 exactly once, when it has been unchanged for --settle and no program has it open for writing. A journal remembers what was \
-sent. While the cluster is away or full, files wait in the directory. Temporary files and symbolic links are left out.
+sent, and where to: a file is removed only if this cluster accepted its bytes for these receivers. While the cluster is away \
+or full, files wait in the directory. Temporary files and symbolic links are left out.
 
 Examples:
   helio send cat.png dog.png --to gallery,archive
@@ -64,8 +65,8 @@ pub struct SendArguments {
     /// Also send files and subdirectories whose names begin with a dot.
     #[arg(long)]
     pub hidden: bool,
-    /// Of a directory, send only files that match one such pattern, as '*.jpg'. Case does not count. A pattern with a slash is
-    /// for the whole path below the directory.
+    /// Of a directory, send only files that match one such pattern, as '*.jpg' or '*.jpg,*.png'. Case does not count. A pattern
+    /// with a slash is for the path, with or without the directory's own.
     #[arg(long, value_name = "PATTERN")]
     pub include: Vec<String>,
     /// Leave out files and subdirectories that match this pattern.
@@ -115,6 +116,17 @@ pub struct WatchArguments {
     /// Move each file to this directory once it is accepted.
     #[arg(long, requires = "watch", conflicts_with = "remove", value_name = "DIR")]
     pub move_to: Option<PathBuf>,
+    /// Delete or move a file only when it has not changed for this long, as 30s or 1h [default: 15m where its writers cannot be
+    /// seen, as on network shares and FUSE; elsewhere no wait]
+    #[arg(long, requires = "watch", value_name = "DURATION", value_parser = parse_wait)]
+    pub remove_after: Option<Duration>,
+    /// Send files again for which the journal does not prove that these receivers got them. Then they can be removed.
+    #[arg(long, requires = "watch")]
+    pub resend_unproven: bool,
+    /// Treat the directory as a share that may show a file's old length for this long. Files wait that much longer [default: 5m
+    /// on an rclone mount, 20s on sshfs, else 0]
+    #[arg(long, requires = "watch", value_name = "DURATION", value_parser = parse_wait)]
+    pub cache_time: Option<Duration>,
     /// A file is complete when it has not changed for this long.
     #[arg(long, requires = "watch", default_value = "5s", value_name = "TIME", value_parser = parse_pause)]
     pub settle: Duration,
@@ -155,6 +167,11 @@ fn parse_pause(text: &str) -> Result<Duration, String> {
     let time = units::duration(text, units::SECONDS)?;
     let is_fit = (50 * units::MILLISECONDS..=units::DAYS).contains(&time);
     if is_fit { Ok(time) } else { Err("it must be between 50ms and 1d".to_owned()) }
+}
+
+fn parse_wait(text: &str) -> Result<Duration, String> {
+    let time = units::duration(text, units::SECONDS)?;
+    if time <= 365 * units::DAYS { Ok(time) } else { Err("it must be at most 365d".to_owned()) }
 }
 
 /// The key may come from a file that was saved on Windows, as with `$(cat FILE)`.

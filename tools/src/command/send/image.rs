@@ -8,6 +8,7 @@ use client::file_name::{printable, printable_path};
 use client::{Description, Details, FileSource, ImageSource, MemorySource, SendError};
 use serde_json::Value;
 
+use super::filesystem;
 use super::writing::{Stamp, Writers, Written};
 use crate::exit::{Cause, Failure, send_failure};
 
@@ -97,6 +98,9 @@ impl Image {
                 return Err(send_failure(&SendError::SourceChanged { name: self.subject.name.clone() }));
             }
         };
+        if filesystem::may_hide_growth(path) {
+            warn(&self.subject, "it is new, and this mount may hide that it still grows; it is sent as it looks now");
+        }
         Ok(Arc::new(FileSource::open(path).map_err(failed)?))
     }
 

@@ -3,8 +3,9 @@
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use client::{Receipt, Settled};
+use client::{Client, Options, Receipt, Settled};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use proto::ids::ClusterId;
 use serde_json::json;
 
 use super::arguments::SendArguments;
@@ -14,11 +15,12 @@ use crate::exit::{Cause, Failure};
 use crate::table::counted;
 
 /// Reports each image when all its receivers have it. Fails if that takes longer than `--timeout`; the images stay accepted.
-pub fn wait(arguments: &SendArguments, receipts: &[(Subject, Receipt)]) -> Result<(), Failure> {
+pub fn wait(arguments: &SendArguments, cluster: ClusterId, receipts: &[(Subject, Receipt)]) -> Result<(), Failure> {
     if receipts.is_empty() {
         return Ok(());
     }
-    let mut client = connect::client(&arguments.nodes)?;
+    // In another cluster at the same address, nothing waits under these records, which would look like success.
+    let mut client = Client::new(Options { cluster, ..connect::options(&arguments.nodes)? })?;
     let until = Instant::now() + Duration::from_secs(arguments.nodes.timeout);
     let bar = bar(arguments, receipts.len() as u64);
     let (mut late, mut lost) = (0, 0);

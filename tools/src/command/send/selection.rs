@@ -29,16 +29,24 @@ pub type Choice = Result<Image, (Subject, Failure)>;
 
 /// Selects all images that the arguments name, in their order. Reports what is left out of directories, and names that change.
 pub fn choose(arguments: &SendArguments) -> Result<Vec<Choice>, Failure> {
-    let (mut chosen, patterns) = (Vec::new(), Patterns::of(&arguments.include, &arguments.exclude)?);
+    let patterns_for = |directory| Patterns::of(&arguments.include, &arguments.exclude, directory);
+    let mut unmatched = patterns_for(Path::new(""))?.unmatched();
+    let mut chosen = Vec::new();
     for path in &arguments.files {
         if path.as_os_str() == STDIN {
             let subject = Subject { name: "standard input".to_owned(), path: None, is_name_clear: true };
             chosen.push(read_stdin().map_err(|failure| (subject, failure)));
         } else if path.is_dir() {
+            let patterns = patterns_for(path)?;
             chosen.extend(choose_directory(path, arguments, &patterns));
+            let here = patterns.unmatched();
+            unmatched.retain(|pattern| here.contains(pattern));
         } else {
             chosen.push(choose_file(path, "", ""));
         }
+    }
+    for pattern in unmatched {
+        note!("helio: {pattern} matches nothing in any directory that you named");
     }
     match (&arguments.name, &mut chosen[..]) {
         (None, _) | (_, [Err(_)]) => {}

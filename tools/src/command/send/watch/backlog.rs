@@ -1,10 +1,12 @@
-//! The files that are still to be sent: they settle, then wait by their age, and are taken by the courier.
+//! The files that are still to be sent or removed: they settle, then wait by their age, and are taken by the courier.
 
 use std::collections::{BTreeSet, HashMap};
 use std::ffi::OsStr;
+use std::sync::Arc;
 use std::time::Instant;
 
-use super::stamp::{Name, Stamp};
+use super::claims::Claim;
+use super::stamp::{Name, Stamp, Version};
 
 /// One of them.
 #[derive(Clone, Debug)]
@@ -16,7 +18,18 @@ pub struct Waiting {
     pub written_at: Option<Instant>,
     /// Why it is passed over, as the user was told.
     pub fault: Option<String>,
+    /// Whether it only waits for its removal.
+    is_sent: bool,
+    pub findings: Findings,
     stage: Stage,
+}
+
+/// What one examination of a file leaves for the next.
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    /// What was last read, and since when every reading gave that.
+    pub steady: Option<(Version, Instant)>,
+    pub claim: Option<Arc<Claim>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,15 +48,17 @@ pub struct Backlog {
     taken: BTreeSet<(i64, Name)>,
     bytes: u64,
     faults: usize,
+    sent: usize,
 }
 
 /// For a monitor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Without those that are passed over.
+    /// Without those that are passed over, or wait for their removal.
     pub files: usize,
     pub bytes: u64,
     pub passed_over: usize,
+    pub sent: usize,
     pub ready: usize,
     /// Of the files that have settled.
     pub oldest_ns: Option<i64>,
@@ -55,8 +70,14 @@ impl Backlog {
         match self.files.get_mut(name) {
             Some(known) if known.stamp == stamp || known.stage == Stage::Taken => known.scan = scan,
             _ => {
-                let written_at = self.remove(name).and_then(|(_, known)| known.written_at);
-                self.insert(name.into(), Waiting { stamp, scan, written_at, fault: None, stage: Stage::Until(due()) });
+                let known = self.remove(name).map(|(_, known)| known);
+                let written_at = known.as_ref().and_then(|known| known.written_at);
+                let findings = Findings { steady: None, claim: known.and_then(|known| known.findings.claim) };
+                let stage = Stage::Until(due());
+                self.insert(
+                    name.into(),
+                    Waiting { stamp, scan, written_at, fault: None, is_sent: false, findings, stage },
+                );
             }
         }
     }
@@ -64,6 +85,29 @@ impl Backlog {
     /// An event says that a file was written to, or closed.
     pub fn on_written(&mut self, name: &OsStr, at: Option<Instant>) {
         self.files.get_mut(name).into_iter().for_each(|known| known.written_at = at);
+    }
+
+    pub fn findings(&mut self, name: &OsStr) -> Option<&mut Findings> {
+        self.files.get_mut(name).map(|known| &mut known.findings)
+    }
+
+    /// This process has renamed a file and back. That gives it a new stamp, but is no reason to try it again.
+    pub fn restamp(&mut self, name: &OsStr, stamp: Stamp) {
+        self.change(name, |known| known.stamp.mark = stamp.mark);
+    }
+
+    /// A file that was taken and sent waits for its removal.
+    pub fn keep_until(&mut self, name: &OsStr, until: Instant) {
+        self.put_back(name, until, None);
+        self.change(name, |known| known.is_sent = true);
+    }
+
+    /// Ends the pause of all files that are passed over, or wait for their removal.
+    pub fn reconsider(&mut self) {
+        let pausing = self.pausing.iter().map(|(_, name)| name);
+        let names: Vec<_> =
+            pausing.filter(|&name| self.files[name].is_sent || self.files[name].fault.is_some()).cloned().collect();
+        names.iter().for_each(|name| self.change(name, |known| known.stage = Stage::Ready));
     }
 
     pub fn is_taken(&self, name: &OsStr) -> bool {
@@ -89,6 +133,7 @@ impl Backlog {
     pub fn put_back(&mut self, name: &OsStr, until: Instant, mut fault: Option<String>) -> Option<String> {
         self.change(name, |known| {
             known.stage = Stage::Until(until);
+            known.is_sent = false;
             std::mem::swap(&mut known.fault, &mut fault);
         });
         fault
@@ -107,7 +152,8 @@ impl Backlog {
     pub fn counts(&self) -> Counts {
         let oldest_ns = [&self.ready, &self.taken].into_iter().filter_map(|set| Some(set.first()?.0)).min();
         Counts {
-            files: self.files.len() - self.faults,
+            files: self.files.len() - self.faults - self.sent,
+            sent: self.sent,
             bytes: self.bytes,
             passed_over: self.faults,
             ready: self.ready.len(),
@@ -125,6 +171,7 @@ impl Backlog {
         assert!(was_there, "{name:?} is {known:?}");
         match known.fault {
             Some(_) => self.faults -= 1,
+            None if known.is_sent => self.sent -= 1,
             None => self.bytes -= known.stamp.bytes,
         }
         Some((name, known))
@@ -138,6 +185,7 @@ impl Backlog {
         };
         match known.fault {
             Some(_) => self.faults += 1,
+            None if known.is_sent => self.sent += 1,
             None => self.bytes += known.stamp.bytes,
         }
         self.files.insert(name, known);
@@ -148,5 +196,30 @@ impl Backlog {
             change(&mut known);
             self.insert(name, known);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn failed_removal_is_counted_until_it_is_retried_after_its_pause() {
+        let name = OsStr::new("a.jpg");
+        let stamp = Stamp { bytes: 1, modified_ns: 2, mark: 3 };
+        let renamed = Stamp { mark: 4, ..stamp };
+        let now = Instant::now();
+        let later = now + Duration::from_secs(300);
+        let mut backlog = Backlog::default();
+        backlog.see(name, stamp, 0, || now);
+        backlog.take(now);
+        backlog.restamp(name, renamed);
+        backlog.put_back(name, later, Some("cannot be removed".to_owned()));
+        backlog.see(name, renamed, 1, || now);
+        assert!(backlog.take(now).is_none());
+        assert!(backlog.take(later).is_some());
+        assert_eq!(backlog.counts().passed_over, 1);
     }
 }

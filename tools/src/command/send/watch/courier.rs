@@ -6,25 +6,29 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::File;
-use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use client::file_name::printable_path;
 use client::{Description, Details, PendingImage, Receipt, SendError, Sender, Track};
 use proto::error::Refusal;
 
-use super::examining::{self, Parcel, Verdict};
+use super::claims::Claims;
+use super::destination::Lookup;
+use super::examining::{self, Examined, Examiner, Parcel, Verdict};
 use super::files::Shared;
-use super::journal::{Entry, Journal, Record};
+use super::inboxes::{Inboxes, Proof};
+use super::journal::{Doubt, Journal, Record};
 use super::removal::Removal;
 use super::returning::{Removers, UNFIT_AGAIN, look_again, put_back, start_removers};
-use super::stamp::{Name, Version};
+use super::stamp::Name;
 use super::tracks::{Tracks, Way};
 use crate::command::send::arguments::SendArguments;
 use crate::command::send::image::Image;
@@ -32,7 +36,7 @@ use crate::command::send::tally::Tally;
 use crate::exit::{Cause, Failure, send_failure};
 use crate::{connect, survey};
 
-/// Each holds an open file and a track.
+/// Each holds an open file, its folder and a track.
 const IN_FLIGHT_MAX: usize = 256;
 /// A round takes no further file after so many bytes, so that reading and sending overlap.
 const ROUND_BYTES: u64 = 16 << 20;
@@ -53,6 +57,7 @@ pub struct Courier<'a> {
     given: Details,
     shared: &'a Shared,
     journal: Journal,
+    examiner: Examiner<'a>,
     removers: Option<Removers>,
     tally: Tally<'a>,
     tracks: Tracks,
@@ -68,14 +73,14 @@ pub struct Courier<'a> {
 struct Flight {
     parcel: Parcel,
     track: Track,
+    inboxes: Inboxes,
     description: Description,
     pending: PendingImage,
 }
 
 /// A file that was sent, until the journal says so.
 struct Done {
-    name: Name,
-    version: Version,
+    file: Examined,
     news: Option<(Image, Description, Receipt)>,
 }
 
@@ -95,12 +100,19 @@ impl Wake for Unpark {
 }
 
 impl<'a> Courier<'a> {
-    pub fn new(arguments: &'a SendArguments, given: Details, shared: &'a Shared, journal: Journal) -> Courier<'a> {
+    pub fn new(
+        arguments: &'a SendArguments,
+        given: Details,
+        shared: &'a Shared,
+        journal: Journal,
+        claims: Option<Claims>,
+    ) -> Courier<'a> {
         Courier {
             arguments,
             given,
             shared,
             journal,
+            examiner: Examiner::new(shared, &arguments.watching, claims),
             removers: None,
             tally: Tally::new(arguments),
             tracks: Tracks::default(),
@@ -134,8 +146,8 @@ impl<'a> Courier<'a> {
                 continue;
             }
             self.look_at_cluster();
-            match self.arguments.connect() {
-                Ok(sender) => self.work(&sender, stop)?,
+            match self.connect() {
+                Ok((sender, lookup)) => self.work(&sender, lookup, stop)?,
                 Err(failure) if failure.cause == Cause::Usage => return Err(failure),
                 Err(failure) => self.hold_up(&failure),
             }
@@ -143,16 +155,59 @@ impl<'a> Courier<'a> {
         Ok(())
     }
 
-    fn work(&mut self, sender: &Sender, stop: &AtomicBool) -> Result<(), Failure> {
+    fn connect(&mut self) -> Result<(Sender, Lookup<'a>), Failure> {
+        let sender = self.arguments.connect()?;
+        let mut lookup = Lookup::new(self.arguments, sender.cluster())?;
+        self.look_up(&mut lookup)?;
+        Ok((sender, lookup))
+    }
+
+    /// Learns the destination. A cluster that does not answer is reported long before the query times out.
+    fn look_up(&mut self, lookup: &mut Lookup<'_>) -> Result<(), Failure> {
+        let (alive, ended) = channel::<()>();
+        let mut destination = thread::scope(|scope| {
+            let asking = scope.spawn(move || {
+                let _alive = alive;
+                lookup.ask()
+            });
+            if ended.recv_timeout(QUIET) == Err(RecvTimeoutError::Timeout) && self.flying.is_empty() {
+                self.look_at_cluster();
+            }
+            asking.join().unwrap_or_else(|panic| resume_unwind(panic))
+        })?;
+        destination.inboxes = self.journal.share(&destination.inboxes);
+        self.shared.lock().direct_to(destination);
+        Ok(())
+    }
+
+    /// Whether files can be taken now. They are judged only by a destination that the cluster has just confirmed.
+    fn may_take_files(&mut self, lookup: &mut Lookup<'_>) -> bool {
+        self.shared.lock().backlog.advance(Instant::now());
+        if self.room() == 0 || self.shared.lock().backlog.counts().ready == 0 {
+            return false;
+        }
+        if !lookup.is_fresh()
+            && let Err(failure) = self.look_up(lookup)
+        {
+            self.hold_up(&failure);
+            self.is_cut_off = true;
+        }
+        !self.is_cut_off
+    }
+
+    fn work(&mut self, sender: &Sender, mut lookup: Lookup<'_>, stop: &AtomicBool) -> Result<(), Failure> {
         let (waker, mut has_moved) = (Waker::from(Arc::new(Unpark(thread::current()))), sender.watch_line());
         (self.is_cut_off, self.moved_at) = (false, Instant::now());
-        if self.shared.lock().backlog.counts().files == 0 {
-            self.go_on();
-        }
         loop {
             let had_outcomes = self.take_outcomes(&waker);
+            self.is_cut_off |= sender.has_ended();
             let is_ending = self.is_cut_off || stop.load(Ordering::Relaxed);
-            let (parcels, has_taken) = if is_ending { (Vec::new(), false) } else { self.take_files(sender) };
+            if !is_ending && self.shared.lock().backlog.counts().files == 0 {
+                self.go_on();
+            }
+            let may_take = !is_ending && self.may_take_files(&mut lookup);
+            let (parcels, has_taken) = if may_take { self.take_files(sender) } else { (Vec::new(), false) };
+            self.record_renamed();
             let begun = self.begin(sender, parcels);
             if self.forgot_at.elapsed() >= FORGET_EVERY {
                 self.forget();
@@ -184,10 +239,11 @@ impl<'a> Courier<'a> {
         while let Some(flight) = self.flying.front_mut()
             && let Poll::Ready(outcome) = Pin::new(&mut flight.pending).poll(&mut Context::from_waker(waker))
         {
-            let Flight { parcel, track, description, .. } = self.flying.pop_front().expect("it was just polled");
+            let Flight { parcel, track, inboxes, description, .. } =
+                self.flying.pop_front().expect("it was just polled");
             match outcome {
-                Ok(receipt) => self.on_accepted(parcel, track, Some((description, receipt))),
-                Err(error) => self.on_failed(&parcel.name, &error),
+                Ok(receipt) => self.on_accepted(parcel, track, &inboxes, Some((description, receipt))),
+                Err(error) => self.on_failed(&parcel.file.name, &error),
             }
         }
         if !self.done.is_empty() {
@@ -202,19 +258,16 @@ impl<'a> Courier<'a> {
     fn take_files(&mut self, sender: &Sender) -> (Vec<Parcel>, bool) {
         let (mut parcels, mut bytes, mut has_taken) = (Vec::new(), 0, false);
         let room = self.room();
-        for _ in 0..IN_FLIGHT_MAX {
+        for _ in self.flying.len() + self.done.len()..=IN_FLIGHT_MAX {
             let has_room = parcels.len() < room && bytes < ROUND_BYTES;
             let Some((name, waiting)) = has_room.then(|| self.shared.lock().backlog.take(Instant::now())).flatten()
             else {
                 break;
             };
             has_taken = true;
-            let verdict = examining::examine(self.shared, &name, &waiting, sender.image_bytes_max());
-            match verdict.unwrap_or_else(|error| examining::on_error(&error)) {
-                Verdict::Send(parcel) => {
-                    bytes += waiting.stamp.bytes;
-                    parcels.push(*parcel);
-                }
+            bytes += waiting.stamp.bytes;
+            match self.examiner.examine(&name, waiting, sender.image_bytes_max()) {
+                Verdict::Send(parcel) => parcels.push(*parcel),
                 other => self.on_verdict(&name, other),
             }
         }
@@ -245,7 +298,15 @@ impl<'a> Courier<'a> {
     fn on_verdict(&mut self, name: &Name, verdict: Verdict) {
         match verdict {
             Verdict::Send(_) => unreachable!("the caller sends it"),
-            Verdict::Sent(version) => self.on_sent(Done { name: name.clone(), version, news: None }),
+            Verdict::Sent(file) => self.on_sent(Done { file: *file, news: None }),
+            Verdict::Wait(pause) => put_back(self.shared, &self.tally, name, pause, None),
+            Verdict::Received(folder) => {
+                let shown = printable_path(&self.shared.root.join(&folder));
+                if self.shared.lock().receiving.insert(folder) {
+                    note!("helio: {shown}: left out: images are received there, and could be sent in circles");
+                }
+                look_again(self.shared, name);
+            }
             Verdict::Changed => look_again(self.shared, name),
             Verdict::Open(fault) => put_back(self.shared, &self.tally, name, OPEN_AGAIN, fault),
             Verdict::Unfit(fault) => {
@@ -256,20 +317,22 @@ impl<'a> Courier<'a> {
 
     /// Finds ids for the files, and adds them to the journal.
     fn begin(&mut self, sender: &Sender, parcels: Vec<Parcel>) -> Vec<(Parcel, Track)> {
-        let doubts: Vec<_> = parcels.iter().map(|parcel| parcel.doubt).collect();
+        let inboxes = self.shared.lock().destination.inboxes.clone();
+        let doubts: Vec<_> = parcels.iter().map(|parcel| Some(parcel.file.entry.doubt.as_ref()?.track)).collect();
         let ways = match self.tracks.find(sender, &mut self.journal, &doubts) {
             Ok(ways) => ways,
             Err(error) => {
-                parcels.iter().for_each(|parcel| self.on_failed(&parcel.name, &error));
+                parcels.iter().for_each(|parcel| self.on_failed(&parcel.file.name, &error));
                 return Vec::new();
             }
         };
         let mut begun = Vec::new();
-        for (parcel, way) in parcels.into_iter().zip(ways) {
+        for (mut parcel, way) in parcels.into_iter().zip(ways) {
+            let earlier = parcel.file.entry.doubt.take();
             let track = match way {
                 Way::Accepted(track) => {
                     self.tally.accepted_earlier(&parcel.image.subject, track.image);
-                    self.on_accepted(parcel, track, None);
+                    self.on_accepted(parcel, track, &earlier.expect("it was asked about").inboxes, None);
                     continue;
                 }
                 Way::SendPerhapsAgain(track) => {
@@ -279,26 +342,21 @@ impl<'a> Courier<'a> {
                 }
                 Way::Send(track) => track,
             };
-            if self.shared.lock().leaving.contains_key(&parcel.name) {
-                self.forget();
-            }
-            self.journal.add(Record::Begun(&parcel.name, parcel.version, track));
-            let mut files = self.shared.lock();
-            let entry = Entry {
-                version: parcel.version,
-                doubt: Some(track.into()),
-                seen: Some((parcel.opened.metadata.dev(), files.scan)),
-            };
-            let former = files.entries.insert(parcel.name.clone(), entry).and_then(|former| former.doubt);
-            self.has_idle_tracks |= former.is_some_and(|former| *former != track);
+            // Either attempt under one id may be the one that is accepted.
+            let earlier = earlier.filter(|earlier| earlier.track == track);
+            let inboxes = earlier.map_or(inboxes.clone(), |earlier| earlier.inboxes.intersection(&inboxes));
+            parcel.file.entry.doubt = Some(Box::new(Doubt { track, inboxes }));
+            let former = self.record(&parcel.file);
+            self.has_idle_tracks |= former.is_some_and(|former| former != track);
             begun.push((parcel, track));
         }
         begun
     }
 
     fn submit(&mut self, sender: &Sender, parcel: Parcel, track: Track) {
-        let (Parcel { name, image, opened, .. }, warn) =
-            (&parcel, |subject: &_, text: &_| self.tally.warn(subject, text));
+        let Parcel { file: Examined { name, .. }, image, source } = &parcel;
+        let warn = |subject: &_, text: &_| self.tally.warn(subject, text);
+        let inboxes = self.shared.lock().destination.inboxes.clone();
         if name.to_str() != Some(&image.inner_path) {
             warn(&image.subject, &format!("the path is not UTF-8, so it is sent as {}", image.inner_path));
         }
@@ -306,30 +364,50 @@ impl<'a> Courier<'a> {
             Ok(description) => description,
             Err(failure) => return self.on_verdict(name, Verdict::Unfit(failure.text)),
         };
-        match sender.submit_on(track, opened.clone(), &description, &self.arguments.to) {
-            Ok(pending) => self.flying.push_back(Flight { parcel, track, description, pending }),
+        match sender.submit_on(track, source.clone(), &description, &self.arguments.to) {
+            Ok(pending) => self.flying.push_back(Flight { parcel, track, inboxes, description, pending }),
             Err(error) => self.on_failed(name, &error),
         }
     }
 
     fn on_accepted(
         &mut self,
-        Parcel { name, image, version, .. }: Parcel,
+        Parcel { mut file, image, .. }: Parcel,
         track: Track,
+        inboxes: &Inboxes,
         news: Option<(Description, Receipt)>,
     ) {
         self.go_on();
         self.has_idle_tracks |= !self.tracks.release(track);
         self.shared.lock().accepted += 1;
-        self.on_sent(Done { name, version, news: news.map(|(description, receipt)| (image, description, receipt)) });
+        let all = file.entry.sent.map_or(inboxes.clone(), |former| former.union(inboxes));
+        file.entry.sent = Some(self.journal.share(&all));
+        file.entry.doubt = None;
+        self.on_sent(Done { file, news: news.map(|(description, receipt)| (image, description, receipt)) });
     }
 
     fn on_sent(&mut self, done: Done) {
-        self.journal.add(Record::Sent(&done.name, done.version));
-        let mut files = self.shared.lock();
-        let seen = files.entries.get(&done.name).and_then(|entry| entry.seen);
-        files.entries.insert(done.name.clone(), Entry { version: done.version, doubt: None, seen });
+        self.record(&done.file);
         self.done.push(done);
+    }
+
+    /// Adds a file's entry to the journal, if it is news. Returns the id that the path had before.
+    fn record(&mut self, Examined { name, entry, .. }: &Examined) -> Option<Track> {
+        if self.shared.lock().leaving.contains_key(name) {
+            self.forget();
+        }
+        let former = self.shared.lock().entries.insert(name.clone(), entry.clone());
+        if former.as_ref() != Some(entry) {
+            self.journal.add_entry(name, entry);
+        }
+        Some(former?.doubt?.track)
+    }
+
+    fn record_renamed(&mut self) {
+        let mut files = self.shared.lock();
+        for name in std::mem::take(&mut files.renamed) {
+            files.entries.get(&name).into_iter().for_each(|entry| self.journal.add_entry(&name, entry));
+        }
     }
 
     /// The file keeps its id: nobody knows for sure what became of it.
@@ -354,14 +432,25 @@ impl<'a> Courier<'a> {
         self.on_verdict(name, verdict);
     }
 
-    /// The journal has the file as sent.
-    fn finish(&mut self, Done { name, version, news }: Done) {
+    /// The journal has the file as sent. This is the only way to its removal.
+    fn finish(&mut self, Done { file, news }: Done) {
         if let Some((image, description, receipt)) = news {
             self.tally.accepted(&image.subject, description.details(), receipt);
         }
-        match &self.removers {
-            Some(removers) => removers.send((name, version.stamp)).expect("they outlive the courier's work"),
-            None => look_again(self.shared, &name),
+        let Some(removers) = &self.removers else { return look_again(self.shared, &file.name) };
+        let proof = self.shared.lock().proof(&file.entry);
+        match proof {
+            Proof::Accepted if file.removal_wait.is_zero() => {
+                removers.send(file).expect("they outlive the courier's work")
+            }
+            Proof::Accepted => self.shared.lock().backlog.keep_until(&file.name, Instant::now() + file.removal_wait),
+            Proof::Lacking(why) => {
+                let fault =
+                    format!("is not removed: {why}; add --resend-unproven to send it again, and then remove it");
+                self.shared.lock().backlog.findings(&file.name).into_iter().for_each(|findings| findings.claim = None);
+                put_back(self.shared, &self.tally, &file.name, UNFIT_AGAIN, Some(fault));
+            }
+            Proof::Unsent => look_again(self.shared, &file.name),
         }
     }
 
@@ -396,7 +485,7 @@ impl<'a> Courier<'a> {
             return self.journal.replace();
         }
         if !self.is_cut_off && std::mem::take(&mut self.has_idle_tracks) {
-            let held = files.in_journal().filter_map(|(_, entry)| Some(entry.doubt.as_ref()?.name)).collect();
+            let held = files.in_journal().filter_map(|(_, entry)| Some(entry.doubt.as_ref()?.track.name)).collect();
             drop(files);
             self.tracks.close_others(sender, &mut self.journal, held);
         }

@@ -1,5 +1,6 @@
 //! What both threads know about the files, and what it means when one is seen or missing.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{self, Metadata};
 use std::io::ErrorKind;
@@ -9,11 +10,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::backlog::Backlog;
+use super::destination::Destination;
+use super::inboxes::Proof;
 use super::journal::{Entries, Entry};
 use super::stamp::{Name, Stamp};
+use crate::command::send::arguments::WatchArguments;
+use crate::command::send::filesystem::Filesystem;
 
-/// ext4, XFS, Btrfs, F2FS, ZFS and tmpfs take the time of a change from this machine's clock, and let nobody set it.
-const OWN_CLOCK: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1, 0x0102_1994];
 /// The kernel's time stamps lag behind the clock by up to one tick.
 pub const TICK: Duration = Duration::from_millis(10);
 
@@ -29,6 +32,12 @@ pub struct Files {
     pub entries: Entries,
     /// Entries that were removed. The journal keeps them until it is sure that the file cannot come back.
     pub leaving: Entries,
+    /// Entries of files that came back from an interrupted removal under another name. The journal lacks them.
+    pub renamed: Vec<Name>,
+    /// Empty until the cluster has answered.
+    pub destination: Destination,
+    /// Subfolders that are left out, because what is sent comes back there.
+    pub receiving: BTreeSet<PathBuf>,
     pub backlog: Backlog,
     /// The folder that is watched, unless it is missing.
     pub place: Option<Place>,
@@ -40,13 +49,16 @@ pub struct Files {
     pub scan: u32,
     /// Files that this process has sent.
     pub accepted: u64,
+    /// Attempts to remove a file that failed.
+    pub removal_failures: u64,
     /// When the last one was accepted, in seconds since 1970.
     pub success_s: u64,
     /// Whether the cluster takes no images.
     pub is_held_up: bool,
     pub settle: Duration,
     /// Whether files are to leave the folder once they are sent.
-    pub removes: bool,
+    removes: bool,
+    resends_unproven: bool,
 }
 
 /// Which directory a path leads to.
@@ -61,27 +73,32 @@ pub struct Place {
 impl Place {
     pub fn of(root: &Path) -> Option<Place> {
         let metadata = fs::metadata(root).ok().filter(Metadata::is_dir)?;
-        let has_own_clock = rustix::fs::statfs(root).is_ok_and(|facts| OWN_CLOCK.contains(&(facts.f_type as u32)));
+        let has_own_clock = Filesystem::of(rustix::fs::statfs(root)) == Filesystem::Exact;
         let born = metadata.created().ok().filter(|_| has_own_clock);
         Some(Place { device: metadata.dev(), inode: metadata.ino(), born, has_own_clock })
     }
 }
 
 impl Shared {
-    pub fn new(root: PathBuf, settle: Duration, removes: bool, entries: Entries) -> Shared {
+    pub fn new(root: PathBuf, options: &WatchArguments, entries: Entries) -> Shared {
         let files = Files {
             entries,
             leaving: Entries::new(),
+            renamed: Vec::new(),
+            destination: Destination::default(),
+            receiving: BTreeSet::new(),
             backlog: Backlog::default(),
             place: None,
             opens_at: None,
             synced_at: None,
             scan: 0,
             accepted: 0,
+            removal_failures: 0,
             success_s: 0,
             is_held_up: false,
-            settle,
-            removes,
+            settle: options.settle,
+            removes: options.remove || options.move_to.is_some(),
+            resends_unproven: options.resend_unproven,
         };
         Shared { root, files: Mutex::new(files) }
     }
@@ -134,15 +151,56 @@ impl Files {
         let stamp = Stamp::of(metadata);
         if let Some(entry) = self.entries.get_mut(name) {
             entry.seen = Some((metadata.dev(), self.scan));
-            if entry.version.stamp == stamp && entry.doubt.is_none() && !self.removes {
+            let entry = entry.clone();
+            if entry.version.stamp == stamp && !self.is_due(&entry) {
                 return;
             }
+        }
+        if self.receiving.iter().any(|folder| Path::new(name).starts_with(folder)) {
+            return;
         }
         let has_own_clock = self.has_own_clock(metadata);
         self.backlog.see(name, stamp, self.scan, || {
             let quiet = if has_own_clock { unchanged_for(metadata).saturating_sub(TICK) } else { Duration::ZERO };
             Instant::now() + self.settle.saturating_sub(quiet)
         });
+    }
+
+    /// What an entry proves for the present destination.
+    pub fn proof(&self, entry: &Entry) -> Proof {
+        match entry.sent.as_ref().map_or(Proof::Unsent, |sent| sent.proof_for(&self.destination.inboxes)) {
+            Proof::Lacking(_) if self.resends_unproven => Proof::Unsent,
+            proof => proof,
+        }
+    }
+
+    /// Whether something is to be done with a file that has not changed.
+    fn is_due(&self, entry: &Entry) -> bool {
+        self.removes || entry.doubt.is_some() || self.proof(entry) == Proof::Unsent
+    }
+
+    /// If the destination is another one, every file is judged anew.
+    pub fn direct_to(&mut self, destination: Destination) {
+        if destination == self.destination {
+            return;
+        }
+        self.destination = destination;
+        self.receiving.clear();
+        self.backlog.reconsider();
+        let now = Instant::now();
+        for (name, entry) in &self.entries {
+            if entry.seen.is_some() && self.is_due(entry) && self.backlog.findings(name).is_none() {
+                self.backlog.see(name, entry.version.stamp, self.scan, || now);
+            }
+        }
+    }
+
+    /// The file that was sent as `name` may now be at `new_name`. As always, its bytes decide.
+    pub fn on_renamed(&mut self, name: &OsStr, new_name: &OsStr) {
+        if let Some(entry) = self.entries.get(name).filter(|entry| entry.doubt.is_none() && name != new_name) {
+            self.entries.insert(new_name.into(), Entry { seen: None, ..entry.clone() });
+            self.renamed.push(new_name.into());
+        }
     }
 
     /// Whether a file's change time can be trusted.
@@ -156,7 +214,7 @@ impl Files {
 
     /// The entries that the journal must keep.
     pub fn in_journal(&self) -> impl Iterator<Item = (&Name, &Entry)> {
-        self.entries.iter().chain(&self.leaving)
+        self.entries.iter().chain(self.leaving.iter().filter(|(name, _)| !self.entries.contains_key(*name)))
     }
 }
 

@@ -14,6 +14,7 @@ use notify::{Config, Event, EventKind, EventKindMask, RecommendedWatcher, Recurs
 use rustix::time::{ClockId, clock_gettime};
 
 use super::files::{Place, Shared};
+use super::places::{Source, Target};
 use super::scan::{Rules, Walk};
 use super::stamp::Name;
 
@@ -37,11 +38,17 @@ pub struct Standing {
     pub scans: u64,
     /// What the last one took.
     pub scan_time: Duration,
+    pub unmatched_patterns: usize,
+    /// Whether another folder has taken the place of `--move-to`.
+    pub is_target_missing: bool,
 }
 
 /// See the top of this file.
 pub struct Folder<'a> {
     shared: &'a Shared,
+    source: Source,
+    target: Option<Target>,
+    has_moved: bool,
     rules: Rules,
     scan_every: Option<Duration>,
     watcher: Option<RecommendedWatcher>,
@@ -62,9 +69,20 @@ struct Scan {
 }
 
 impl<'a> Folder<'a> {
-    pub fn new(shared: &'a Shared, rules: Rules, scan_every: Option<Duration>) -> Folder<'a> {
+    /// The folder was replaced `changes` times so far.
+    pub fn new(
+        shared: &'a Shared,
+        source: Source,
+        target: Option<Target>,
+        rules: Rules,
+        scan_every: Option<Duration>,
+        changes: u64,
+    ) -> Folder<'a> {
         let mut folder = Folder {
             shared,
+            source,
+            target,
+            has_moved: false,
             rules,
             scan_every,
             watcher: None,
@@ -75,7 +93,7 @@ impl<'a> Folder<'a> {
             scan: None,
             scan_at: Instant::now(),
             place_at: Instant::now(),
-            standing: Standing::default(),
+            standing: Standing { changes, ..Standing::default() },
         };
         folder.attach(Place::of(&shared.root));
         folder
@@ -85,12 +103,18 @@ impl<'a> Folder<'a> {
         self.standing
     }
 
+    /// Whether the path that the user named leads elsewhere now.
+    pub fn has_moved(&self) -> bool {
+        self.has_moved
+    }
+
     /// Does a little work, or waits briefly for some. Returns whether the backlog may have changed.
     pub fn step(&mut self) -> bool {
         let now = Instant::now();
         if now >= self.place_at {
             self.place_at = now + STEP_MAX;
             self.check_place();
+            self.check_target();
         }
         if self.scan.is_none() && (now >= self.scan_at || self.has_missed.swap(false, Ordering::Relaxed)) {
             self.scan = Some(Scan { began: now, processor_time: processor_time() });
@@ -162,6 +186,13 @@ impl<'a> Folder<'a> {
             known.map(|(name, _)| name).chain(files.backlog.missed_by(files.scan)).cloned().collect()
         };
         missed.iter().for_each(|name| _ = self.shared.look(name));
+        let unmatched = self.rules.patterns.unmatched();
+        self.standing.unmatched_patterns = unmatched.len();
+        if self.standing.scans == 0 {
+            for pattern in unmatched {
+                note!("helio: {pattern} matches nothing in {} so far", printable_path(&self.shared.root));
+            }
+        }
         let (now, mut files) = (Instant::now(), self.shared.lock());
         if files.opens_at.is_none() {
             // By then all files of this scan have settled, so that the oldest goes first.
@@ -173,9 +204,27 @@ impl<'a> Folder<'a> {
         (self.standing.scans, self.standing.scan_time) = (self.standing.scans + 1, now - scan.began);
     }
 
+    fn check_target(&mut self) {
+        let Some(target) = &self.target else { return };
+        // Each move checks for itself. An idle watcher leaves the drive alone.
+        if !self.standing.is_target_missing && self.shared.lock().backlog.counts().passed_over == 0 {
+            return;
+        }
+        let checked = target.check();
+        match (std::mem::replace(&mut self.standing.is_target_missing, checked.is_err()), checked) {
+            (false, Err(error)) => note!("helio: files stay where they are: {error}"),
+            (true, Ok(())) => {
+                note!("helio: {}: is there again", printable_path(&target.path));
+                self.shared.lock().backlog.reconsider();
+            }
+            _ => {}
+        }
+    }
+
     fn check_place(&mut self) {
+        self.has_moved = self.source.has_moved();
         let (place, known) = (Place::of(&self.shared.root), self.shared.lock().place);
-        if place == known {
+        if place == known || self.has_moved {
             return;
         }
         let text = match (known, place) {
@@ -185,6 +234,7 @@ impl<'a> Folder<'a> {
         };
         note!("helio: {}: {text}", printable_path(&self.shared.root));
         self.standing.changes += u64::from(known.is_some());
+        self.source.remember();
         self.attach(place);
     }
 
@@ -192,6 +242,7 @@ impl<'a> Folder<'a> {
     fn attach(&mut self, place: Option<Place>) {
         let mut files = self.shared.lock();
         (files.place, files.synced_at) = (place, None);
+        files.receiving.clear();
         files.entries.values_mut().for_each(|entry| entry.seen = None);
         drop(files);
         (self.watcher, self.scan, self.scan_at) = (None, None, Instant::now());

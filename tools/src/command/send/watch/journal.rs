@@ -1,4 +1,4 @@
-//! The journal of a watched folder: which files were sent, and under which id the others may have been.
+//! The journal of a watched folder: which files were sent to whom, and under which id the others may have been.
 //!
 //! The file `journal` is a row of frames. Each is synced before the next is written, so only the last can be torn. Numbers are
 //! little-endian.
@@ -7,22 +7,28 @@
 //! frame    "HWJ1", length (8) and CRC-32 (4) of its records
 //! record   1 begun      file, version, track      2 sent     file, version     3 forgotten   file
 //!          4 open       track                     5 closed   track             6 success     seconds since 1970 (8)
+//!          7 inboxes    count (8), inbox...       8 output   file
+//! inbox    cluster (16), id or 0 (8), length (2), receiver
 //! file     length (2), path     version   bytes, time in ns, mark, CRC-64 (8 each)     track   name (16), session, sequence (8 each)
 //! ```
+//! `inboxes` holds for every `begun` and `sent` up to the next one. Before the first, nobody knows who got a file. `output` names a
+//! folder to which files were moved.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use client::Track;
 use client::file_name::printable_path;
 use proto::checksum::crc32;
-use proto::ids::{ImageId, Sequence, SessionId};
+use proto::ids::{ClusterId, ImageId, InboxId, Sequence, SessionId};
 
+use super::inboxes::{Inbox, Inboxes};
 use super::stamp::{Name, Stamp, Version};
 use crate::exit::{Cause, Failure};
 
@@ -35,16 +41,25 @@ const SPARE_RECORDS: usize = 20_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub version: Version,
-    /// The id under which it was begun, until it is known to be accepted.
-    pub doubt: Option<Box<Track>>,
+    /// Who got this version, if it was ever accepted.
+    pub sent: Option<Inboxes>,
+    /// An attempt, until it is known to be accepted.
+    pub doubt: Option<Box<Doubt>>,
     /// Only in memory: the device on which this process saw it last, and the number of the scan at that time.
     pub seen: Option<(u64, u32)>,
+}
+
+/// The id under which a file was begun, and who has it if that was accepted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Doubt {
+    pub track: Track,
+    pub inboxes: Inboxes,
 }
 
 pub type Entries = HashMap<Name, Entry>;
 
 /// See the top of this file.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum Record<'a> {
     Begun(&'a OsStr, Version, Track),
     Sent(&'a OsStr, Version),
@@ -52,6 +67,8 @@ pub enum Record<'a> {
     Open(Track),
     Closed(Track),
     Success(u64),
+    Inboxes(Inboxes),
+    Output(&'a OsStr),
 }
 
 /// The open journal. Only one process has it at a time.
@@ -64,6 +81,9 @@ pub struct Journal {
     frame: Vec<u8>, // records that are not written yet
     tracks: BTreeMap<u128, Track>,
     success_s: u64,
+    inboxes: Inboxes, // of the last such record
+    shared: BTreeSet<Inboxes>,
+    outputs: BTreeSet<Name>,
 }
 
 impl Journal {
@@ -82,9 +102,27 @@ impl Journal {
         }
         let (mut file, mut bytes) = (create(&folder.join("journal"), false).map_err(failed)?, Vec::new());
         file.read_to_end(&mut bytes).map_err(failed)?;
+        // Somebody else's file would look like a torn frame, and be cut off.
+        if bytes.iter().zip(&MAGIC[..3]).any(|(found, magic)| found != magic)
+            && bytes.iter().take(HEAD_BYTES).any(|&byte| byte != 0)
+        {
+            let text = format!("{shown}/journal is damaged, or not a watcher's journal: name another --journal");
+            return Err(Failure::new(Cause::Data, text));
+        }
         let (folder, tracks) = (folder.to_owned(), BTreeMap::new());
-        let mut journal =
-            Journal { _lock: lock, folder, file, end: 0, records: 0, frame: Vec::new(), tracks, success_s: 0 };
+        let mut journal = Journal {
+            _lock: lock,
+            folder,
+            file,
+            end: 0,
+            records: 0,
+            frame: Vec::new(),
+            tracks,
+            success_s: 0,
+            inboxes: Inboxes::default(),
+            shared: BTreeSet::new(),
+            outputs: BTreeSet::new(),
+        };
         let mut entries = Entries::new();
         if journal.replay(&bytes, &mut entries).is_none() {
             let text = format!(
@@ -114,9 +152,33 @@ impl Journal {
         self.success_s
     }
 
+    /// The folders in the watched one that were ever named by `--move-to`.
+    pub fn outputs(&self) -> &BTreeSet<Name> {
+        &self.outputs
+    }
+
+    /// An equal value that shares its memory with those of other files.
+    pub fn share(&mut self, inboxes: &Inboxes) -> Inboxes {
+        let shared = self.shared.get(inboxes).unwrap_or(inboxes).clone();
+        self.shared.insert(shared.clone());
+        shared
+    }
+
+    /// Adds the records that state an entry.
+    pub fn add_entry(&mut self, name: &OsStr, entry: &Entry) {
+        let sent = entry.sent.iter().map(|inboxes| (inboxes, Record::Sent(name, entry.version)));
+        let begun = entry.doubt.iter().map(|doubt| (&doubt.inboxes, Record::Begun(name, entry.version, doubt.track)));
+        for (inboxes, record) in sent.chain(begun) {
+            if *inboxes != self.inboxes {
+                self.add(Record::Inboxes(inboxes.clone()));
+            }
+            self.add(record);
+        }
+    }
+
     /// It is durable after `commit`.
     pub fn add(&mut self, record: Record<'_>) {
-        self.note(record);
+        self.note(&record);
         record.encode(&mut self.frame);
     }
 
@@ -141,11 +203,11 @@ impl Journal {
     pub fn restate<'a>(&mut self, entries: impl IntoIterator<Item = (&'a Name, &'a Entry)>) {
         assert!(self.frame.is_empty(), "all records are committed");
         self.records = 0;
-        for (name, Entry { version, doubt, .. }) in entries {
-            self.add(
-                doubt.as_ref().map_or(Record::Sent(name, *version), |track| Record::Begun(name, *version, **track)),
-            );
-        }
+        self.inboxes = Inboxes::default();
+        let mut entries: Vec<_> = entries.into_iter().collect();
+        entries.sort_by_key(|(_, entry)| entry.sent.as_ref().map(|inboxes| Arc::as_ptr(&inboxes.0)));
+        entries.into_iter().for_each(|(name, entry)| self.add_entry(name, entry));
+        self.outputs.clone().iter().for_each(|folder| self.add(Record::Output(folder)));
         self.tracks().collect::<Vec<_>>().into_iter().for_each(|track| self.add(Record::Open(track)));
         self.add(Record::Success(self.success_s));
     }
@@ -172,15 +234,26 @@ impl Journal {
             let length = HEAD_BYTES + records.len();
             while !records.is_empty() {
                 let record = Record::decode(&mut records)?;
-                self.note(record);
-                let entry = |version, doubt| Entry { version, doubt, seen: None };
+                self.note(&record);
+                let inboxes = self.inboxes.clone();
                 match record {
                     Record::Begun(name, version, track) => {
-                        _ = entries.insert(name.into(), entry(version, Some(track.into())))
+                        let sent = entries
+                            .remove(name)
+                            .filter(|former| former.version.is(&version))
+                            .and_then(|former| former.sent);
+                        let doubt = Some(Box::new(Doubt { track, inboxes }));
+                        entries.insert(name.into(), Entry { version, sent, doubt, seen: None });
                     }
-                    Record::Sent(name, version) => _ = entries.insert(name.into(), entry(version, None)),
+                    Record::Sent(name, version) => {
+                        entries.insert(name.into(), Entry { version, sent: Some(inboxes), doubt: None, seen: None });
+                    }
                     Record::Forgotten(name) => _ = entries.remove(name),
-                    Record::Open(_) | Record::Closed(_) | Record::Success(_) => {}
+                    Record::Open(_)
+                    | Record::Closed(_)
+                    | Record::Success(_)
+                    | Record::Inboxes(_)
+                    | Record::Output(_) => {}
                 }
             }
             self.end += length as u64;
@@ -190,12 +263,14 @@ impl Journal {
         (!is_newer && (1..rest.len()).all(|at| frame_at(&rest[at..]).is_none())).then_some(())
     }
 
-    fn note(&mut self, record: Record<'_>) {
+    fn note(&mut self, record: &Record<'_>) {
         self.records += 1;
-        match record {
+        match *record {
             Record::Begun(.., track) | Record::Open(track) => _ = self.tracks.insert(track.name, track),
             Record::Closed(track) => _ = self.tracks.remove(&track.name),
             Record::Success(seconds) => self.success_s = seconds,
+            Record::Inboxes(ref inboxes) => self.inboxes = self.share(inboxes),
+            Record::Output(folder) => _ = self.outputs.insert(folder.into()),
             Record::Sent(..) | Record::Forgotten(_) => {}
         }
     }
@@ -210,11 +285,21 @@ impl<'a> Record<'a> {
             Record::Open(track) => (4, None, None, Some(track)),
             Record::Closed(track) => (5, None, None, Some(track)),
             Record::Success(seconds) => return out.extend([6].into_iter().chain(seconds.to_le_bytes())),
+            Record::Inboxes(inboxes) => {
+                out.push(7);
+                out.extend((inboxes.0.len() as u64).to_le_bytes());
+                for inbox in inboxes.0.iter() {
+                    out.extend(inbox.cluster.0.to_le_bytes());
+                    out.extend(inbox.id.map_or(0, |id| id.0).to_le_bytes());
+                    put_name(inbox.receiver.as_ref(), out);
+                }
+                return;
+            }
+            Record::Output(folder) => (8, Some(folder), None, None),
         };
         out.push(kind);
         if let Some(name) = name {
-            out.extend(u16::try_from(name.len()).expect("the kernel opens no longer path").to_le_bytes());
-            out.extend(name.as_bytes());
+            put_name(name, out);
         }
         if let Some(Version { stamp: Stamp { bytes, modified_ns, mark }, checksum }) = version {
             out.extend([bytes, modified_ns.cast_unsigned(), mark, checksum].map(u64::to_le_bytes).as_flattened());
@@ -243,6 +328,11 @@ impl<'a> Record<'a> {
                 image: ImageId { session: SessionId(number(bytes)?), sequence: Sequence(number(bytes)?) },
             })
         };
+        let inbox = |bytes: &mut &'a [u8]| {
+            let cluster = ClusterId(u128::from_le_bytes(take(bytes)?));
+            let id = Some(InboxId(number(bytes)?)).filter(|id| id.0 != 0);
+            Some(Inbox { cluster, id, receiver: name(bytes)?.to_str()?.to_owned() })
+        };
         Some(match take(bytes)? {
             [1] => Record::Begun(name(bytes)?, version(bytes)?, track(bytes)?),
             [2] => Record::Sent(name(bytes)?, version(bytes)?),
@@ -250,9 +340,18 @@ impl<'a> Record<'a> {
             [4] => Record::Open(track(bytes)?),
             [5] => Record::Closed(track(bytes)?),
             [6] => Record::Success(number(bytes)?),
+            [7] => {
+                Record::Inboxes(Inboxes(Arc::new((0..number(bytes)?).map(|_| inbox(bytes)).collect::<Option<_>>()?)))
+            }
+            [8] => Record::Output(name(bytes)?),
             _ => return None,
         })
     }
+}
+
+fn put_name(name: &OsStr, out: &mut Vec<u8>) {
+    out.extend(u16::try_from(name.len()).expect("the kernel opens no longer path").to_le_bytes());
+    out.extend(name.as_bytes());
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
@@ -311,12 +410,15 @@ mod tests {
     fn torn_last_frame_is_dropped_and_other_damage_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         let (bytes, last) = write(folder.path());
-        let entry = |doubt| Ok(vec![Entry { version: VERSION, doubt, seen: None }]);
+        let entry = |track: Option<Track>| {
+            let doubt = track.map(|track| Box::new(Doubt { track, inboxes: Inboxes::default() }));
+            Ok(vec![Entry { version: VERSION, sent: track.is_none().then(Inboxes::default), doubt, seen: None }])
+        };
         assert_eq!(read(folder.path(), &bytes), entry(None));
         for at in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[at] ^= 0x40;
-            let expected = if at < last { Err(Cause::Data) } else { entry(Some(TRACK.into())) };
+            let expected = if at < last { Err(Cause::Data) } else { entry(Some(TRACK)) };
             assert_eq!(read(folder.path(), &flipped), expected, "byte {at}");
             assert_eq!(read(folder.path(), &bytes[..at]), if at < last { Ok(vec![]) } else { expected }, "cut at {at}");
         }
@@ -326,7 +428,16 @@ mod tests {
     fn journal_that_is_written_anew_says_the_same() {
         let folder = tempfile::tempdir().unwrap();
         write(folder.path());
-        let (mut journal, entries) = Journal::open(folder.path()).unwrap();
+        let (mut journal, mut entries) = Journal::open(folder.path()).unwrap();
+        let inboxes = |cluster, id| {
+            Inboxes(Arc::new([Inbox { cluster: ClusterId(cluster), receiver: "archive".to_owned(), id }].into()))
+        };
+        let doubt = Some(Box::new(Doubt { track: TRACK, inboxes: inboxes(2, None) }));
+        let entry = Entry { version: VERSION, sent: Some(inboxes(1, Some(InboxId(3)))), doubt, seen: None };
+        journal.add_entry("c".as_ref(), &entry);
+        journal.add(Record::Output("sent".as_ref()));
+        journal.commit().unwrap();
+        entries.insert(OsStr::new("c").into(), entry);
         assert!(Journal::open(folder.path()).is_err_and(|failure| failure.text.contains("another process")));
         journal.restate(&entries);
         journal.replace().unwrap();
@@ -335,5 +446,6 @@ mod tests {
         drop(journal);
         let (journal, again) = Journal::open(folder.path()).unwrap();
         assert_eq!((again, journal.tracks().collect(), journal.success_s()), (entries, vec![TRACK], 11));
+        assert!(journal.outputs().contains(OsStr::new("sent")));
     }
 }

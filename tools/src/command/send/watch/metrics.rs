@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 use std::fs;
-use std::io;
+use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,8 @@ use crate::table::counted;
 const LOOK: Duration = Duration::from_millis(500);
 /// It is written this often without a change, too: its time shows that the watcher lives.
 const WRITE_AGAIN: Duration = Duration::from_secs(30);
+/// So much is read of a file that is there already.
+const CHECKED_BYTES: u64 = 64 << 10;
 
 /// See the top of this file.
 pub struct Metrics {
@@ -29,10 +31,14 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Fails unless the file can be written.
+    /// Fails unless the file can be written, and holds nothing but metrics.
     pub fn create(path: PathBuf, root: &Path) -> Result<Metrics, Failure> {
         let unusable = |error| Failure::new(Cause::File, format!("--metrics-file {}: {error}", printable_path(&path)));
-        let path = replace(&path, "").and_then(|()| path.canonicalize()).map_err(unusable)?;
+        let path = check_own(&path)
+            .and_then(|()| check_own(&partial(&path)))
+            .and_then(|()| replace(&path, ""))
+            .and_then(|()| path.canonicalize())
+            .map_err(unusable)?;
         let (label, now) = (printable_path(root).replace('\\', r"\\").replace('"', "\\\""), Instant::now());
         Ok(Metrics { path, label, text: String::new(), looked_at: now, written_at: now, has_failed: false })
     }
@@ -58,6 +64,10 @@ impl Metrics {
             ("backlog_bytes", "Their bytes", counts.bytes as f64),
             ("oldest_timestamp_seconds", "Time of the oldest one that is complete, or 0", oldest_s as f64),
             ("passed_over_files", "Files that cannot be sent or removed", counts.passed_over as f64),
+            ("awaiting_removal_files", "Files that were sent, and are removed later", counts.sent as f64),
+            ("removal_failures_total", "Attempts to delete or move a file that failed", files.removal_failures as f64),
+            ("move_to_missing", "1 while --move-to is unmounted or replaced", f64::from(standing.is_target_missing)),
+            ("unmatched_patterns", "Patterns that have matched nothing", standing.unmatched_patterns as f64),
             ("accepted_total", "Files that this process has sent", files.accepted as f64),
             ("last_success_timestamp_seconds", "When a file was last accepted, or 0", files.success_s as f64),
             ("held_up", "1 while the cluster takes no images", f64::from(is_held_up)),
@@ -92,9 +102,32 @@ impl Metrics {
     }
 }
 
+/// Fails if something other than a watcher's metrics is there. A power cut may have left them empty, or as zeros.
+fn check_own(path: &Path) -> io::Result<()> {
+    let is_file = match fs::metadata(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        metadata => metadata?.is_file(),
+    };
+    if is_file {
+        let mut bytes = Vec::new();
+        fs::File::open(path)?.take(CHECKED_BYTES).read_to_end(&mut bytes)?;
+        if bytes.starts_with(b"# HELP heliograph_watch_") || bytes.iter().all(|&byte| byte == 0) {
+            return Ok(());
+        }
+    }
+    Err(io::Error::other(format!(
+        "{} holds something else, and would be overwritten: name another file",
+        printable_path(path)
+    )))
+}
+
+fn partial(path: &Path) -> PathBuf {
+    path.with_added_extension("tmp")
+}
+
 /// A reader sees the old text or the new one.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let new = path.with_added_extension("tmp");
+    let new = partial(path);
     fs::write(&new, text)?;
     fs::rename(new, path)
 }

@@ -1,6 +1,6 @@
 //! `--remove` and `--move-to`. A name may lead to another file at any moment, so a file is first renamed, and then looked at.
 //!
-//! Meanwhile it is `.heliograph-leaving-TAG-NAME`. The tag stands for the file that was sent, so a later run can finish the job.
+//! Meanwhile it is `.heliograph-leaving-TAG-NAME`. That name proves nothing to a later run, which gives the file its own name back.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
@@ -10,11 +10,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
 
+use client::folder::Folder;
 use proto::checksum::crc64;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
-use super::stamp::{Opened, Stamp};
+use super::claims::Claim;
+use super::places::{Target, is_same_folder, make_folder};
+use super::stamp::{Opened, Stamp, Version};
+use crate::command::send::filesystem::Filesystem;
 
 const ASIDE: &str = ".heliograph-leaving-";
 const TAG_BYTES: usize = 17;
@@ -28,70 +32,112 @@ static WORKING: RwLock<()> = RwLock::new(());
 #[derive(Clone, Debug)]
 pub enum Removal {
     Delete,
-    MoveTo(PathBuf),
+    MoveTo(Target),
 }
 
 impl Removal {
-    /// Removes the file at `path` below `root` if it has this stamp, and nobody writes to it. Returns whether it did.
-    pub fn remove(&self, root: &Path, path: &Path, stamp: Stamp) -> io::Result<bool> {
-        let (_working, own) = (WORKING.read().unwrap_or_else(PoisonError::into_inner), root.join(path));
+    /// Removes the file at `path` below `root` if it is this version, and nobody writes to it. Returns whether it did.
+    pub fn remove(&self, root: &Path, path: &Path, version: Version) -> io::Result<bool> {
+        let _working = WORKING.read().unwrap_or_else(PoisonError::into_inner);
+        let own = root.join(path);
         let metadata = match fs::symlink_metadata(&own) {
-            Ok(metadata) if Stamp::of(&metadata) == stamp => metadata,
+            Ok(metadata) if Stamp::of(&metadata) == version.stamp => metadata,
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => return Ok(false),
         };
-        let (tag, name) = (tag_of(&metadata), path.file_name().unwrap_or_default());
-        let aside = OsString::from_iter([OsStr::new(ASIDE), OsStr::new(&tag), name]);
-        if aside.len() > NAME_BYTES_MAX {
-            return self.finish(&own, path, tag.as_bytes());
-        }
-        let aside = own.with_file_name(aside);
-        fs::rename(&own, &aside)?;
-        let finished = self.finish(&aside, path, tag.as_bytes());
-        if !matches!(finished, Ok(true)) {
-            move_beside(&aside, &own)?;
-        }
-        finished
+        let moving = match self {
+            Removal::Delete => None,
+            Removal::MoveTo(target) => Some(Move::prepare(target, root, path)?),
+        };
+        let tag = tag_of(&metadata);
+        let aside = OsString::from_iter([OsStr::new(ASIDE), OsStr::new(&tag), path.file_name().unwrap_or_default()]);
+        let finished = if aside.len() > NAME_BYTES_MAX {
+            finish(&own, &tag, version, moving)
+        } else {
+            let aside = move_beside(&own, &own.with_file_name(aside))?;
+            let finished = finish(&aside, &tag, version, moving);
+            if !matches!(finished, Ok(true)) {
+                move_beside(&aside, &own)?;
+            }
+            finished
+        };
+        finished.or_else(|error| if error.kind() == ErrorKind::UnexpectedEof { Ok(false) } else { Err(error) })
     }
+}
 
-    fn finish(&self, aside: &Path, path: &Path, tag: &[u8]) -> io::Result<bool> {
-        let opened = Opened::new(aside)?;
-        if tag_of(&opened.metadata).as_bytes() != tag || disk::writers::is_open_for_writing(&opened.file) == Some(true)
-        {
-            return Ok(false);
-        }
-        if let Removal::MoveTo(folder) = self {
-            let target = folder.join(path);
-            make_folder(target.parent().unwrap_or(folder))?;
-            match move_beside(aside, &target) {
-                Err(error) if error.kind() == ErrorKind::CrossesDevices => copy_beside(&opened, &target)?,
-                moved => return moved.map(|()| true),
+/// Where one file goes.
+struct Move {
+    folder: Folder,
+    wanted: PathBuf,
+}
+
+impl Move {
+    fn prepare(target: &Target, root: &Path, path: &Path) -> io::Result<Move> {
+        let folder = target.open()?;
+        let wanted = target.path.join(path);
+        let parent = wanted.parent().unwrap_or(&wanted);
+        make_folder(parent)?;
+        for above in parent.canonicalize()?.ancestors() {
+            if is_same_folder(above, root) {
+                return Err(io::Error::other("--move-to leads back into the watched directory: choose another"));
+            }
+            if is_same_folder(above, &target.path) {
+                break;
             }
         }
-        // NFS and FUSE would keep an open file under another name.
-        drop(opened);
-        fs::remove_file(aside).map(|()| true)
+        Ok(Move { folder, wanted })
     }
 }
 
-/// If an earlier run has left the file at `path` aside: removes it, or gives it its name back.
-pub fn recover(removal: Option<&Removal>, root: &Path, path: &Path) -> io::Result<()> {
+fn finish(aside: &Path, tag: &str, version: Version, moving: Option<Move>) -> io::Result<bool> {
+    let opened = Opened::new(aside)?;
+    let has_writer = || disk::writers::is_open_for_writing(&opened.file) == Some(true);
+    if !is_version(&opened, tag, version)? || has_writer() {
+        return Ok(false);
+    }
+    if let Some(Move { folder, wanted }) = moving {
+        match move_beside(aside, &wanted) {
+            Err(error) if error.kind() == ErrorKind::CrossesDevices => copy_beside(&opened, version, &wanted)?,
+            moved => return moved.map(|_| true),
+        }
+        folder.check()?;
+        if has_writer() || !is_version(&Opened::new(aside)?, tag, version)? {
+            return Ok(false);
+        }
+    }
+    // NFS and FUSE would keep an open file under another name.
+    drop(opened);
+    fs::remove_file(aside).map(|()| true)
+}
+
+/// Reads the file, unless its attributes are proof enough. A share may give a renamed file another inode and time.
+fn is_version(opened: &Opened, tag: &str, version: Version) -> io::Result<bool> {
+    match opened.filesystem {
+        Filesystem::Exact => Ok(tag_of(&opened.metadata) == tag),
+        Filesystem::Local | Filesystem::Share => has_bytes_of(opened, version),
+    }
+}
+
+fn has_bytes_of(opened: &Opened, version: Version) -> io::Result<bool> {
+    Ok(opened.stamp().bytes == version.stamp.bytes && opened.version()?.checksum == version.checksum)
+}
+
+/// If an earlier run has left the file at `path` aside, it gets its name back, or a similar one. Returns its former and its new path.
+pub fn recover(root: &Path, path: &Path) -> io::Result<Option<(PathBuf, PathBuf)>> {
     let rest = path.file_name().unwrap_or_default().as_bytes().strip_prefix(ASIDE.as_bytes());
-    let Some((tag, name)) = rest.and_then(|rest| rest.split_at_checked(TAG_BYTES)) else { return Ok(()) };
-    let (aside, path) = (root.join(path), path.with_file_name(OsStr::from_bytes(name)));
-    let Ok(_working) = WORKING.try_write() else { return Ok(()) };
-    if !aside.exists() || removal.map(|removal| removal.finish(&aside, &path, tag)).transpose()? == Some(true) {
-        return Ok(());
+    let Some(name) = rest.and_then(|rest| rest.get(TAG_BYTES..)).map(OsStr::from_bytes) else { return Ok(None) };
+    let Ok(_working) = WORKING.try_write() else { return Ok(None) };
+    let aside = root.join(path);
+    if Path::new(name).file_name().is_none() {
+        return Ok(None);
     }
-    move_beside(&aside, &root.join(path))
-}
-
-/// Makes a folder with all above it, durably.
-pub fn make_folder(folder: &Path) -> io::Result<()> {
-    let Some(parent) = folder.parent().filter(|_| !folder.is_dir()) else { return Ok(()) };
-    make_folder(parent)?;
-    fs::create_dir_all(folder)?;
-    File::open(parent)?.sync_all()
+    // Another watcher may be removing it right now.
+    let Some(_claim) = Claim::in_folder(aside.parent().unwrap_or(root), name.as_bytes())? else { return Ok(None) };
+    if !aside.exists() {
+        return Ok(None);
+    }
+    let restored = move_beside(&aside, &aside.with_file_name(name))?;
+    Ok(Some((path.with_file_name(name), path.with_file_name(restored.file_name().unwrap_or_default()))))
 }
 
 /// Renaming keeps it.
@@ -112,32 +158,43 @@ fn names_for(wanted: &Path, metadata: &Metadata) -> impl Iterator<Item = PathBuf
     [wanted.to_owned()].into_iter().chain(numbered)
 }
 
-/// Renames a file to `wanted`, or to a similar name. Replaces nothing.
-fn move_beside(from: &Path, wanted: &Path) -> io::Result<()> {
+/// Renames a file to `wanted`, or to a similar name. Replaces nothing, and returns the new path.
+fn move_beside(from: &Path, wanted: &Path) -> io::Result<PathBuf> {
     for target in names_for(wanted, &fs::symlink_metadata(from)?) {
         match renameat_with(CWD, from, CWD, &target, RenameFlags::NOREPLACE) {
             Err(Errno::EXIST) => {}
             // The filesystem does not know the flag. The kernel has just found the name free.
-            Err(Errno::INVAL) => return fs::rename(from, target),
-            moved => return Ok(moved?),
+            Err(Errno::INVAL) => return fs::rename(from, &target).map(|()| target),
+            moved => return Ok(moved.map(|()| target)?),
         }
     }
     Err(ErrorKind::AlreadyExists.into())
 }
 
 /// The same on another filesystem, durably. A copy that an earlier run has made is enough.
-fn copy_beside(source: &Opened, wanted: &Path) -> io::Result<()> {
+fn copy_beside(source: &Opened, version: Version, wanted: &Path) -> io::Result<()> {
     let folder = wanted.parent().unwrap_or(wanted);
     let taken = names_for(wanted, &source.metadata).map_while(|name| Opened::new(&name).ok());
     let mut similar = taken.filter(|other| other.stamp().modified_ns == source.stamp().modified_ns);
-    if !similar.any(|other| matches!((other.version(), source.version()), (Ok(one), Ok(other)) if one.is(&other))) {
+    // Through another mount, the file may look like its own copy.
+    let is_copy = |other: &Opened| {
+        other.metadata.ino() != source.metadata.ino() && matches!(has_bytes_of(other, version), Ok(true))
+    };
+    if let Some(copy) = similar.find(is_copy) {
+        copy.file.sync_all()?;
+    } else {
         let mut copy = tempfile::Builder::new().prefix(".heliograph-partial").tempfile_in(folder)?;
         io::copy(&mut &source.file, copy.as_file_mut())?;
         // Not every filesystem has permissions.
         let _ = copy.as_file().set_permissions(source.metadata.permissions());
         copy.as_file().set_modified(source.metadata.modified()?)?;
         copy.as_file().sync_all()?;
-        move_beside(copy.path(), wanted)?;
+        // Some shares store a file only when it is closed.
+        let copy = copy.into_temp_path();
+        if !matches!(has_bytes_of(&Opened::new(&copy)?, version), Ok(true)) {
+            return Err(io::Error::other("its copy in --move-to differs from what was sent"));
+        }
+        move_beside(&copy, wanted)?;
     }
     File::open(folder)?.sync_all()
 }
@@ -147,9 +204,13 @@ fn copy_beside(source: &Opened, wanted: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    fn write(path: &Path, text: &str) -> Metadata {
+    fn version_of(path: &Path) -> Version {
+        Opened::new(path).unwrap().version().unwrap()
+    }
+
+    fn write(path: &Path, text: &str) -> Version {
         fs::write(path, text).unwrap();
-        fs::metadata(path).unwrap()
+        version_of(path)
     }
 
     fn texts(folder: &Path) -> Vec<String> {
@@ -163,43 +224,48 @@ mod tests {
     fn only_the_file_that_was_sent_is_removed() {
         let folder = tempfile::tempdir().unwrap();
         for name in ["a.jpg", &"x".repeat(NAME_BYTES_MAX)] {
-            let (own, remove) = (folder.path().join(name), |stamp| {
-                Removal::Delete.remove(folder.path(), name.as_ref(), stamp).unwrap()
-            });
-            let (sent, next) = (Stamp::of(&write(&own, "sent")), Stamp::of(&write(&own, "the next")));
+            let own = folder.path().join(name);
+            let remove = |version| Removal::Delete.remove(folder.path(), name.as_ref(), version).unwrap();
+            let sent = write(&own, "sent");
+            let next = write(&own, "the next");
             assert!(!remove(sent));
             let writer = File::options().append(true).open(&own).unwrap();
             assert!(!remove(next));
             drop(writer);
             assert_eq!(fs::read_to_string(&own).unwrap(), "the next");
-            assert!(remove(Stamp::of(&fs::metadata(&own).unwrap())));
+            assert!(remove(version_of(&own)));
             assert_eq!(texts(folder.path()), [""; 0]);
         }
     }
 
     #[test]
-    fn file_that_was_left_aside_is_removed_unless_it_is_another() {
-        for (appended, expected) in [("", &["new"][..]), (" and more", &["new", "sent and more"])] {
-            let folder = tempfile::tempdir().unwrap();
-            let own = folder.path().join("a.jpg");
-            let aside = format!("{ASIDE}{}a.jpg", tag_of(&write(&own, "sent")));
-            io::Write::write_all(&mut File::options().append(true).open(&own).unwrap(), appended.as_bytes()).unwrap();
-            fs::rename(&own, folder.path().join(&aside)).unwrap();
-            write(&own, "new");
-            while folder.path().join(&aside).exists() {
-                recover(Some(&Removal::Delete), folder.path(), aside.as_ref()).unwrap();
-            }
-            assert_eq!(texts(folder.path()), expected);
-        }
+    fn file_on_a_share_is_read_again_before_it_is_removed() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let present = write(file.path(), "picture");
+        let opened = Opened { filesystem: Filesystem::Share, ..Opened::new(file.path()).unwrap() };
+        let tag = tag_of(&opened.metadata);
+        assert!(is_version(&opened, &tag, present).unwrap());
+        assert!(!is_version(&opened, &tag, Version { checksum: crc64(&[0; 7]), ..present }).unwrap());
+    }
+
+    #[test]
+    fn neither_other_bytes_nor_the_file_itself_count_as_its_copy() {
+        let folder = tempfile::tempdir().unwrap();
+        let own = folder.path().join("a.jpg");
+        let former = write(&own, "one");
+        let present = write(&own, "two");
+        assert!(copy_beside(&Opened::new(&own).unwrap(), former, &own).is_err());
+        copy_beside(&Opened::new(&own).unwrap(), present, &own).unwrap();
+        assert_eq!(texts(folder.path()), ["two", "two"]);
     }
 
     #[test]
     fn copy_replaces_nothing_and_is_made_once() {
         let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         write(&to.path().join("a.jpg"), "older");
-        write(&from.path().join("a.jpg"), "newer");
+        let version = write(&from.path().join("a.jpg"), "newer");
         for _ in 0..2 {
-            copy_beside(&Opened::new(&from.path().join("a.jpg")).unwrap(), &to.path().join("a.jpg")).unwrap();
+            copy_beside(&Opened::new(&from.path().join("a.jpg")).unwrap(), version, &to.path().join("a.jpg")).unwrap();
             assert_eq!(texts(to.path()), ["newer", "older"]);
         }
     }

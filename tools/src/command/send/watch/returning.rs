@@ -1,12 +1,13 @@
 //! Where a file goes when the courier is done with it: back into the backlog, or out of the folder.
 
+use std::fs::Metadata;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::Scope;
 use std::time::{Duration, Instant};
 
-use super::examining::subject_of;
+use super::examining::{Examined, subject_of};
 use super::files::Shared;
 use super::removal::Removal;
 use super::stamp::{Name, Stamp};
@@ -20,8 +21,8 @@ pub const UNFIT_AGAIN: Duration = Duration::from_secs(300);
 const REMOVERS: usize = 8;
 const QUEUE_FILES: usize = 64;
 
-/// Takes the files that the journal has as sent.
-pub type Removers = SyncSender<(Name, Stamp)>;
+/// Takes the files whose acceptance the journal proves.
+pub type Removers = SyncSender<Examined>;
 
 /// The threads end when the result is dropped.
 pub fn start_removers<'s>(
@@ -31,36 +32,50 @@ pub fn start_removers<'s>(
     removal: &'s Removal,
 ) -> Removers {
     let (removers, queue) = sync_channel(QUEUE_FILES);
-    let queue: Arc<Mutex<Receiver<(Name, Stamp)>>> = Arc::new(Mutex::new(queue));
+    let queue: Arc<Mutex<Receiver<Examined>>> = Arc::new(Mutex::new(queue));
     for queue in std::iter::repeat_n(queue, REMOVERS) {
         scope.spawn(move || {
             let tally = Tally::new(arguments);
-            for (name, stamp) in std::iter::from_fn(|| queue.lock().unwrap_or_else(PoisonError::into_inner).recv().ok())
-            {
-                match removal.remove(&shared.root, Path::new(&name), stamp) {
-                    Ok(is_removed) => {
-                        if is_removed {
-                            shared.lock().forget(&name);
-                        }
-                        look_again(shared, &name);
-                    }
-                    Err(error) => put_back(
-                        shared,
-                        &tally,
-                        &name,
-                        UNFIT_AGAIN,
-                        Some(format!("was sent, but cannot be removed: {error}")),
-                    ),
-                }
+            for file in std::iter::from_fn(|| queue.lock().unwrap_or_else(PoisonError::into_inner).recv().ok()) {
+                remove(shared, &tally, removal, &file);
             }
         });
     }
     removers
 }
 
-/// Whatever is under that name now is judged anew.
+fn remove(shared: &Shared, tally: &Tally<'_>, removal: &Removal, Examined { name, entry, .. }: &Examined) {
+    match removal.remove(&shared.root, Path::new(name), entry.version) {
+        Ok(true) => {
+            let mut files = shared.lock();
+            files.forget(name);
+            files.backlog.remove(name);
+            drop(files);
+            shared.look(name);
+        }
+        Ok(false) => look_again(shared, name),
+        Err(error) => {
+            shared.lock().removal_failures += 1;
+            if let Ok(metadata) = shared.path(name).symlink_metadata() {
+                shared.lock().backlog.restamp(name, Stamp::of(&metadata));
+            }
+            put_back(shared, tally, name, UNFIT_AGAIN, Some(format!("was sent, but cannot be removed: {error}")));
+        }
+    }
+}
+
+/// Whatever is under that name now is judged anew. It stays claimed, since it may have been sent.
 pub fn look_again(shared: &Shared, name: &Name) {
-    shared.lock().backlog.remove(name);
+    let found = shared.path(name).symlink_metadata().ok().filter(Metadata::is_file);
+    let mut files = shared.lock();
+    let claim = files.backlog.remove(name).and_then(|(_, known)| known.findings.claim);
+    if let Some((claim, metadata)) = claim.zip(found) {
+        files.see(name, &metadata);
+        if let Some(findings) = files.backlog.findings(name) {
+            findings.claim = Some(claim);
+        }
+    }
+    drop(files);
     shared.look(name);
 }
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use client::file_name::printable_path;
 
 use super::files::Shared;
-use super::removal::{self, Removal};
+use super::removal;
 use crate::command::send::patterns::Patterns;
 
 /// Entries that one step looks at.
@@ -26,10 +26,8 @@ pub struct Rules {
     pub is_recursive: bool,
     pub has_hidden: bool,
     pub patterns: Patterns,
-    /// What this command writes itself.
+    /// What this command writes itself, and its key.
     pub ignored: Vec<PathBuf>,
-    /// For files that an earlier run has set aside.
-    pub removal: Option<Removal>,
 }
 
 impl Rules {
@@ -118,12 +116,19 @@ impl Walk {
     }
 
     fn on_left_out(&mut self, shared: &Shared, rules: &Rules, path: &Path) {
-        if let Err(error) = removal::recover(rules.removal.as_ref(), &shared.root, path) {
-            self.tell(
+        match removal::recover(&shared.root, path) {
+            Ok(None) => {}
+            Ok(Some((former, restored))) => {
+                shared.lock().on_renamed(former.as_os_str(), restored.as_os_str());
+                if rules.allow(&restored, false) {
+                    shared.look(restored.as_os_str());
+                }
+            }
+            Err(error) => self.tell(
                 shared,
                 path,
-                &format!("an earlier run began to remove it, and that cannot be finished: {error}"),
-            );
+                &format!("an earlier run began to remove it, and it cannot get its name back: {error}"),
+            ),
         }
     }
 

@@ -5,17 +5,23 @@ use std::fs::{File, Metadata, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use client::ImageSource;
 use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
+use proto::ids::Fingerprint;
+use rustix::fs::{Advice, AtFlags, StatxFlags, fadvise, fstatfs, statx};
+
+use crate::command::send::filesystem::Filesystem;
 
 const READ_BYTES: usize = 256 << 10;
 
 /// A path below the watched folder.
 pub type Name = Arc<OsStr>;
 
-/// While it stays the same, so does the file. The reverse does not hold: `chmod` changes `mark`, and so may mounting again.
+/// On `Filesystem::Exact` a file stays the same while this does. The reverse does not hold: `chmod` changes `mark`, and so may
+/// mounting again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
     pub bytes: u64,
@@ -54,17 +60,33 @@ impl Version {
 pub struct Opened {
     pub file: File,
     pub metadata: Metadata,
+    pub filesystem: Filesystem,
+    /// When it was opened.
+    pub at: Instant,
 }
 
 impl Opened {
     /// Follows no link, and does not wait for a pipe that has taken the place of the file.
     pub fn new(path: &Path) -> io::Result<Opened> {
         let file = OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path)?;
-        Ok(Opened { metadata: file.metadata()?, file })
+        let filesystem = Filesystem::of(fstatfs(&file));
+        if filesystem == Filesystem::Share {
+            // Attributes and bytes are to come from the server. Not every filesystem takes these hints.
+            let _ = statx(&file, "", AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC, StatxFlags::BASIC_STATS);
+            let _ = fadvise(&file, 0, None, Advice::DontNeed);
+        }
+        Ok(Opened { metadata: file.metadata()?, file, filesystem, at: Instant::now() })
     }
 
     pub fn stamp(&self) -> Stamp {
         Stamp::of(&self.metadata)
+    }
+
+    /// Whether it was written to since it was opened. A share may have more bytes than its cached length says.
+    pub fn has_changed(&self) -> io::Result<bool> {
+        let has_more =
+            self.filesystem == Filesystem::Share && matches!(self.file.read_at(&mut [0], self.length()), Ok(1));
+        Ok(has_more || Stamp::of(&self.file.metadata()?) != self.stamp())
     }
 
     /// Reads all of it.
@@ -86,9 +108,49 @@ impl ImageSource for Opened {
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.file.read_exact_at(buffer, offset)?;
-        if offset + buffer.len() as u64 == self.length() && Stamp::of(&self.file.metadata()?) != self.stamp() {
-            return Err(io::Error::new(ErrorKind::UnexpectedEof, "the file has changed"));
+        if offset + buffer.len() as u64 == self.length() && self.has_changed()? {
+            return Err(changed());
         }
         Ok(())
     }
+}
+
+/// A file whose stamp does not vouch for its bytes. Reading its end fails unless they are those that the journal names.
+///
+/// It checks the client's first pass, which is in order. The client compares later passes with that one.
+pub struct Verified {
+    opened: Opened,
+    expected: u64,
+    read: Mutex<Fingerprint>, // of the bytes so far
+}
+
+impl Verified {
+    pub fn new(opened: Opened, version: Version) -> Verified {
+        Verified {
+            opened,
+            expected: version.checksum,
+            read: Mutex::new(Fingerprint { length: 0, checksum: CRC64_EMPTY }),
+        }
+    }
+}
+
+impl ImageSource for Verified {
+    fn length(&self) -> u64 {
+        self.opened.length()
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.opened.read_at(offset, buffer)?;
+        let count = buffer.len() as u64;
+        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        if offset == read.length && count > 0 {
+            read.checksum = crc64_combine(read.checksum, crc64(buffer), count);
+            read.length += count;
+        }
+        if offset + count == self.length() && read.checksum != self.expected { Err(changed()) } else { Ok(()) }
+    }
+}
+
+fn changed() -> io::Error {
+    io::Error::new(ErrorKind::UnexpectedEof, "the file has changed")
 }

@@ -1,0 +1,64 @@
+//! Keeps two watchers that remove files from sending the same one, whatever their users, journals and patterns are.
+//!
+//! A claim is a read lock on one byte of a directory, which nobody else holds. That needs no file, ends with the process, and does
+//! not meet the `flock` of a receiver. Claims that last are on `/`, since an open directory keeps its drive from being unmounted.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use nix::fcntl::{FcntlArg, fcntl};
+use proto::checksum::crc64;
+
+/// The claims of one watcher.
+pub struct Claims(Arc<File>);
+
+/// It ends when it is dropped.
+#[derive(Debug)]
+pub struct Claim {
+    directory: Arc<File>,
+    byte: i64,
+}
+
+impl Claims {
+    /// `journal` stands in if `/` cannot be read. Then only the claims of `Claim::in_folder` are seen by others.
+    pub fn open(journal: &Path) -> io::Result<Claims> {
+        Ok(Claims(Arc::new(File::open("/").or_else(|_| File::open(journal))?)))
+    }
+
+    /// Claims something in a folder, unless another watcher has.
+    pub fn take(&self, folder: &Path, what: &[u8]) -> io::Result<Option<Claim>> {
+        let metadata = folder.metadata()?;
+        let key = [&metadata.dev().to_le_bytes(), &metadata.ino().to_le_bytes(), what].concat();
+        Ok(Claim::take(self.0.clone(), &key))
+    }
+}
+
+impl Claim {
+    /// For a file in flight. A watcher in another container sees it too, although it has another `/`.
+    pub fn in_folder(folder: &Path, what: &[u8]) -> io::Result<Option<Claim>> {
+        Ok(Claim::take(Arc::new(File::open(folder)?), what))
+    }
+
+    /// Of two that try at once, both may fail. Where locks do not work both succeed, which costs a duplicate at worst.
+    fn take(directory: Arc<File>, key: &[u8]) -> Option<Claim> {
+        let claim = Claim { directory, byte: (crc64(key) >> 2).cast_signed() };
+        let mut other = claim.lock(libc::F_WRLCK);
+        let asked = fcntl(&claim.directory, FcntlArg::F_OFD_SETLK(&claim.lock(libc::F_RDLCK)))
+            .and_then(|_| fcntl(&claim.directory, FcntlArg::F_OFD_GETLK(&mut other)));
+        (asked.is_err() || i32::from(other.l_type) == libc::F_UNLCK).then_some(claim)
+    }
+
+    fn lock(&self, kind: i32) -> libc::flock {
+        libc::flock { l_type: kind as i16, l_whence: libc::SEEK_SET as i16, l_start: self.byte, l_len: 1, l_pid: 0 }
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        // Fails only where locking did.
+        let _ = fcntl(&self.directory, FcntlArg::F_OFD_SETLK(&self.lock(libc::F_UNLCK)));
+    }
+}

@@ -1,0 +1,87 @@
+//! Asks the cluster which inboxes `--to` stands for. Both the cluster and a receiver may be replaced while a watcher runs.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use client::{Client, ClientError, Options};
+use proto::error::Refusal;
+use proto::ids::ClusterId;
+use proto::inboxes::InboxStatus;
+
+use super::inboxes::{Inbox, Inboxes};
+use crate::command::send::arguments::SendArguments;
+use crate::connect;
+use crate::exit::{Cause, Failure};
+
+/// An answer counts for this long, and a little longer for each receiver, since each takes a query.
+const FRESH: Duration = Duration::from_secs(1);
+const FRESH_PER_RECEIVER: Duration = Duration::from_millis(20);
+
+/// Where files go.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Destination {
+    pub inboxes: Inboxes,
+    /// Whether workers may send results on to other receivers.
+    pub may_be_pool: bool,
+}
+
+/// Asks one cluster, and no other that takes its address.
+pub struct Lookup<'a> {
+    client: Client,
+    receivers: &'a [String],
+    hidden: BTreeSet<&'a str>, // from this key
+    answered_at: Option<Instant>,
+}
+
+impl Destination {
+    /// Whether what this receiver gets may stem from the files that are sent.
+    pub fn feeds(&self, cluster: ClusterId, receiver: &str, through_workers: bool) -> bool {
+        let mut inboxes = self.inboxes.0.iter().filter(|inbox| inbox.cluster == cluster);
+        inboxes.any(|inbox| inbox.receiver == receiver || through_workers && self.may_be_pool)
+    }
+}
+
+impl<'a> Lookup<'a> {
+    pub fn new(arguments: &'a SendArguments, cluster: ClusterId) -> Result<Lookup<'a>, Failure> {
+        if cluster == ClusterId::UNKNOWN {
+            return Err(Failure::new(Cause::Unreachable, "the cluster is still being founded"));
+        }
+        let client = Client::new(Options { cluster, ..connect::options(&arguments.nodes)? })?;
+        Ok(Lookup { client, receivers: &arguments.to, hidden: BTreeSet::new(), answered_at: None })
+    }
+
+    /// Whether the last answer still counts.
+    pub fn is_fresh(&self) -> bool {
+        self.answered_at.is_some_and(|at| at.elapsed() < FRESH + FRESH_PER_RECEIVER * self.receivers.len() as u32)
+    }
+
+    pub fn ask(&mut self) -> Result<Destination, Failure> {
+        // Every key may ask this, so the cluster has answered even if all inboxes are hidden.
+        self.client.seals(self.receivers)?;
+        let mut inboxes = BTreeSet::new();
+        let mut may_be_pool = false;
+        for receiver in self.receivers {
+            let status = self.status_of(receiver)?;
+            may_be_pool |= status.as_ref().is_none_or(|status| status.pool.is_some());
+            let id = status.map(|status| status.inbox);
+            inboxes.insert(Inbox { cluster: self.client.cluster(), receiver: receiver.clone(), id });
+        }
+        self.answered_at = Some(Instant::now());
+        Ok(Destination { inboxes: Inboxes(Arc::new(inboxes)), may_be_pool })
+    }
+
+    /// `None` if the inbox is hidden, or in a linked cluster.
+    fn status_of(&mut self, receiver: &'a str) -> Result<Option<InboxStatus>, ClientError> {
+        if self.hidden.contains(receiver) || proto::links::is_remote(receiver) {
+            return Ok(None);
+        }
+        match self.client.inbox(receiver) {
+            Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => {
+                self.hidden.insert(receiver);
+                Ok(None)
+            }
+            status => status.map(Some),
+        }
+    }
+}

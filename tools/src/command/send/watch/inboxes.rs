@@ -1,0 +1,58 @@
+//! Who got a file, and what that proves when the command runs with another cluster or other receivers.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto::ids::{ClusterId, InboxId};
+
+/// One receiver of one cluster.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Inbox {
+    pub cluster: ClusterId,
+    pub receiver: String,
+    /// It changes when the name is registered anew. A key that may only send is not told.
+    pub id: Option<InboxId>,
+}
+
+/// Shared by many files. It is empty if nobody knows who got a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Inboxes(pub Arc<BTreeSet<Inbox>>);
+
+/// What the journal proves about a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// This cluster never got it.
+    Unsent,
+    /// It was sent, but perhaps not to these receivers. It is neither sent again nor removed. The text says what is lacking.
+    Lacking(&'static str),
+    /// This cluster accepted it for all these receivers.
+    Accepted,
+}
+
+impl Inboxes {
+    /// What it proves for `wanted` that these got a file.
+    pub fn proof_for(&self, wanted: &Inboxes) -> Proof {
+        if self.0.is_empty() {
+            Proof::Lacking("the journal does not say which cluster got it")
+        } else if self == wanted || wanted.0.iter().all(|inbox| self.has(inbox)) {
+            Proof::Accepted
+        } else if self.0.iter().any(|own| wanted.0.iter().any(|inbox| inbox.cluster == own.cluster)) {
+            Proof::Lacking("it was sent to other receivers, or before they were registered anew")
+        } else {
+            Proof::Unsent
+        }
+    }
+
+    pub fn union(&self, other: &Inboxes) -> Inboxes {
+        Inboxes(Arc::new(&*self.0 | &*other.0))
+    }
+
+    pub fn intersection(&self, other: &Inboxes) -> Inboxes {
+        Inboxes(Arc::new(&*self.0 & &*other.0))
+    }
+
+    fn has(&self, wanted: &Inbox) -> bool {
+        let mut named = self.0.iter().filter(|own| own.cluster == wanted.cluster && own.receiver == wanted.receiver);
+        named.any(|own| own.id.zip(wanted.id).is_none_or(|(own, wanted)| own == wanted))
+    }
+}
