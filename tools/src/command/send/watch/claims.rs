@@ -12,6 +12,9 @@ use std::sync::Arc;
 use nix::fcntl::{FcntlArg, fcntl};
 use proto::checksum::crc64;
 
+/// The kernel goes through all locks of a directory for each new one.
+const LASTING_MAX: usize = 4096;
+
 /// The claims of one watcher.
 pub struct Claims(Arc<File>);
 
@@ -26,6 +29,11 @@ impl Claims {
     /// `journal` stands in if `/` cannot be read. Then only the claims of `Claim::in_folder` are seen by others.
     pub fn open(journal: &Path) -> io::Result<Claims> {
         Ok(Claims(Arc::new(File::open("/").or_else(|_| File::open(journal))?)))
+    }
+
+    /// Whether more are held than may last. Further files are claimed only while they are in flight.
+    pub fn are_too_many(&self) -> bool {
+        Arc::strong_count(&self.0) > LASTING_MAX
     }
 
     /// Claims something in a folder, unless another watcher has.

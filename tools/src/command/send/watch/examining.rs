@@ -98,10 +98,12 @@ impl<'a> Examiner<'a> {
 
     /// Judges a file that was taken from the backlog.
     pub fn examine(&self, name: &Name, mut waiting: Waiting, bytes_max: u64) -> Verdict {
+        let was_claimed = waiting.findings.claim.is_some();
         let verdict = self.find_circle(name).map_or_else(|| self.claim(name, &mut waiting, bytes_max), Ok);
         let verdict = verdict.unwrap_or_else(|error| on_error(&error));
-        if matches!(verdict, Verdict::Unfit(_)) {
-            // Another watcher may be able to send it.
+        let is_surplus = !was_claimed && self.claims.as_ref().is_some_and(Claims::are_too_many);
+        // Another watcher may be able to send what this one cannot.
+        if is_surplus || matches!(verdict, Verdict::Unfit(_)) {
             waiting.findings.claim = None;
         }
         if let Some(findings) = self.shared.lock().backlog.findings(name) {

@@ -30,7 +30,7 @@ pub enum Proof {
 }
 
 impl Inboxes {
-    /// What it proves for `wanted` that these got a file.
+    /// What it proves for `wanted` that these got a file. While `wanted` is still unknown, and so empty, no file counts as unsent.
     pub fn proof_for(&self, wanted: &Inboxes) -> Proof {
         if self.0.is_empty() {
             Proof::Lacking("the journal does not say which cluster got it")
