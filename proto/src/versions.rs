@@ -28,6 +28,8 @@ impl Version {
     pub const SLIPS: Version = Version(8);
     /// The first one that searches inboxes.
     pub const SEARCH: Version = Version(8);
+    /// The first one that postpones rules which delete, and has the present meaning of slips.
+    pub const EVIDENCE: Version = Version(9);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

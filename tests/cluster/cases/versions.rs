@@ -28,10 +28,10 @@ fn floor_of(cluster: &Cluster, number: u64) -> (u8, u8) {
 fn new_cluster_enables_its_version_and_shows_it() {
     let mut cluster = cluster();
     let nodes = cluster.client_addresses().join(",");
-    assert_eq!(helio(&nodes, &["cluster", "upgraded"]).ok().stdout.trim(), "version 8 is enabled");
+    assert_eq!(helio(&nodes, &["cluster", "upgraded"]).ok().stdout.trim(), "version 9 is enabled");
     (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
     assert_eq!([1, 2, 3].map(|number| floor_of(&cluster, number)), [(3, 8); 3]);
-    assert!(helio(&nodes, &["status"]).ok().stdout.contains("version 8 on all nodes"));
+    assert!(helio(&nodes, &["status"]).ok().stdout.contains("version 9 on all nodes"));
 
     cluster.stop(3).unwrap();
     let status: Value = serde_json::from_str(&helio(&nodes, &["status", "--json"]).ok().stdout).unwrap();
@@ -42,7 +42,7 @@ fn new_cluster_enables_its_version_and_shows_it() {
 
     let data = cluster.data_path(3);
     let log = helio(&nodes, &["log", "dump", data.to_str().unwrap()]).ok().stdout;
-    for part in ["n3 i1 runs version 8, and none below 8", "version 8 is enabled"] {
+    for part in ["n3 i1 runs version 9, and none below 9", "version 9 is enabled"] {
         assert!(log.contains(part), "{part}: {log}");
     }
 }
