@@ -118,7 +118,7 @@ pub enum InboxAction {
         places: Vec<InboxSeq>,
         /// They count as received, not as dropped.
         is_received: bool,
-        /// The lease that must have an image for it to go; 0 for none.
+        /// The lease that must have an image for it to go; 0 for none. See also `slips::WITHDRAWAL`.
         lease: u64,
     },
     /// Only by the leader: ends leases whose time is over, and deletes what the inbox's limits do not allow.

@@ -185,6 +185,9 @@ pub struct NodeConfig {
     /// The file s3.secret of `helio keys`, which the S3 door of a cluster with keys needs
     #[arg(long, value_name = "FILE")]
     pub s3_secret: PathBuf,
+    /// Host names of the S3 door before which clients may put a bucket, as in BUCKET.NAME. localhost always is one
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub s3_domains: Vec<String>,
     /// So many inboxes get metrics of their own. Any key can then read their names; 0 means 100, or none with --key
     #[arg(long, value_name = "COUNT")]
     pub metrics_inboxes: u16,
@@ -295,6 +298,7 @@ impl Default for NodeConfig {
             https_key: PathBuf::new(),
             s3: String::new(),
             s3_secret: PathBuf::new(),
+            s3_domains: Vec::new(),
             https_only: false,
             metrics_inboxes: 0,
             insecure: false,

@@ -14,6 +14,7 @@ use headers::{Authorization, HeaderMapExt};
 use tower::{Layer, ServiceExt, service_fn};
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
+use crate::domains::{Domains, name_of};
 use crate::https::Certificates;
 use crate::limits::PREFLIGHT_AGE;
 use crate::probes;
@@ -47,6 +48,7 @@ const SHOWN: &[&str] = &[
 pub struct Guard {
     names: Vec<String>, // as `name_of` returns them
     certificates: Arc<Certificates>,
+    domains: Domains,
     has_keys: bool,
     cors: CorsLayer,
 }
@@ -88,7 +90,12 @@ impl Guard {
             .expose_headers(SHOWN.iter().copied().map(HeaderName::from_static).collect::<Vec<_>>())
             .max_age(PREFLIGHT_AGE);
         let names = names.iter().map(|name| name_of(name)).filter(|name| !name.is_empty()).collect();
-        Guard { names, certificates, has_keys, cors }
+        Guard { names, certificates, domains: Domains::default(), has_keys, cors }
+    }
+
+    /// Allows these as hosts, too.
+    pub fn with_domains(self, domains: Domains) -> Guard {
+        Guard { domains, ..self }
     }
 
     fn judge(&self, headers: &HeaderMap, version: Version) -> Result<Asker, Problem> {
@@ -103,7 +110,7 @@ impl Guard {
         let name = name_of(host);
         // A proxy sends the name of its group of servers. Only the local network can lead a browser here under such a name.
         let is_upstream = !name.is_empty() && !name.contains('.') && (is_old || self.has_keys);
-        if !is_upstream && !self.knows(&name) {
+        if !is_upstream && !self.knows(&name) && !self.domains.contains(host) {
             return refused(format!(
                 "requests for the host {host:?} are refused: allow it with --http-names, or use the address"
             ));
@@ -167,16 +174,6 @@ fn needs_preflight(headers: &HeaderMap) -> bool {
 /// A header that is not text counts as empty.
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or_default())
-}
-
-/// In lower case, without the port, a final dot, and the brackets of an IPv6 address.
-fn name_of(host: &str) -> String {
-    let name = match host.strip_prefix('[') {
-        Some(rest) => rest.split_once(']').map_or("", |(address, _)| address),
-        None if host.parse::<IpAddr>().is_ok() => host,
-        None => host.rsplit_once(':').map_or(host, |(name, _)| name),
-    };
-    name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase()
 }
 
 /// The token with which the request is made: `Authorization: Bearer TOKEN`.

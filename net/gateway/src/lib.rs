@@ -15,6 +15,7 @@ mod cluster;
 mod connections;
 mod console;
 mod description;
+mod domains;
 mod door;
 mod events;
 mod guard;
@@ -61,6 +62,7 @@ use utoipa_axum::router::OpenApiRouter;
 use crate::callers::Callers;
 pub use crate::connections::Plain;
 use crate::connections::{Doors, Server};
+use crate::domains::Domains;
 use crate::door::Door;
 pub use crate::door::{Metrics, Report};
 use crate::guard::Guard;
@@ -104,6 +106,8 @@ pub struct Settings {
     pub silence: Duration,
     /// The S3 door, if there is to be one.
     pub s3: Option<S3Door>,
+    /// Host names of the S3 door before which clients may put a bucket, beside `localhost`.
+    pub s3_domains: Vec<String>,
     /// Makes thumbnails. Without it there are none.
     pub decoder: Option<Decoder>,
 }
@@ -144,6 +148,7 @@ impl Settings {
             connections_max: CONNECTIONS_MAX,
             silence: SILENCE,
             s3: None,
+            s3_domains: Vec::new(),
             decoder: None,
         }
     }
@@ -166,7 +171,7 @@ pub fn serve_s3(gateway: Gateway, settings: Settings) -> Result<Running, StartEr
 }
 
 fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
-    let Settings { certificates, plain, connections_max, silence, s3, decoder } = settings;
+    let Settings { certificates, plain, connections_max, silence, s3, s3_domains, decoder } = settings;
     let (s3_listener, s3) = s3.map(|door| (door.listener, (door.secret, door.upload_idle))).unzip();
     let listeners = [listener, s3_listener];
     let Gateway { options, spool, names, report, node, metrics } = gateway;
@@ -181,8 +186,11 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
     let readiness = Readiness::new(options.clone(), report.clone(), node.is_some());
     let thumbnails = Thumbnails::new(decoder);
     let door = Arc::new(Door { callers, spool, options, node, watches, resumables, thumbnails, report, metrics });
-    let (s3, sweep) = s3.map(|(secret, idle)| s3::routes(door.clone(), secret, (idle, connections_max))).unzip();
-    let s3 = guarded(s3.unwrap_or_default(), guard.clone(), readiness.clone(), has_keys);
+    let domains = Domains::new(&s3_domains, &names);
+    let s3_guard = Arc::new(Guard::new(&names, certificates.clone(), has_keys).with_domains(domains.clone()));
+    let (s3, sweep) =
+        s3.map(|(secret, idle)| s3::routes(door.clone(), secret, domains, (idle, connections_max))).unzip();
+    let s3 = guarded(s3.unwrap_or_default(), s3_guard, readiness.clone(), has_keys);
     let (doors, tls) = (Doors { http: routes(door, guard, readiness), s3 }, certificates.acceptor());
     let is_reloading = tls.is_some();
     let server = Server { doors, tls, plain, has_keys, silence, connections_max };

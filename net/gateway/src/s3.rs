@@ -7,14 +7,19 @@
 
 mod buckets;
 mod call;
+mod choice;
 mod chunks;
+mod copy;
 mod delete;
 mod fault;
 mod get;
+mod history;
 mod list;
 mod multipart;
+mod object;
 mod payload;
 mod put;
+mod rclone;
 mod secret;
 mod shelf;
 mod signature;
@@ -36,6 +41,7 @@ use self::fault::Fault;
 pub use self::fault::in_its_words;
 pub use self::secret::{S3Secret, S3SecretError};
 use self::uploads::Uploads;
+use crate::domains::Domains;
 use crate::door::Door;
 use crate::relay;
 
@@ -46,10 +52,18 @@ const SWEEP: Duration = Duration::from_secs(1);
 pub fn routes(
     door: Arc<Door>,
     secret: Option<S3Secret>,
+    domains: Domains,
     (upload_idle, parts_max): (Duration, usize),
 ) -> (Router, impl Future<Output = ()>) {
     let uploads = Uploads::new(door.node, upload_idle, parts_max);
-    let s3 = Arc::new(S3 { door, secret, shelves: shelf::Shelves::default(), uploads });
+    let s3 = Arc::new(S3 {
+        door,
+        secret,
+        domains,
+        histories: history::Histories::default(),
+        shelves: shelf::Shelves::default(),
+        uploads,
+    });
     let router = Router::new().fallback(serve).with_state(s3.clone());
     let sweep = async move {
         loop {
@@ -77,21 +91,33 @@ async fn answer(call: Call, body: Body) -> Result<Response, Fault> {
         return relay::pass_s3(caller, node, request).await.map_err(|problem| Fault::unavailable(problem.detail()));
     }
     let has = |name| call.parameter(name).is_some();
+    match (call.head.method.clone(), call.bucket.is_empty(), call.key.is_empty(), &upload) {
+        (Method::PUT, false, true, None) => buckets::create(call, body).await,
+        (Method::POST, false, true, None) if has("delete") => delete::many(call, body).await,
+        (Method::PUT, false, false, None) if !copy::is_onto_itself(&call)? => put::put(call, body).await,
+        (Method::PUT, false, false, Some(id)) => multipart::add_part(call, id, body).await,
+        (Method::POST, false, false, Some(id)) => multipart::complete(call, id, body).await,
+        (Method::POST, ..) if !has("uploads") => Err(Fault::not_offered("this request")),
+        _ => {
+            payload::expect_none(&call, body).await?;
+            answer_without_body(call, upload).await
+        }
+    }
+}
+
+async fn answer_without_body(call: Call, upload: Option<String>) -> Result<Response, Fault> {
+    let has = |name| call.parameter(name).is_some();
     match (call.head.method.clone(), call.bucket.is_empty(), call.key.is_empty(), upload) {
         (Method::GET, true, true, None) => buckets::list(call).await,
-        (Method::PUT, false, true, None) => buckets::create(call).await,
         (Method::HEAD, false, true, None) => buckets::head(call).await,
         (Method::GET, false, true, None) if has("location") => buckets::location(call).await,
         (Method::GET, false, true, None) => list::list(call).await,
-        (Method::POST, false, true, None) if has("delete") => delete::many(call, body).await,
         (Method::GET, false, false, None) => get::get(call).await,
         (Method::HEAD, false, false, None) => get::head(call).await,
-        (Method::PUT, false, false, None) => put::put(call, body).await,
+        (Method::PUT, false, false, None) => copy::copy(call).await,
         (Method::DELETE, false, false, None) => delete::one(call).await,
         (Method::POST, false, false, None) if has("uploads") => multipart::begin(call).await,
-        (Method::PUT, false, false, Some(id)) => multipart::add_part(call, &id, body).await,
         (Method::GET, false, false, Some(id)) => multipart::list_parts(&call, &id),
-        (Method::POST, false, false, Some(id)) => multipart::complete(call, &id, body).await,
         (Method::DELETE, false, false, Some(id)) => multipart::abort(&call, &id),
         _ => Err(Fault::not_offered("this request")),
     }

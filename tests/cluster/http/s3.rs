@@ -20,12 +20,63 @@ fn door(cluster: &Cluster, number: u64) -> Running {
     options.nodes = vec![cluster.address(number).client.clone()];
     let (listener, mut settings) = (TcpListener::bind("127.0.0.1:0").unwrap(), Settings::of(&options));
     settings.s3 = Some(S3Door { listener, secret: None, upload_idle: Duration::from_secs(60) });
+    settings.s3_domains = vec!["s3.example".to_owned()];
     let (spool, report) = (cluster.folder().to_owned(), Arc::new(serde_json::Value::default));
     serve_s3(Gateway { options, spool, names: Vec::new(), report, node: None, metrics: None }, settings).unwrap()
 }
 
 fn s3(address: SocketAddr, line: &str, body: &str) -> Answer {
     ask(address, line, &[], body.as_bytes()).unwrap()
+}
+
+/// A door, and the pool `pool`.
+struct Pool {
+    door: Running,
+    cluster: Cluster,
+}
+
+impl Pool {
+    fn new() -> Pool {
+        let cluster = cluster();
+        let door = door(&cluster, 1);
+        assert_eq!(s3(door.address(), "PUT /pool", "").status, 200);
+        Pool { door, cluster }
+    }
+
+    /// Plays steps like `camera PUT cat 200` under one key, each perhaps followed by a header as `name:value`. The third word is the
+    /// body that is sent or expected, for HEAD one of the expected length. `restart` begins a new door.
+    fn check(&mut self, key: &str, steps: &str) {
+        for (number, step) in steps.split(';').map(str::trim).enumerate() {
+            if step == "restart" {
+                self.door = door(&self.cluster, 2);
+                continue;
+            }
+            let words: Vec<&str> = step.split(' ').collect();
+            let [client, method, body, status] = words[..4] else { unreachable!() };
+            let headers: Vec<_> = words[4..].iter().map(|word| word.split_once(':').unwrap()).collect();
+            let line = format!("{method} /pool/{key}?AWSAccessKeyId={client}");
+            let sent = if method == "PUT" && body != "-" { body } else { "" };
+            let answer = ask(self.door.address(), &line, &headers, sent.as_bytes()).unwrap();
+            let context = format!("{key}, step {number}: {step}: {}", String::from_utf8_lossy(&answer.body));
+            assert_eq!(answer.status.to_string(), status, "{context}");
+            match method {
+                "GET" if body != "-" => assert_eq!(answer.body, body.as_bytes(), "{context}"),
+                "HEAD" if body != "-" => {
+                    assert_eq!(header(&answer, "content-length"), body.len().to_string(), "{context}")
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Plays the steps, and then takes what waits under the key, newest first.
+    fn left_after(&mut self, key: &str, steps: &str) -> String {
+        self.check(key, steps);
+        let ask = |method| s3(self.door.address(), &format!("{method} /pool/{key}?AWSAccessKeyId=last"), "");
+        let take = || Some(ask("GET")).filter(|answer| answer.status == 200 && ask("DELETE").status == 204);
+        let bodies = std::iter::from_fn(take).take(9).map(|answer| String::from_utf8(answer.body).unwrap());
+        bodies.collect::<Vec<_>>().join(" ")
+    }
 }
 
 /// The texts of all elements of that name.
@@ -136,4 +187,120 @@ fn what_is_not_offered_or_not_allowed_says_so_and_stores_nothing() {
         assert_eq!(all(&ask(door.address(), line, headers, body.as_bytes()).unwrap(), "Code"), [code], "{line}");
     }
     assert_eq!(all(&s3(door.address(), "GET /pool", ""), "Key"), [""; 0]);
+}
+
+#[test]
+fn consumer_deletes_nothing_but_the_image_that_it_downloaded() {
+    let mut pool = Pool::new();
+    for (key, steps, left) in [
+        ("viewed", "viewer GET bird 200; c DELETE - 204", "bird"),
+        ("restarted", "restart; c DELETE - 409; c DELETE - 409", "bird cat"),
+        ("repeated", "c DELETE - 204; c DELETE - 204", "bird"),
+        ("looked", "c DELETE - 204; c HEAD bird 200; c DELETE - 204", ""),
+        ("both", "c GET bird 200; c DELETE - 409; c GET bird 200; c DELETE - 204", "cat"),
+        ("taken", &format!("d DELETE - 204 if-match:{MD5}; c DELETE - 204"), "bird"),
+        ("part", "d GET bi 206 range:bytes=0-1; d DELETE - 409; e DELETE - 409 if-match:*", "bird cat"),
+        ("parts", "d GET rd 206 range:bytes=2-; d GET bi 206 range:bytes=0-1; d DELETE - 204", "cat"),
+        ("shared", "d GET bird 200; d GET bird 200; d DELETE - 204; d HEAD cat 200; d DELETE - 409", "cat"),
+        ("uploaded", "c PUT horse 200; c DELETE - 409; c DELETE - 409", "horse bird cat"),
+        ("conditions", "c DELETE - 412 if-match:00; c DELETE - 412 x-amz-if-match-size:4", "bird cat"),
+    ] {
+        assert_eq!(
+            pool.left_after(key, &format!("a PUT cat 200; c GET cat 200; a PUT bird 200; {steps}")),
+            left,
+            "{key}"
+        );
+    }
+    pool.check("many", "a PUT cat 200; b PUT bird 200");
+    pool.check("one", "a PUT cat 200");
+    let both =
+        "<Delete><Object><Key>many</Key></Object><Object><Key>one</Key><VersionId>7</VersionId></Object></Delete>";
+    assert_eq!(
+        all(&s3(pool.door.address(), "POST /pool?delete", both), "Code"),
+        ["OperationAborted", "NotImplemented"]
+    );
+    assert_eq!(pool.left_after("many", "c HEAD bird 200"), "bird cat");
+}
+
+#[test]
+fn sender_finds_and_deletes_only_its_own_image() {
+    let mut pool = Pool::new();
+    for (key, steps, left) in [
+        ("own", "b PUT bird 200; restart; a HEAD cat 200; a DELETE - 204; restart; a DELETE - 204", "bird"),
+        ("received", "c GET cat 200; c DELETE - 204; b PUT bird 200; a HEAD cat 200; a DELETE - 204", "bird"),
+        ("twice", "a PUT bird 200; a DELETE - 409", "bird cat"),
+        ("shared", "c DELETE - 204; a PUT bird 200; restart; a DELETE - 409 user-agent:rclone/v1", "bird"),
+        ("in-turn", "a DELETE - 204; a PUT bird 200; a DELETE - 204 user-agent:rclone/v1", ""),
+        ("withdrawn", "a DELETE - 204; a HEAD - 404; restart; a PUT cat 200", "cat"),
+    ] {
+        assert_eq!(pool.left_after(key, &format!("a PUT cat 200; {steps}")), left, "{key}");
+    }
+}
+
+#[test]
+fn rclone_cannot_take_a_new_file_for_delivered() {
+    let mut pool = Pool::new();
+    let address = pool.door.address();
+    let head = |agent, name| {
+        header(&ask(address, "HEAD /pool/k?AWSAccessKeyId=a", &[("user-agent", agent)], b"").unwrap(), name)
+    };
+    pool.check("k", "a PUT cat 200 x-amz-meta-mtime:5");
+    assert_eq!(["curl/8", "rclone/v1"].map(|agent| head(agent, "x-amz-meta-mtime")), ["5", "5.000001000"]);
+    let copy = "x-amz-copy-source:pool/k x-amz-metadata-directive:REPLACE x-amz-meta-mtime";
+    assert_eq!(
+        pool.left_after("k", &format!("a PUT - 200 {copy}:5; a PUT - 200 {copy}:6; a PUT dog 400 {copy}:7")),
+        "cat cat"
+    );
+    assert_eq!(head("rclone/v1", "x-amz-storage-class"), "GLACIER");
+    assert_eq!(pool.left_after("k", &format!("b PUT bird 200; a PUT - 404 {copy}:8")), "bird");
+}
+
+#[test]
+fn picture_gets_success_only_if_it_is_accepted() {
+    let pool = Pool::new();
+    let address = pool.door.address();
+    for line in [
+        "PUT /pool",
+        "PUT /pool/",
+        "PUT /cat.jpg",
+        "PUT /pool/a/",
+        "POST /pool?delete",
+        "POST /pool/a?uploads",
+        "GET /pool",
+        "DELETE /pool/a",
+    ] {
+        for picture in ["cat", "<svg><g/></svg>"] {
+            assert_eq!(s3(address, line, picture).status, 400, "{line} with {picture}");
+        }
+    }
+    assert_eq!(ask(address, "PUT /pool/a", &[("content-range", "bytes 0-2/9")], b"cat").unwrap().status, 501);
+    let region = "<CreateBucketConfiguration><LocationConstraint>EU</LocationConstraint></CreateBucketConfiguration>";
+    assert_eq!(s3(address, "PUT /pool", region).status, 200);
+    assert_eq!(all(&s3(address, "GET /", ""), "Name"), ["pool"]);
+
+    for (host, path, status) in [
+        ("pool.localhost:9000", "1", 200),
+        ("Pool.s3.example", "pool/2", 200),
+        ("s3.example", "pool/3", 200),
+        ("s3.localhost", "pool/4", 200),
+        ("nobody.localhost", "pool/5", 404),
+        ("pool.other.example", "6", 403),
+    ] {
+        assert_eq!(ask(address, &format!("PUT /{path}"), &[("Host", host)], b"cat").unwrap().status, status, "{host}");
+    }
+    assert_eq!(
+        all(&ask(address, "GET /", &[("Host", "pool.localhost")], b"").unwrap(), "Key"),
+        ["1", "3", "4", "pool/2"]
+    );
+
+    let upload = format!("/pool/a?uploadId={}", all(&s3(address, "POST /pool/a?uploads", ""), "UploadId")[0]);
+    let parts = [1, 2].map(|number| {
+        assert_eq!(s3(address, &format!("PUT {upload}&partNumber={number}"), "cat").status, 200);
+        format!("<Part><PartNumber>{number}</PartNumber><ETag>{MD5}</ETag></Part>")
+    });
+    let complete = |count: usize| {
+        let list = format!("<CompleteMultipartUpload>{}</CompleteMultipartUpload>", parts[..count].concat());
+        s3(address, &format!("POST {upload}"), &list).status
+    };
+    assert_eq!([1, 1, 2].map(complete), [200, 200, 404], "the second part is in no image");
 }

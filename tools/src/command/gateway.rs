@@ -50,6 +50,9 @@ pub struct GatewayArguments {
     /// The file s3.secret of `helio keys`, which the S3 door of a cluster with keys needs
     #[arg(long, value_name = "FILE")]
     pub s3_secret: Option<PathBuf>,
+    /// Host names of the S3 door before which clients may put a bucket, as in BUCKET.NAME. localhost always is one
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub s3_domains: Vec<String>,
     /// Host names under which browsers may use it, beside addresses
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub http_names: Vec<String>,
@@ -77,6 +80,7 @@ struct Port<'a> {
     private: Option<&'a Path>,
     s3: &'a str, // empty for none
     s3_secret: Option<&'a Path>,
+    s3_domains: &'a [String],
     upload_idle: Duration,
     is_https_only: bool,
     is_insecure: bool,
@@ -95,6 +99,7 @@ pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
         private: arguments.https_key.as_deref(),
         s3: arguments.s3.as_deref().unwrap_or_default(),
         s3_secret: arguments.s3_secret.as_deref(),
+        s3_domains: &arguments.s3_domains,
         upload_idle: Duration::from_secs(NodeConfig::default().upload_idle_seconds),
         is_https_only: arguments.https_only,
         is_insecure: arguments.insecure,
@@ -208,6 +213,7 @@ impl<'a> Port<'a> {
             private: named(&config.https_key),
             s3: &config.s3,
             s3_secret: named(&config.s3_secret),
+            s3_domains: &config.s3_domains,
             upload_idle: Duration::from_secs(config.upload_idle_seconds),
             is_https_only: config.https_only,
             is_insecure: config.insecure,
@@ -232,6 +238,13 @@ impl<'a> Port<'a> {
         if self.is_https_only && !has_tls {
             return Err(usage("--https-only needs a certificate: name one with --https-cert"));
         }
+        let is_word = |word: &str| {
+            !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+        };
+        if let Some(domain) = self.s3_domains.iter().find(|domain| !domain.split('.').all(is_word)) {
+            return Err(usage(format!("--s3-domains {domain:?}: give only a host name, such as s3.example.com")));
+        }
+        settings.s3_domains = self.s3_domains.to_vec();
         if !self.s3.is_empty() {
             let secret = has_keys.then(|| self.secret()).transpose()?;
             settings.s3 = Some(S3Door {

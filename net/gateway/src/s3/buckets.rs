@@ -1,17 +1,26 @@
 //! A bucket is a receiver.
 
+use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use client::Rules;
 use proto::ids::InboxSeq;
 use proto::name::{check_prefix, check_receiver};
+use serde::Deserialize;
 
 use super::call::Call;
 use super::fault::Fault;
+use super::payload::{self, Checksums};
 use super::put;
 use super::xml::{Xml, moment};
 
 const BUCKETS_MAX: usize = 10_000;
+
+/// The only body that CreateBucket takes. Its region means nothing here.
+#[derive(Deserialize)]
+enum Document {
+    CreateBucketConfiguration {},
+}
 
 /// Those that the key may read.
 pub async fn list(call: Call) -> Result<Response, Fault> {
@@ -44,9 +53,13 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
 }
 
 /// Registers a pool. Tools do that before every upload, so it succeeds for any receiver that the key may use.
-pub async fn create(call: Call) -> Result<Response, Fault> {
+pub async fn create(call: Call, body: Body) -> Result<Response, Fault> {
     call.takes_only(&[])?;
     put::check_wishes(&call)?;
+    match payload::optional_document::<Document>(&call, body, Checksums::OfBody).await {
+        Err(fault) if ["MalformedXML", "EntityTooLarge"].contains(&fault.code) => return Err(payload::misdirected()),
+        read => _ = read?,
+    }
     match check(&call).await {
         Err(fault) if fault.status == StatusCode::NOT_FOUND => {
             let name = call.bucket.clone();

@@ -7,17 +7,20 @@ use axum::extract::Query;
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use percent_encoding::percent_decode_str;
+use proto::checksum::session_key;
 use proto::name::{check_name, check_receiver};
 use proto::slips::Slip;
 
 use super::fault::Fault;
+use super::history::Histories;
 use super::secret::S3Secret;
 use super::shelf::{Shelf, Shelves};
 use super::signature::{Chain, Claim};
 use super::uploads::Uploads;
 use crate::callers::Caller;
+use crate::domains::Domains;
 use crate::door::Door;
-use crate::problem::quoted;
+use crate::problem::{Problem, quoted};
 use crate::viewer::{Meant, Viewer};
 
 /// Of a request without keys whose access key id is no name.
@@ -32,6 +35,8 @@ pub struct S3 {
     pub door: Arc<Door>,
     /// If the cluster has keys.
     pub secret: Option<S3Secret>,
+    pub domains: Domains,
+    pub histories: Histories,
     pub shelves: Shelves,
     pub uploads: Uploads,
 }
@@ -50,6 +55,28 @@ pub struct Call {
     /// If the cluster has keys.
     pub chain: Option<Chain>,
     query: BTreeMap<String, String>,
+}
+
+impl S3 {
+    /// Each is empty if the request names none.
+    pub fn bucket_and_key(&self, head: &Parts) -> Result<(String, String), Fault> {
+        let path = percent_decode_str(head.uri.path()).decode_utf8();
+        let path = path.map_err(|_| Fault::bad("InvalidURI", "the address is not UTF-8"))?;
+        let path = path.strip_prefix('/').unwrap_or(&path);
+        let hosted = self.domains.bucket_of(host_of(head));
+        let (bucket, key) = match &hosted {
+            Some(bucket) => (bucket.as_str(), path),
+            None if path.is_empty() => return Ok(Default::default()),
+            None => path.split_once('/').unwrap_or((path, "")),
+        };
+        let invalid = |error| Fault::bad("InvalidBucketName", format!("{} is no receiver: {error}", quoted(bucket)));
+        check_receiver(bucket).map_err(invalid)?;
+        Ok((bucket.to_owned(), key.to_owned()))
+    }
+}
+
+fn host_of(head: &Parts) -> &str {
+    head.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default()
 }
 
 impl Call {
@@ -75,13 +102,8 @@ impl Call {
                 (None, named.filter(|name| check_name(name).is_ok()).unwrap_or_else(|| ANYBODY.to_owned()), None)
             }
         };
-        let path = percent_decode_str(head.uri.path()).decode_utf8().map_err(|_| invalid("is not UTF-8"))?;
-        let path = path.strip_prefix('/').unwrap_or(&path);
-        let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
-        if let Some(error) = check_receiver(bucket).err().filter(|_| !path.is_empty()) {
-            return Err(Fault::bad("InvalidBucketName", format!("{} is no receiver: {error}", quoted(bucket))));
-        }
-        let (bucket, key, caller) = (bucket.to_owned(), key.to_owned(), s3.door.callers.of(token.clone())?);
+        let (bucket, key) = s3.bucket_and_key(&head)?;
+        let caller = s3.door.callers.of(token.clone())?;
         Ok(Call { s3, head, caller, owner: (token, sender), bucket, key, chain, query })
     }
 
@@ -135,8 +157,24 @@ impl Call {
 
     /// Of its last image under its key. Fails unless it may send to the bucket.
     pub async fn slip(&self) -> Result<Option<Slip>, Fault> {
-        let (sender, bucket, key) = (self.sender().to_owned(), self.bucket.clone(), self.key.clone());
+        self.slip_under(&self.key).await
+    }
+
+    pub async fn slip_under(&self, key: &str) -> Result<Option<Slip>, Fault> {
+        let sender = self.sender().to_owned();
+        let bucket = self.bucket.clone();
+        let key = key.to_owned();
         Ok(self.caller.ask_in_turn(move |client| client.slip(&sender, &bucket, &key)).await?)
+    }
+
+    /// What its history under a key is found by. `inbox` is as `Meant` names it.
+    pub fn history_id(&self, inbox: &Option<String>, key: &str) -> u128 {
+        session_key(&format!("{:?} {inbox:?}", self.owner), key)
+    }
+
+    /// An image may leave while it is read.
+    pub fn fault_of_reading(&self, problem: Problem) -> Fault {
+        if problem.status == StatusCode::NOT_FOUND { self.no_such_key() } else { problem.into() }
     }
 
     pub fn no_such_key(&self) -> Fault {

@@ -1,33 +1,40 @@
-//! DeleteObject and DeleteObjects: one image for each key leaves its pool, as if a worker had finished it.
+//! DeleteObject and DeleteObjects: at most one image for each key leaves its pool, as if a worker had finished it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use client::Client;
-use proto::ids::InboxSeq;
-use proto::inboxes::WaitingImage;
+use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{InboxAction, PLACES_MAX};
+use proto::slips::{WITHDRAWAL, replaced_under};
+use proto::versions::Version;
 use serde::Deserialize;
 
 use super::call::Call;
+use super::choice::{Choice, Evidence, Upload};
 use super::fault::Fault;
-use super::get::{is_named, precondition_failed};
+use super::get::precondition_failed;
+use super::history::Outcome;
 use super::payload::{self, Checksums};
-use super::shelf::{Images, Shelf, etag_of};
+use super::rclone;
+use super::shelf::Shelf;
 use super::xml::Xml;
-use crate::viewer::Meant;
+use crate::viewer::Viewer;
 
 const KEYS_MAX: usize = 1000;
 
 #[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Deletion {
-    #[serde(default)]
-    quiet: bool,
-    #[serde(default)]
-    object: Vec<Named>,
+enum Document {
+    #[serde(rename_all = "PascalCase")]
+    Delete {
+        #[serde(default)]
+        quiet: bool,
+        #[serde(default)]
+        object: Vec<Named>,
+    },
 }
 
 #[derive(Deserialize)]
@@ -35,49 +42,54 @@ struct Deletion {
 struct Named {
     key: String,
     e_tag: Option<String>,
+    size: Option<String>,
+    last_modified_time: Option<String>,
+    version_id: Option<String>,
+}
+
+/// One request's work on one inbox.
+struct Deletion<'a> {
+    call: &'a Call,
+    shelf: Arc<Shelf>,
+    viewer: Viewer,
+    inbox: InboxId,
+}
+
+/// An image that is to leave.
+struct Target<'a> {
+    key: &'a str,
+    place: InboxSeq,
+    is_own: bool,
+    is_unread: bool,
 }
 
 pub async fn one(call: Call) -> Result<Response, Fault> {
     call.takes_only(&[])?;
-    let shelf = call.shelf();
-    if shelf.images().last_read(&call.key).is_none() {
-        shelf.refresh(call.viewer(), false).await?;
+    let header = |name| call.header(name).map(|text| text.map(str::to_owned));
+    let named = Named {
+        key: call.key.clone(),
+        e_tag: header("if-match")?,
+        size: header("x-amz-if-match-size")?,
+        last_modified_time: header("x-amz-if-match-last-modified-time")?,
+        version_id: None,
+    };
+    match Deletion::open(&call).await?.run(&[named]).await?.pop_first() {
+        Some((_, fault)) => Err(fault),
+        None => Ok(StatusCode::NO_CONTENT.into_response()),
     }
-    let meant = meant_by(&shelf.images(), &call.key)?.map(|image| (image.seq, etag_of(image)));
-    if let Some((place, etag)) = meant {
-        if is_named(&call, "if-match", &etag)? == Some(false) {
-            return Err(precondition_failed());
-        }
-        if !remove(&call, &shelf, &[place]).await?.is_empty() {
-            return Err(leased());
-        }
-    }
-    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 pub async fn many(call: Call, body: Body) -> Result<Response, Fault> {
     call.takes_only(&["delete"])?;
-    let shelf = call.shelf();
-    shelf.refresh(call.viewer(), false).await?;
-    let Deletion { quiet, object } = payload::document(&call, body, Checksums::OfBody).await?;
+    let deletion = Deletion::open(&call).await?;
+    let Document::Delete { quiet, object } = payload::document(&call, body, Checksums::OfBody).await?;
     if object.len() > KEYS_MAX {
         return Err(Fault::bad("MalformedXML", format!("one request deletes at most {KEYS_MAX} keys")));
     }
-    let (mut places, mut faults) = (BTreeMap::new(), BTreeMap::new());
-    for Named { key, e_tag } in &object {
-        match meant_by(&shelf.images(), key)? {
-            Some(image) if e_tag.as_ref().is_some_and(|etag| etag.trim_matches('"') != etag_of(image)) => {
-                _ = faults.insert(key, precondition_failed())
-            }
-            image => places.extend(image.map(|image| (image.seq, key))),
-        }
-    }
-    for part in places.keys().copied().collect::<Vec<_>>().chunks(PLACES_MAX) {
-        faults.extend(remove(&call, &shelf, part).await?.iter().map(|place| (places[place], leased())));
-    }
+    let faults = deletion.run(&object).await?;
     let mut xml = Xml::new("DeleteResult");
     for Named { key, .. } in &object {
-        match faults.get(key) {
+        match faults.get(key.as_str()) {
             Some(fault) => {
                 _ = xml.group("Error", |xml| xml.add("Key", key).add("Code", fault.code).add("Message", &fault.message))
             }
@@ -88,41 +100,149 @@ pub async fn many(call: Call, body: Body) -> Result<Response, Fault> {
     Ok(xml.finish())
 }
 
-/// The one that this client read last: a newer one under the same key may have come since, and nobody has seen it.
-fn meant_by<'a>(images: &'a Images, key: &str) -> Result<Option<&'a WaitingImage>, Fault> {
-    if images.inbox.pool.is_none() {
-        return Err(Fault::not_offered("deleting single images of an ordered inbox, which is no pool,"));
+impl<'a> Deletion<'a> {
+    async fn open(call: &'a Call) -> Result<Deletion<'a>, Fault> {
+        let shelf = call.shelf();
+        let viewer = shelf.refresh(call.viewer(), false).await?;
+        let inbox = shelf.images().inbox.clone();
+        if inbox.pool.is_none() {
+            return Err(Fault::not_offered("deleting single images of an ordered inbox, which is no pool,"));
+        }
+        Ok(Deletion { call, shelf, viewer, inbox: inbox.inbox })
     }
-    Ok(images.last_read(key).or_else(|| images.newest(key)))
-}
 
-/// Returns the places that stay, because workers have them.
-async fn remove(call: &Call, shelf: &Shelf, places: &[InboxSeq]) -> Result<Vec<InboxSeq>, Fault> {
-    let (name, action) =
-        (call.bucket.clone(), InboxAction::Discard { places: places.to_vec(), is_received: true, lease: 0 });
-    let (inbox, mut viewer) = (shelf.images().inbox.inbox, call.viewer());
-    viewer.meant = Meant { inbox: shelf.images().id.clone() };
-    let discard = move |client: &mut Client| {
-        let mut count = 0;
-        loop {
-            let changed = client.change_inbox(&name, inbox, action.clone())?;
-            count += changed.images;
-            if !changed.is_unfinished {
-                return Ok(count);
+    /// Returns the keys whose images stay, with the reasons.
+    async fn run(mut self, objects: &'a [Named]) -> Result<BTreeMap<&'a str, Fault>, Fault> {
+        // An image that has left must not cause doubt.
+        let is_unclear =
+            |named: &Named| !self.is_downloaded(&named.key) && self.shelf.images().under(&named.key).nth(1).is_some();
+        if objects.iter().any(is_unclear) {
+            self.shelf.refresh(self.call.viewer(), true).await?;
+        }
+        let mut faults = BTreeMap::new();
+        let mut targets = Vec::new();
+        for named in objects {
+            let upload =
+                if self.is_downloaded(&named.key) { Upload::NotAsked } else { self.last_upload(&named.key).await? };
+            match self.target_of(named, upload) {
+                Ok(target) => targets.extend(target),
+                Err(fault) => _ = faults.insert(named.key.as_str(), fault),
             }
         }
-    };
-    let (count, mut kept) = (call.caller.ask_in_turn(discard).await?, Vec::new());
-    for &place in places {
-        if count < places.len() as u64 && viewer.find(place.0).await?.is_some() {
-            kept.push(place);
-        } else {
-            shelf.images().on_deleted(place);
+        let (withdrawn, received): (Vec<_>, Vec<_>) = targets.into_iter().partition(Target::is_withdrawn);
+        for batch in withdrawn.chunks(PLACES_MAX).chain(received.chunks(PLACES_MAX)) {
+            let count = self.discard(batch).await?;
+            for target in batch {
+                if count < batch.len() as u64 && self.viewer.find(target.place.0).await?.is_some() {
+                    faults.insert(target.key, aborted("a worker has this image now; it leaves when that is done"));
+                } else {
+                    self.on_deleted(target);
+                }
+            }
+        }
+        Ok(faults)
+    }
+
+    /// Whether the client has downloaded exactly one of the images under this key.
+    fn is_downloaded(&self, key: &str) -> bool {
+        let images = self.shelf.images();
+        self.call.s3.histories.with(self.call.history_id(&images.id, key), |history| {
+            history.downloaded().filter_map(|place| images.at(place)).count() == 1
+        })
+    }
+
+    async fn last_upload(&self, key: &str) -> Result<Upload, Fault> {
+        let slip = match self.call.slip_under(key).await {
+            Err(fault) if fault.is_denied() => None,
+            slip => slip?,
+        };
+        let Some(slip) = slip else { return Ok(Upload::None) };
+        let is_contested = rclone::is_asking(self.call) && self.call.slip_under(&replaced_under(key)).await?.is_some();
+        Ok(Upload::At { place: slip.place, is_contested })
+    }
+
+    /// `None` if the image has left already.
+    fn target_of(&self, named: &'a Named, upload: Upload) -> Result<Option<Target<'a>>, Fault> {
+        if named.last_modified_time.is_some() || named.version_id.as_ref().is_some_and(|id| id != "null") {
+            return Err(Fault::not_offered("deleting by time or version"));
+        }
+        let images = self.shelf.images();
+        if images.id != self.viewer.meant.inbox {
+            return Err(aborted("the bucket was registered anew: list it again"));
+        }
+        let key = named.key.as_str();
+        let client = self.call.sender();
+        let etags = named.e_tag.iter().filter(|tags| *tags != "*").flat_map(|tags| tags.split(','));
+        let etags: Vec<&str> = etags.map(|tag| tag.trim().trim_matches('"')).collect();
+        let newest = images.under(key).next().map(|image| image.seq).unwrap_or_default();
+        self.call.s3.histories.with(self.call.history_id(&images.id, key), |history| {
+            let choice = Evidence { client, key, etags: &etags, images: &images, history, upload }.choose();
+            let is_unread = matches!(choice, Choice::Unread(_));
+            match choice {
+                Choice::Downloaded(image) | Choice::Unread(image) => {
+                    if named.size.as_ref().is_some_and(|size| size.trim().parse() != Ok(image.fingerprint.length)) {
+                        return Err(precondition_failed());
+                    }
+                    let target = Target { key, place: image.seq, is_own: image.sender == client, is_unread };
+                    // Noted first: the image may leave although this request fails.
+                    history.on_delete(Outcome::Chosen(target.place), newest);
+                    Ok(Some(target))
+                }
+                Choice::Gone => {
+                    history.on_delete(Outcome::Gone, newest);
+                    Ok(None)
+                }
+                Choice::Mismatch => Err(precondition_failed()),
+                Choice::Doubt => {
+                    history.on_delete(Outcome::Refused, newest);
+                    Err(aborted(
+                        "this key names several images, so none was deleted: download the image from this server \
+                         first, or send its ETag in If-Match",
+                    ))
+                }
+            }
+        })
+    }
+
+    /// All of the batch are withdrawn, or none. Returns how many images left.
+    async fn discard(&self, batch: &[Target<'_>]) -> Result<u64, Fault> {
+        let name = self.call.bucket.clone();
+        let inbox = self.inbox;
+        let places = batch.iter().map(|target| target.place).collect();
+        let is_withdrawn = batch.iter().all(Target::is_withdrawn);
+        let discard = move |client: &mut Client| {
+            let lease = if is_withdrawn && client.status()?.enabled >= Version::EVIDENCE { WITHDRAWAL } else { 0 };
+            let action = InboxAction::Discard { places, is_received: true, lease };
+            let mut count = 0;
+            loop {
+                let changed = client.change_inbox(&name, inbox, action.clone())?;
+                count += changed.images;
+                if !changed.is_unfinished {
+                    return Ok(count);
+                }
+            }
+        };
+        Ok(self.call.caller.ask_in_turn(discard).await?)
+    }
+
+    fn on_deleted(&self, target: &Target<'_>) {
+        let mut images = self.shelf.images();
+        if images.id != self.viewer.meant.inbox {
+            return;
+        }
+        images.remove(target.place);
+        if target.is_own {
+            images.on_deleted_by_sender(target.place);
         }
     }
-    Ok(kept)
 }
 
-fn leased() -> Fault {
-    Fault::new(StatusCode::CONFLICT, "OperationAborted", "a worker has this image now; it leaves when that is done")
+impl Target<'_> {
+    fn is_withdrawn(&self) -> bool {
+        self.is_own && self.is_unread
+    }
+}
+
+fn aborted(why: &str) -> Fault {
+    Fault::new(StatusCode::CONFLICT, "OperationAborted", why)
 }

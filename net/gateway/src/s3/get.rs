@@ -6,15 +6,16 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::Details;
+use futures_lite::StreamExt;
 use headers::{
     AcceptRanges, ContentLength, ContentRange, ETag, HeaderMapExt, IfModifiedSince, IfUnmodifiedSince, LastModified,
 };
-use proto::inboxes::WaitingImage;
 
 use super::call::{Call, etag_header};
 use super::fault::Fault;
+use super::object::{self, Found, Object, seconds_of};
 use super::put::{META, TIME_LABEL};
-use super::shelf::{Shelf, etag_of};
+use super::rclone;
 use super::xml::time_of;
 use crate::read::{Reader, open, range_of};
 
@@ -28,20 +29,12 @@ const WISHES: [&str; 6] = [
     "response-expires",
 ];
 
-/// What the headers say of an image.
-struct Object {
-    etag: String,
-    length: u64,
-    accepted_ms: u64,
-    details: Details,
-}
-
 pub async fn get(call: Call) -> Result<Response, Fault> {
     call.takes_only(&WISHES)?;
     let shelf = call.shelf();
     let mut viewer = shelf.refresh(call.viewer(), false).await?;
     let (image, chunk) = loop {
-        let place = shelf.images().newest(&call.key).ok_or_else(|| call.no_such_key())?.seq;
+        let place = shelf.images().shown_to(call.sender(), &call.key).ok_or_else(|| call.no_such_key())?.seq;
         let found = match open(&mut viewer, place.0).await? {
             Some((image, chunk)) => Some((image, Some(chunk))),
             None => viewer.find(place.0).await?.map(|image| (image, None)),
@@ -55,55 +48,37 @@ pub async fn get(call: Call) -> Result<Response, Fault> {
     if status == StatusCode::NOT_MODIFIED {
         return Ok((status, headers).into_response());
     }
-    shelf.images().on_read(image.seq);
-    let gone = |fault: Fault| if fault.status == StatusCode::NOT_FOUND { call.no_such_key() } else { fault };
-    let (_, pieces) = Reader::new(viewer, image, range).begin(chunk).await.map_err(|problem| gone(problem.into()))?;
+    let history = call.history_id(&viewer.meant.inbox, &call.key);
+    let (_, pieces) = Reader::new(viewer, image.clone(), range)
+        .begin(chunk)
+        .await
+        .map_err(|problem| call.fault_of_reading(problem))?;
+    let mut end = range.0;
+    let pieces = pieces.inspect(move |piece| {
+        if let Ok(piece) = piece {
+            end += piece.len() as u64;
+            call.s3.histories.with(history, |history| history.on_sent(&image, end - piece.len() as u64..end));
+        }
+    });
     Ok((status, headers, Body::from_stream(pieces)).into_response())
 }
 
-/// A sender also finds its last image if that was received, or if it may not read the inbox: tools check what they uploaded.
 pub async fn head(call: Call) -> Result<Response, Fault> {
     call.takes_only(&WISHES)?;
-    let shelf = call.shelf();
-    let (image, slip) = match tokio::join!(newest(&call, &shelf), call.slip()) {
-        (Ok(image), Ok(slip)) => (image, slip),
-        (Ok(image), Err(fault)) if fault.is_denied() => (image, None),
-        (Err(fault), Ok(slip)) if fault.is_denied() || call.bucket.contains('@') => (None, slip),
-        (Err(fault), _) | (_, Err(fault)) => return Err(fault),
-    };
-    let slip = slip.filter(|slip| {
-        image.as_ref().is_none_or(|image| image.seq < slip.place) && !shelf.images().was_deleted(slip.place)
-    });
-    let object = match (slip, image) {
-        (Some(slip), _) => Object {
-            etag: slip.etag,
-            length: slip.fingerprint.length,
-            accepted_ms: slip.accepted_ms,
-            details: Details::default(),
-        },
-        (None, Some(image)) => Object::of(&image),
-        (None, None) => return Err(call.no_such_key()),
-    };
-    answer(&call, &object).map(|(status, headers, _)| (status, headers).into_response())
-}
-
-async fn newest(call: &Call, shelf: &Shelf) -> Result<Option<WaitingImage>, Fault> {
-    let mut viewer = shelf.refresh(call.viewer(), false).await?;
-    loop {
-        let (image, is_exact) = {
-            let images = shelf.images();
-            (images.newest(&call.key).cloned(), images.is_exact)
-        };
-        match image {
-            Some(image) if !is_exact && viewer.find(image.seq.0).await?.is_none() => shelf.images().remove(image.seq),
-            image => return Ok(image),
-        }
+    let Found { object, viewer, may_send } = object::find(&call).await?;
+    let (status, mut headers, _) = answer(&call, &object)?;
+    if let Some(viewer) = viewer.filter(|_| object.place.is_some()) {
+        call.s3.histories.on_look(call.history_id(&viewer.meant.inbox, &call.key));
     }
+    if may_send && rclone::is_asking(&call) {
+        rclone::force_comparison(&object, &mut headers);
+    }
+    Ok((status, headers).into_response())
 }
 
 /// Status, headers, and the range of the bytes.
 fn answer(call: &Call, object: &Object) -> Result<(StatusCode, HeaderMap, (u64, u64)), Fault> {
-    let (asked, time, length) = (&call.head.headers, time_of(object.accepted_ms), object.length);
+    let (asked, time, length) = (&call.head.headers, time_of(object.accepted_ms), object.fingerprint.length);
     let mut headers = HeaderMap::from_iter(etag_header(&object.etag));
     headers.typed_insert(LastModified::from(time));
     let since = asked.typed_get::<IfUnmodifiedSince>().map(|since| since.precondition_passes(time));
@@ -140,7 +115,7 @@ fn answer(call: &Call, object: &Object) -> Result<(StatusCode, HeaderMap, (u64, 
 }
 
 /// Whether a condition names this ETag, if the request has it. Tools often leave out the quotes.
-pub fn is_named(call: &Call, condition: &str, etag: &str) -> Result<Option<bool>, Fault> {
+fn is_named(call: &Call, condition: &str, etag: &str) -> Result<Option<bool>, Fault> {
     Ok(call
         .header(condition)?
         .map(|tags| tags.split(',').any(|tag| ["*", etag].contains(&tag.trim().trim_matches('"')))))
@@ -163,22 +138,8 @@ fn describe(details: &Details, headers: &mut HeaderMap) {
     headers.insert(header::CONTENT_TYPE, value_of(details.content_type().unwrap_or("application/octet-stream")));
     // The sender chooses the type, so a browser must not run what it gets.
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("default-src 'none'; sandbox"));
-    let time = details
-        .modified_ns()
-        .filter(|ns| *ns >= 0)
-        .map(|ns| format!("{}.{:09}", ns / 1_000_000_000, ns % 1_000_000_000));
+    let time = details.modified_ns().filter(|ns| *ns >= 0).map(seconds_of);
     for (key, value) in time.as_deref().map(|time| (TIME_LABEL, time)).into_iter().chain(details.labels()) {
         headers.insert(HeaderName::try_from(format!("{META}{key}")).expect("a label's key is a word"), value_of(value));
-    }
-}
-
-impl Object {
-    fn of(image: &WaitingImage) -> Object {
-        Object {
-            etag: etag_of(image),
-            length: image.fingerprint.length,
-            accepted_ms: image.accepted_ms,
-            details: image.details.clone(),
-        }
     }
 }

@@ -74,9 +74,12 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
             xml.add("NextMarker", shown(key))
         }
     });
-    for (key, image) in
-        page.iter().filter(|(_, is_folder)| !is_folder).filter_map(|(key, _)| Some((key, images.newest(key)?)))
+    for (key, image) in page
+        .iter()
+        .filter(|(_, is_folder)| !is_folder)
+        .filter_map(|(key, _)| Some((key, images.shown_to(call.sender(), key)?)))
     {
+        call.s3.histories.on_look(call.history_id(&images.id, key));
         xml.group("Contents", |xml| {
             xml.add("Key", shown(key))
                 .add("LastModified", moment(image.accepted_ms))

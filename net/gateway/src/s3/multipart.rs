@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use client::ImageSource;
-use proto::checksum::{CRC64_EMPTY, crc64_combine};
+use proto::checksum::{CRC64_EMPTY, crc64_combine, session_key};
 use proto::ids::Fingerprint;
 use proto::limits::CHUNK_BYTES_MAX;
 use serde::Deserialize;
@@ -18,7 +18,7 @@ use super::fault::Fault;
 use super::payload::{self, Checksums};
 use super::put;
 use super::sums::{self, Sum};
-use super::uploads::{Part, Subject, Upload, no_such_upload};
+use super::uploads::{Finished, Part, Subject, Upload, no_such_upload};
 use super::xml::{Xml, hex};
 use crate::blocking::blocking;
 use crate::spool::{self, Spooled};
@@ -104,7 +104,8 @@ pub async fn complete(call: Call, id: &str, body: Body) -> Result<Response, Faul
     let (details, parts, finished) = uploads
         .with(id, &subject, |upload| Ok((upload.details.clone(), upload.parts.clone(), upload.finished.clone())))?;
     let etag = match finished {
-        Some(etag) => etag,
+        Some(finished) if finished.listed == listed.hash() => finished.etag,
+        Some(_) => return Err(no_such_upload()),
         None => {
             let joined = Arc::new(Joined(choose(&listed, &parts)?));
             let etag = format!("{}-{}", hex(&joined.sum_of_sums("md5")?.expect("each part has one")), joined.0.len());
@@ -112,7 +113,10 @@ pub async fn complete(call: Call, id: &str, body: Body) -> Result<Response, Faul
             put::send(&call, details, Spooled { fingerprint: joined.fingerprint(), source: joined }, &etag).await?;
             // If it was aborted meanwhile, it is accepted all the same.
             let _ = uploads.with(id, &subject, |upload| {
-                Ok((upload.finished.replace(etag.clone()), std::mem::take(&mut upload.parts)))
+                Ok((
+                    upload.finished.replace(Finished { listed: listed.hash(), etag: etag.clone() }),
+                    std::mem::take(&mut upload.parts),
+                ))
             });
             etag
         }
@@ -173,6 +177,14 @@ async fn check_whole(call: &Call, joined: &Arc<Joined>) -> Result<(), Fault> {
         }
     }
     Ok(())
+}
+
+impl Completion {
+    /// Equal for lists that name the same bytes.
+    fn hash(&self) -> u128 {
+        let etags = self.parts.iter().map(|fields| fields.get("ETag").map_or("", |etag| etag.trim().trim_matches('"')));
+        session_key("", &etags.collect::<Vec<_>>().join(","))
+    }
 }
 
 impl Joined {

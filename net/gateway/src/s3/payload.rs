@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use axum::body::{Body, Bytes};
+use axum::body::{Body, Bytes, HttpBody};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
@@ -56,8 +56,36 @@ pub async fn spool(call: &Call, body: Body, bytes_max: u64) -> Result<(Spooled, 
     Ok((spool.finish().await?.pop().ok_or_else(empty)?, sums))
 }
 
-/// Reads XML.
+/// For a request that has no use for a body: success would confirm a picture that was dropped.
+pub async fn expect_none(call: &Call, body: Body) -> Result<(), Fault> {
+    if body.is_end_stream() {
+        return Ok(());
+    }
+    match Payload::open(call, body, u64::MAX, Checksums::OfObject)?.next().await? {
+        Some(_) => Err(misdirected()),
+        None => Ok(()),
+    }
+}
+
+pub fn misdirected() -> Fault {
+    Fault::bad(
+        "InvalidRequest",
+        "this request is no upload, and its body was not stored: PUT an image to /BUCKET/KEY. If the bucket is in the host \
+         name, name the rest of the host in --s3-domains",
+    )
+}
+
+/// Reads XML. If `T` is an enum, the root element names the variant.
 pub async fn document<T: DeserializeOwned>(call: &Call, body: Body, checksums: Checksums) -> Result<T, Fault> {
+    optional_document(call, body, checksums).await?.ok_or_else(|| Fault::bad("MalformedXML", "the body is empty"))
+}
+
+/// `None` for an empty body.
+pub async fn optional_document<T: DeserializeOwned>(
+    call: &Call,
+    body: Body,
+    checksums: Checksums,
+) -> Result<Option<T>, Fault> {
     let (mut payload, mut bytes) = (Payload::open(call, body, DOCUMENT_BYTES_MAX, checksums)?, Vec::new());
     let mut permits = DOCUMENTS.try_acquire_many(0).expect("it is never closed");
     while let Some(piece) = payload.next().await? {
@@ -66,7 +94,10 @@ pub async fn document<T: DeserializeOwned>(call: &Call, body: Body, checksums: C
         bytes.extend_from_slice(&piece);
     }
     payload.finish()?;
-    quick_xml::de::from_reader(&bytes[..]).map_err(|error| Fault::bad("MalformedXML", error))
+    if bytes.is_empty() {
+        return Ok(None);
+    }
+    quick_xml::de::from_reader(&bytes[..]).map(Some).map_err(|error| Fault::bad("MalformedXML", error))
 }
 
 impl Payload {

@@ -64,7 +64,8 @@ pub fn check_wishes(call: &Call) -> Result<(), Fault> {
         "acl" => ![&b"private"[..], b"bucket-owner-full-control"].contains(value),
         name => NOT_OFFERED.iter().any(|start| name.starts_with(start)),
     };
-    let condition = ["if-match", "if-none-match"].into_iter().find(|name| call.head.headers.contains_key(*name));
+    let condition =
+        ["content-range", "if-match", "if-none-match"].into_iter().find(|name| call.head.headers.contains_key(*name));
     match call.extensions().find(is_refused).map(|(name, _)| name).or(condition.map(str::to_owned)) {
         Some(name) => Err(Fault::not_offered(&format!("the header {name}"))),
         None => Ok(()),

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
+use proto::checksum::session_key;
 use proto::ids::InboxSeq;
 use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};
 use proto::limits::WAITING_PAGE;
@@ -21,7 +22,7 @@ use crate::viewer::{Meant, Viewer};
 /// Of all shelves of this process.
 const BYTES_MAX: usize = 512 << 20;
 /// What an image takes beside its texts.
-const IMAGE_BYTES: usize = 640;
+const IMAGE_BYTES: usize = 704;
 const SHELVES_MAX: usize = 4096;
 const IDLE: Duration = Duration::from_secs(600);
 /// While memory or shelves are short.
@@ -63,8 +64,8 @@ pub struct Images {
     last: InboxSeq, // of all that it has had
     by_place: BTreeMap<InboxSeq, (Arc<str>, WaitingImage)>,
     by_key: BTreeSet<(Arc<str>, InboxSeq)>,
-    read: BTreeMap<Arc<str>, InboxSeq>, // what was read last under a key
-    deleted: VecDeque<InboxSeq>,
+    by_sender: BTreeSet<(u128, InboxSeq)>, // the hash of sender and key
+    deleted: VecDeque<InboxSeq>,           // by their own senders
     bytes: usize,
 }
 
@@ -141,11 +142,27 @@ impl Shelf {
 }
 
 impl Images {
-    /// Of the images with this key.
-    pub fn newest(&self, key: &str) -> Option<&WaitingImage> {
+    pub fn at(&self, place: InboxSeq) -> Option<&WaitingImage> {
+        self.by_place.get(&place).map(|(_, image)| image)
+    }
+
+    /// The images with this key, newest first.
+    pub fn under<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a WaitingImage> + use<'a> {
         let key: Arc<str> = key.into();
-        let (_, place) = self.by_key.range((key.clone(), InboxSeq(0))..=(key, InboxSeq(u64::MAX))).next_back()?;
-        Some(&self.by_place[place].1)
+        let places = self.by_key.range((key.clone(), InboxSeq(0))..=(key, InboxSeq(u64::MAX)));
+        places.rev().map(|(_, place)| &self.by_place[place].1)
+    }
+
+    /// Those of them that `sender` sent.
+    pub fn sent_by<'a>(&'a self, sender: &str, key: &str) -> impl Iterator<Item = &'a WaitingImage> + use<'a> {
+        let hash = session_key(sender, key);
+        let places = self.by_sender.range((hash, InboxSeq(0))..=(hash, InboxSeq(u64::MAX)));
+        places.rev().map(|(_, place)| &self.by_place[place].1)
+    }
+
+    /// The image that a client finds under a key: the newest of its own, or else the newest.
+    pub fn shown_to(&self, client: &str, key: &str) -> Option<&WaitingImage> {
+        self.sent_by(client, key).next().or_else(|| self.under(key).next())
     }
 
     /// The first key that is not below this one.
@@ -153,22 +170,12 @@ impl Images {
         self.by_key.range((key.into(), InboxSeq(0))..).next().map(|(key, _)| &**key)
     }
 
-    pub fn on_read(&mut self, place: InboxSeq) {
-        self.read.extend(self.by_place.get(&place).map(|(key, _)| (key.clone(), place)));
-    }
-
-    /// The image under this key that was read last.
-    pub fn last_read(&self, key: &str) -> Option<&WaitingImage> {
-        self.read.get(key).map(|place| &self.by_place[place].1)
-    }
-
-    pub fn on_deleted(&mut self, place: InboxSeq) {
-        self.remove(place);
+    pub fn on_deleted_by_sender(&mut self, place: InboxSeq) {
         self.deleted.truncate(DELETED_MAX - 1);
         self.deleted.push_front(place);
     }
 
-    /// Whether it was deleted through this shelf, and not put again since.
+    /// Whether its sender deleted it through this shelf, and has not put it again since.
     pub fn was_deleted(&self, place: InboxSeq) -> bool {
         self.deleted.contains(&place)
     }
@@ -181,9 +188,7 @@ impl Images {
     /// It has left the inbox.
     pub fn remove(&mut self, place: InboxSeq) {
         let Some((key, image)) = self.by_place.remove(&place) else { return };
-        if self.read.get(&key) == Some(&place) {
-            self.read.remove(&key);
-        }
+        self.by_sender.remove(&(session_key(&image.sender, &key), place));
         self.by_key.remove(&(key, place));
         self.bytes -= bytes_of(&image);
         BYTES.fetch_sub(bytes_of(&image), Ordering::Relaxed);
@@ -212,6 +217,7 @@ impl Images {
             };
             BYTES.fetch_add(bytes_of(&image), Ordering::Relaxed);
             (self.last, self.bytes) = (image.seq, self.bytes + bytes_of(&image));
+            self.by_sender.insert((session_key(&image.sender, &key), image.seq));
             self.by_key.insert((key.clone(), image.seq));
             self.by_place.insert(image.seq, (key, image));
         }

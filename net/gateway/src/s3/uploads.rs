@@ -36,10 +36,18 @@ pub struct Upload {
     subject: Subject,
     pub details: Details,
     pub parts: BTreeMap<u16, Arc<Part>>,
-    /// Its ETag, once it is accepted.
-    pub finished: Option<String>,
+    /// Once it is accepted.
+    pub finished: Option<Finished>,
     used: Instant,
     busy: Arc<()>, // has a clone for each request that is under way
+}
+
+/// What a repeated completion is answered with.
+#[derive(Clone)]
+pub struct Finished {
+    /// A hash of the list of parts.
+    pub listed: u128,
+    pub etag: String,
 }
 
 pub struct Part {

@@ -23,6 +23,9 @@ pub fn text_of(change: &InboxChange) -> String {
         InboxAction::Done { places } => format!("done at place {}", list(places)),
         InboxAction::GiveBack { lease, how, reason } => format!("lease {lease:016x} gives back ({how:?}): {reason:?}"),
         InboxAction::Revive { places } => format!("new attempts for place {}", list(places)),
+        InboxAction::Discard { places, is_received: true, lease: proto::slips::WITHDRAWAL } => {
+            format!("taken back by its sender at place {}", list(places))
+        }
         InboxAction::Discard { places, is_received, lease } => {
             let under = if *lease == 0 { String::new() } else { format!(", if lease {lease:016x} has it") };
             format!("{} at place {}{under}", if *is_received { "received" } else { "deleted" }, list(places))

@@ -16,7 +16,9 @@ use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PLACES_MAX, REASON_OF_TIME, Stage, Work};
 use proto::rules::Rules;
+use proto::slips::WITHDRAWAL;
 use proto::snapshot::OutItem;
+use proto::versions::Version;
 
 use super::pool_items::{Deletion, Place};
 use super::{Freed, Outcome, State, text_of_unknown};
@@ -261,8 +263,13 @@ impl State {
         let inbox = changed.inbox;
         let last = places.iter().filter(|place| **place <= self.inboxes[&inbox].last()).max();
         changed.is_unfinished = last.is_some_and(|last| !self.move_out(inbox, last.0));
+        let is_withdrawal = is_received && lease == WITHDRAWAL && self.enabled >= Version::EVIDENCE;
+        let lease = if is_withdrawal { 0 } else { lease };
         for &place in places {
-            if self.outs.images.get(&(inbox, place)).is_some_and(|out| out.lease == lease) {
+            if let Some(out) = self.outs.images.get(&(inbox, place)).filter(|out| out.lease == lease) {
+                if is_withdrawal {
+                    self.withdraw_slips(inbox, place, out.record);
+                }
                 match is_received {
                     true => _ = self.finish_out((inbox, place), freed),
                     false => self.delete((inbox, place), Deletion::Dropped, freed),

@@ -211,11 +211,12 @@ impl State {
         let slip = self.slip_of(record, content, wall_ms);
         let refusal = match &slip {
             _ if is_input_gone && !Mutant::SecondResult.is_planted() => Some(Refusal::NotWaiting),
-            Some(slip) if self.is_repeated(slip) => Some(Refusal::Repeated),
+            Some(slip) if self.first_attempt(slip).is_some() => Some(Refusal::Repeated),
             _ => None,
         };
         if refusal.is_some() {
             self.decide(record.image, Decided { fingerprint: record.fingerprint, content: 0, index, refusal });
+            slip.iter().filter(|_| refusal == Some(Refusal::Repeated)).for_each(|slip| self.leave_slip(slip));
             return Outcome::Refused;
         }
         let queues = record.receivers.iter().zip(&inboxes).filter(|(_, inbox)| inbox.is_queue());
@@ -234,7 +235,7 @@ impl State {
             log_ms: self.acceptance_ms(),
         };
         self.readies.insert(index, state);
-        slip.into_iter().for_each(|slip| self.set_slip(slip.key, Some(slip)));
+        slip.iter().for_each(|slip| self.leave_slip(slip));
         for inbox in &queues {
             let inbox = self.inboxes.get_mut(inbox).expect("looked at above");
             inbox.waiting.push_back(index);

@@ -1,18 +1,46 @@
 //! Slips of the images that have an ETag: see `proto::slips`. Only records add and remove them, so all nodes have the same.
+//!
+//! Several devices may send under one name and path. So from `Version::EVIDENCE` on, a slip that other bytes replace is kept under
+//! two derived paths: `replaced_under` tells that this happened, and `earlier_under` recognises a repetition of its file.
 
 use proto::checksum::session_key;
+use proto::description::Description;
 use proto::error::Refusal;
-use proto::ids::{InboxId, InboxSeq};
+use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};
 use proto::links::is_outbox;
 use proto::record::Ready;
-use proto::slips::{REPEAT_MS, SLIP_MS, SLIPS_MAX, Slip};
+use proto::slips::{REPEAT_MS, SLIP_MS, SLIPS_MAX, Slip, replaced_under, stable_details};
 use proto::snapshot::SlipItem;
+use proto::versions::Version;
 
 use super::State;
 use super::items::Slips;
+use super::sessions::content_of;
 
 /// Old slips that one record removes at most.
 const SWEEP_MAX: usize = 256;
+/// The `content` of a slip whose image its sender took back.
+const WITHDRAWN: u64 = 0;
+
+/// The slip that an image is to get, and whose it is.
+pub(super) struct NewSlip {
+    item: SlipItem,
+    sender: String,
+    inbox: InboxId,
+    description: Description,
+}
+
+impl NewSlip {
+    /// Where a replaced slip of these bytes is kept. Only a file's time tells its repetition from a scene that has come back.
+    fn key_of_earlier(&self, bytes: Fingerprint) -> Option<u128> {
+        self.description.details().modified_ns()?;
+        Some(key_of(&self.sender, self.inbox, &earlier_under(self.description.shown(), bytes)))
+    }
+}
+
+fn earlier_under(path: &str, bytes: Fingerprint) -> String {
+    format!("/{:x}/{path}", bytes.checksum)
+}
 
 /// What a slip is found by. A name that is registered anew has none.
 fn key_of(sender: &str, inbox: InboxId, path: &str) -> u128 {
@@ -27,22 +55,66 @@ impl State {
     }
 
     /// The slip that the image of a valid record is to get, by its first receiver. One from another cluster has its slip there.
-    pub(super) fn slip_of(&self, record: &Ready, content: u64, accepted_ms: u64) -> Option<SlipItem> {
+    pub(super) fn slip_of(&self, record: &Ready, content: u64, accepted_ms: u64) -> Option<NewSlip> {
         let etag = record.description.details().etag().filter(|_| record.origin.is_none())?.to_owned();
         let (id, inbox) =
             record.receivers.iter().map(|id| (*id, &self.inboxes[id])).find(|(_, inbox)| !is_outbox(&inbox.name))?;
-        let key = key_of(&self.sessions[&record.image.session].sender, id, record.description.shown());
+        let sender = self.sessions[&record.image.session].sender.to_string();
+        let key = key_of(&sender, id, record.description.shown());
+        let content = self.stable_content(record).unwrap_or(content);
         let place = InboxSeq(if inbox.is_queue() { inbox.last().0 + 1 } else { 0 });
         let slip = Slip { place, fingerprint: record.fingerprint, etag, accepted_ms };
-        Some(SlipItem { key, content, log_ms: self.log_time_ms, slip })
+        let item = SlipItem { key, content, log_ms: self.log_time_ms, slip };
+        Some(NewSlip { item, sender, inbox: id, description: record.description.clone() })
     }
 
-    /// Whether this very image was accepted a short while ago.
-    pub(super) fn is_repeated(&self, new: &SlipItem) -> bool {
-        let is_same = |old: &SlipItem| {
-            (old.content, old.slip.fingerprint, &old.slip.etag) == (new.content, new.slip.fingerprint, &new.slip.etag)
+    /// The checksum of an upload's description without what tools change by themselves.
+    fn stable_content(&self, record: &Ready) -> Option<u64> {
+        if self.enabled < Version::EVIDENCE || record.input.is_some() {
+            return None;
+        }
+        let stable = Description::new(record.description.name(), stable_details(record.description.details())).ok()?;
+        let names = record.receivers.iter().map(|id| &*self.inboxes[id].name).filter(|name| !is_outbox(name));
+        Some(content_of(&stable, names, None))
+    }
+
+    /// The slip of this very image, if it was accepted a short while ago.
+    pub(super) fn first_attempt(&self, new: &NewSlip) -> Option<&SlipItem> {
+        let SlipItem { key, content, slip, .. } = &new.item;
+        let is_same = |old: &&SlipItem| {
+            old.content == *content && old.slip.fingerprint == slip.fingerprint && old.slip.etag == slip.etag
         };
-        self.slip_within(new.key, REPEAT_MS).is_some_and(is_same)
+        let find = |key| self.slip_within(key, REPEAT_MS).filter(is_same);
+        find(*key).or_else(|| find(new.key_of_earlier(slip.fingerprint)?))
+    }
+
+    /// Makes the image its sender's last one under its path. A repetition keeps the place and time of its first attempt.
+    pub(super) fn leave_slip(&mut self, new: &NewSlip) {
+        let key = new.item.key;
+        let item = SlipItem { key, ..self.first_attempt(new).unwrap_or(&new.item).clone() };
+        let is_kept = |old: &&SlipItem| {
+            self.enabled >= Version::EVIDENCE && old.content != WITHDRAWN && old.slip.etag != item.slip.etag
+        };
+        if let Some(old) = self.slip_within(key, SLIP_MS).filter(is_kept).cloned() {
+            if let Some(key) = new.key_of_earlier(old.slip.fingerprint) {
+                self.set_slip(key, Some(SlipItem { key, ..old.clone() }));
+            }
+            let key = key_of(&new.sender, new.inbox, &replaced_under(new.description.shown()));
+            self.set_slip(key, Some(SlipItem { key, log_ms: new.item.log_ms, ..old }));
+        }
+        self.set_slip(key, Some(item));
+    }
+
+    /// The sender takes back the image of `record`, which still waits. Its slips stay, but no upload equals them any more.
+    pub(super) fn withdraw_slips(&mut self, inbox: InboxId, place: InboxSeq, record: LogIndex) {
+        let Some(ready) = self.readies.get(&record) else { return };
+        let path = ready.description.shown();
+        let keys = [path, &earlier_under(path, ready.fingerprint)].map(|path| key_of(&ready.sender, inbox, path));
+        for key in keys {
+            if let Some(item) = self.slips.items.get(&key).filter(|item| item.slip.place == place).cloned() {
+                self.set_slip(key, Some(SlipItem { content: WITHDRAWN, ..item }));
+            }
+        }
     }
 
     pub(super) fn sweep_slips(&mut self) {

@@ -1,0 +1,49 @@
+//! Host names under which the S3 door finds a bucket in the host, as in `BUCKET.s3.example.com`.
+//!
+//! They must be configured: nothing else tells `photos.example.com/day/a.jpg` from a request for the bucket `day`.
+
+use std::net::IpAddr;
+
+/// They always lead to this machine.
+const BUILT_IN: [&str; 2] = ["localhost", "s3.localhost"];
+
+/// See the top of this file. The default has none, not even the built-in ones.
+#[derive(Clone, Default)]
+pub struct Domains {
+    domains: Vec<String>,
+    servers: Vec<String>, // names that never have a bucket
+}
+
+impl Domains {
+    pub fn new(domains: &[String], servers: &[String]) -> Domains {
+        Domains {
+            domains: domains.iter().map(String::as_str).chain(BUILT_IN).map(name_of).collect(),
+            servers: servers.iter().map(|server| name_of(server)).collect(),
+        }
+    }
+
+    /// Whether the host is one of the domains, or a bucket in one.
+    pub fn contains(&self, host: &str) -> bool {
+        self.domains.contains(&name_of(host)) || self.bucket_of(host).is_some()
+    }
+
+    /// What precedes the longest domain that fits.
+    pub fn bucket_of(&self, host: &str) -> Option<String> {
+        let name = name_of(host);
+        if self.domains.contains(&name) || self.servers.contains(&name) {
+            return None;
+        }
+        let buckets = self.domains.iter().filter_map(|domain| name.strip_suffix(domain)?.strip_suffix('.'));
+        buckets.min_by_key(|bucket| bucket.len()).map(str::to_owned)
+    }
+}
+
+/// In lower case, without the port, a final dot, and the brackets of an IPv6 address.
+pub fn name_of(host: &str) -> String {
+    let name = match host.strip_prefix('[') {
+        Some(rest) => rest.split_once(']').map_or("", |(address, _)| address),
+        None if host.parse::<IpAddr>().is_ok() => host,
+        None => host.rsplit_once(':').map_or(host, |(name, _)| name),
+    };
+    name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase()
+}

@@ -1,0 +1,25 @@
+//! rclone deletes by itself, on what HeadObject says: its source file if the object seems to equal it, and the object if that
+//! differs from what it has just uploaded. Where keys repeat, either may be another picture. See docs/design/s3.md.
+
+use axum::http::{HeaderMap, HeaderValue, header};
+
+use super::call::Call;
+use super::object::{Object, seconds_of};
+
+/// More than the precision with which rclone compares times on Linux, macOS and Windows.
+const OFFSET_NS: i64 = 1000;
+
+pub fn is_asking(call: &Call) -> bool {
+    call.head.headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"rclone/"))
+}
+
+/// Changes the answer to a HEAD so that rclone takes no file for delivered by its size and time alone.
+pub fn force_comparison(object: &Object, headers: &mut HeaderMap) {
+    // If the times differ, it compares the MD5. If that is equal, it sets the time by CopyObject.
+    let time = seconds_of(object.details.modified_ns().unwrap_or(object.accepted_ns()).saturating_add(OFFSET_NS));
+    headers.insert("x-amz-meta-mtime", HeaderValue::try_from(time).expect("it is a number"));
+    // An archived object cannot be copied, so it uploads the file again, and the cluster decides whether that is a repetition.
+    if object.place.is_none() {
+        headers.insert("x-amz-storage-class", HeaderValue::from_static("GLACIER"));
+    }
+}
