@@ -73,7 +73,8 @@ impl Server {
             let allows_plain = server.allows_plain(&stream, is_passed);
             let line = Arc::new(Line::new(stream, server.silence));
             let place = crowd.admit(&line).await;
-            let arrival = Arrival { is_passed, is_surplus: place.is_surplus, needs_tls: !allows_plain, is_s3 };
+            let arrival =
+                Arrival { is_passed, is_surplus: place.is_surplus, needs_tls: !allows_plain, is_tls: false, is_s3 };
             let server = server.clone();
             tokio::spawn(async move {
                 let outcome = tokio::select! {
@@ -104,7 +105,7 @@ impl Server {
             Some(tls) => {
                 let mut stream = tls.accept(socket).await?;
                 stream.get_mut().1.set_buffer_limit(Some(BUFFER_BYTES));
-                self.answer(stream, line, Arrival { needs_tls: false, ..arrival }).await
+                self.answer(stream, line, Arrival { needs_tls: false, is_tls: true, ..arrival }).await
             }
             None => self.answer(socket, line, arrival).await,
         };

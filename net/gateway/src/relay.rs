@@ -50,8 +50,10 @@ pub const MARK: &[u8] = b"uploads";
 const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
 /// Longest time in which a node that is up takes no byte and gives no answer. It may wait for the cluster several times.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
-/// Bytes that are buffered for another gateway, and the most that its answer has.
+/// Bytes that are buffered for another gateway.
 const BUFFER_BYTES: usize = 64 << 10;
+/// The longest answer is a list of all multipart uploads of one client.
+pub const ANSWER_BYTES_MAX: usize = 2 << 20;
 
 /// Marks a request that was passed once. Gateways that dial the port for HTTP say so only by this header.
 const PASSED: HeaderName = HeaderName::from_static("heliograph-passed");
@@ -83,7 +85,7 @@ pub fn restore_s3(request: &mut Request) -> bool {
     let [Some(host), Some(address)] = OF_S3.map(|name| request.headers_mut().remove(name)) else { return false };
     let uri = Uri::try_from(address.as_bytes())
         .ok()
-        .filter(|uri| uri.query().is_some_and(|query| query.contains("uploadId=")));
+        .filter(|uri| uri.query().is_some_and(|query| query.contains("uploadId=") || query.contains("uploads")));
     request.headers_mut().insert(header::HOST, host);
     uri.map(|uri| *request.uri_mut() = uri).is_some()
 }
@@ -175,7 +177,7 @@ async fn exchange(line: Box<dyn Line>, request: Request<Watched>) -> Result<Resp
     let (mut sender, connection) = builder.max_buf_size(BUFFER_BYTES).handshake(TokioIo::new(line)).await?;
     let answered = async {
         let (mut head, body) = sender.send_request(request).await?.into_parts();
-        let body = to_bytes(Body::new(body), BUFFER_BYTES).await?;
+        let body = to_bytes(Body::new(body), ANSWER_BYTES_MAX).await?;
         remove_own(&mut head.headers, [header::TRANSFER_ENCODING]);
         Ok(Response::from_parts(head, Body::from(body)))
     };

@@ -1,7 +1,7 @@
 //! The S3 door: a bucket is a receiver, and an object is an image that waits for it. See docs/design/s3.md.
 //!
 //! ```text
-//! signature: who asks? --call--> put, multipart: body --spool--> cluster
+//! signature: who asks? --call--> put, post, multipart: body --spool--> cluster
 //!                                get, list, delete: shelf, the inbox by key <-- cluster
 //! ```
 
@@ -12,18 +12,22 @@ mod chunks;
 mod copy;
 mod delete;
 mod fault;
+mod folders;
 mod get;
 mod history;
 mod list;
 mod multipart;
 mod object;
 mod payload;
+mod policy;
+mod post;
 mod put;
 mod rclone;
 mod secret;
 mod shelf;
 mod signature;
 mod sums;
+mod unfinished;
 mod uploads;
 mod xml;
 
@@ -60,6 +64,7 @@ pub fn routes(
         door,
         secret,
         domains,
+        folders: Default::default(),
         histories: history::Histories::default(),
         shelves: shelf::Shelves::default(),
         uploads,
@@ -78,6 +83,9 @@ pub fn routes(
 
 async fn serve(State(s3): State<Arc<S3>>, request: Request) -> Response {
     let (head, body) = request.into_parts();
+    if post::is_form(&s3, &head) {
+        return post::post(s3, head, body).await.into_response();
+    }
     match Call::of(s3, head) {
         Ok(call) => answer(call, body).await.into_response(),
         Err(fault) => fault.into_response(),
@@ -111,7 +119,9 @@ async fn answer_without_body(call: Call, upload: Option<String>) -> Result<Respo
         (Method::GET, true, true, None) => buckets::list(call).await,
         (Method::HEAD, false, true, None) => buckets::head(call).await,
         (Method::GET, false, true, None) if has("location") => buckets::location(call).await,
+        (Method::GET, false, true, None) if has("uploads") => unfinished::list(call).await,
         (Method::GET, false, true, None) => list::list(call).await,
+        (Method::GET | Method::HEAD, ..) if let Some(marker) = folders::find(&call) => Ok(marker),
         (Method::GET, false, false, None) => get::get(call).await,
         (Method::HEAD, false, false, None) => get::head(call).await,
         (Method::PUT, false, false, None) => copy::copy(call).await,

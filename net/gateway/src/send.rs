@@ -29,12 +29,13 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 pub use self::content::Content;
+pub use self::head::{check_not_encoded, check_transfer_encoding};
 pub use self::plain::{check_plain, check_plain_trailers};
 pub use self::way::{Sending, Way, receivers_of};
 
 use self::form::{Address, Form};
 pub use self::parameters::Parameters;
-use self::parts::Parts;
+pub use self::parts::{Parts, with_controls};
 use crate::callers::Caller;
 use crate::description::{Asked, Described, Offered};
 use crate::door::{Door, Shared};

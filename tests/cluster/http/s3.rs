@@ -304,3 +304,32 @@ fn picture_gets_success_only_if_it_is_accepted() {
     };
     assert_eq!([1, 1, 2].map(complete), [200, 200, 404], "the second part is in no image");
 }
+
+#[test]
+fn form_is_confirmed_only_if_its_one_file_is_accepted() {
+    let mut pool = Pool::new();
+    let part = |name: &str, text: &str| format!("--b\r\nContent-Disposition: form-data; name={name}\r\n\r\n{text}\r\n");
+    let key = part("key", "in/${filename}");
+    let file = part("file; filename=a.jpg", "dog");
+    let other = part("other; filename=b.svg", "<svg/>");
+    for (parts, status) in [
+        (&[&key, &file, &file, "--b--"][..], 400),
+        (&[&key, &file, &other, "--b--"], 400),
+        (&[&key, &other, &file, "--b--"], 400),
+        (&[&file, &key, "--b--"], 400),
+        (&[&part("key", "in/"), &file, "--b--"], 400),
+        (&[&key, &part("policy", "e30="), &file, "--b--"], 400),
+        (&[&key, &file, ""], 400),
+        (&[&key, &file.replace("dog", "cat"), &part("submit", "Send"), "--b--"], 204),
+    ] {
+        let kind = [("content-type", "multipart/form-data; boundary=b")];
+        assert_eq!(
+            ask(pool.door.address(), "POST /pool", &kind, parts.concat().as_bytes()).unwrap().status,
+            status,
+            "{parts:?}"
+        );
+    }
+    pool.check("in/", "a HEAD - 404; a PUT - 200; a HEAD - 200; b GET - 404; a DELETE - 204; a HEAD - 404");
+    assert_eq!(pool.left_after("in/a.jpg", "a HEAD cat 200"), "cat");
+    assert_eq!(all(&s3(pool.door.address(), "GET /pool", ""), "Key"), [""; 0]);
+}

@@ -29,6 +29,8 @@ pub struct Arrival {
     pub is_surplus: bool,
     /// Without TLS, from somebody who must use it.
     pub needs_tls: bool,
+    /// With TLS.
+    pub is_tls: bool,
     /// At the port of the S3 door.
     pub is_s3: bool,
 }
@@ -60,6 +62,9 @@ pub async fn answer(
     if arrival.is_passed {
         request.extensions_mut().insert(relay::Passed);
         arrival.is_s3 = relay::restore_s3(&mut request);
+    } else if arrival.is_s3 && arrival.is_tls {
+        // For URLs in the answer, which another gateway may write.
+        request.headers_mut().entry("x-forwarded-proto").or_insert(HeaderValue::from_static("https"));
     }
     let routes = if arrival.is_s3 { doors.s3 } else { doors.http };
     probes::translate(&mut request);

@@ -1,7 +1,7 @@
 //! A bucket is a receiver.
 
 use axum::body::Body;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::Rules;
 use proto::ids::InboxSeq;
@@ -15,6 +15,8 @@ use super::put;
 use super::xml::{Xml, moment};
 
 const BUCKETS_MAX: usize = 10_000;
+/// What answers name. Signatures for any other region are taken, too.
+const REGION: &str = "us-east-1";
 
 /// The only body that CreateBucket takes. Its region means nothing here.
 #[derive(Deserialize)]
@@ -40,11 +42,10 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
         names.extend(page.inboxes.into_iter().map(|inbox| inbox.name).filter(|name| check_receiver(name).is_ok()));
     }
     let mut xml = Xml::new("ListAllMyBucketsResult");
-    xml.group("Owner", |xml| xml.add("ID", call.sender())).group("Buckets", |xml| {
-        names
-            .iter()
-            .take(count)
-            .fold(xml, |xml, name| xml.group("Bucket", |xml| xml.add("Name", name).add("CreationDate", moment(0))))
+    xml.add_some("Prefix", call.parameter("prefix")).add_client("Owner", call.sender()).group("Buckets", |xml| {
+        names.iter().take(count).fold(xml, |xml, name| {
+            xml.group("Bucket", |xml| xml.add("Name", name).add("CreationDate", moment(0)).add("BucketRegion", REGION))
+        })
     });
     if names.len() > count {
         xml.add("ContinuationToken", &names[count - 1]);
@@ -67,22 +68,22 @@ pub async fn create(call: Call, body: Body) -> Result<Response, Fault> {
         }
         checked => checked?,
     }
-    Ok(StatusCode::OK.into_response())
+    Ok([(header::LOCATION, format!("/{}", call.bucket))].into_response())
 }
 
 pub async fn head(call: Call) -> Result<Response, Fault> {
     call.takes_only(&[])?;
-    check(&call).await.map(|()| StatusCode::OK.into_response())
+    check(&call).await.map(|()| [("x-amz-bucket-region", REGION)].into_response())
 }
 
-/// No text means the region us-east-1. Signatures for any other are taken, too.
+/// No text means `REGION`.
 pub async fn location(call: Call) -> Result<Response, Fault> {
     call.takes_only(&["location"])?;
     check(&call).await.map(|()| Xml::new("LocationConstraint").finish())
 }
 
 /// Whether it exists, and the key may send to it or read it.
-async fn check(call: &Call) -> Result<(), Fault> {
+pub async fn check(call: &Call) -> Result<(), Fault> {
     match call.slip().await {
         Err(fault) if fault.is_denied() => Ok(call.viewer().page(InboxSeq(u64::MAX), true).await.map(drop)?),
         asked => asked.map(drop),

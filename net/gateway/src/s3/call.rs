@@ -1,12 +1,12 @@
 //! One request, once it is known who makes it and what it is about.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex};
 
 use axum::extract::Query;
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
-use percent_encoding::percent_decode_str;
+use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use proto::checksum::session_key;
 use proto::name::{check_name, check_receiver};
 use proto::slips::Slip;
@@ -15,7 +15,7 @@ use super::fault::Fault;
 use super::history::Histories;
 use super::secret::S3Secret;
 use super::shelf::{Shelf, Shelves};
-use super::signature::{Chain, Claim};
+use super::signature::{Chain, Claim, ESCAPED};
 use super::uploads::Uploads;
 use crate::callers::Caller;
 use crate::domains::Domains;
@@ -36,6 +36,8 @@ pub struct S3 {
     /// If the cluster has keys.
     pub secret: Option<S3Secret>,
     pub domains: Domains,
+    /// The latest folder markers: a hash of client, bucket and key, and the time.
+    pub folders: Mutex<VecDeque<(u128, u64)>>,
     pub histories: Histories,
     pub shelves: Shelves,
     pub uploads: Uploads,
@@ -88,23 +90,62 @@ impl Call {
         let Query(query) = Query::try_from_uri(&head.uri).map_err(|_| invalid("has a malformed query"))?;
         let (token, sender, chain) = match (&s3.secret, Claim::of(&head, &query)?) {
             (Some(secret), Some(claim)) => {
-                let text = "this cluster does not know that access key id: `helio keys client NAME --s3` makes one";
-                let holder =
-                    secret.open(&claim.access_key_id).ok_or_else(|| Fault::denied("InvalidAccessKeyId", text))?;
+                let holder = secret.open(&claim.access_key_id).ok_or_else(unknown_access_key)?;
                 (Some(holder.token), holder.sender, Some(claim.verify(&head, &holder.secret_key)?))
             }
-            (Some(_), None) => {
-                let text = "sign the request with signature version 4; for presigned addresses boto3 needs signature_version s3v4";
-                return Err(Fault::denied("AccessDenied", text));
-            }
+            (Some(_), None) => return Err(unsigned()),
             (None, claim) => {
                 let named = claim.map(|claim| claim.access_key_id).or_else(|| query.get("AWSAccessKeyId").cloned());
-                (None, named.filter(|name| check_name(name).is_ok()).unwrap_or_else(|| ANYBODY.to_owned()), None)
+                (None, sender_without_keys(named), None)
             }
         };
         let (bucket, key) = s3.bucket_and_key(&head)?;
         let caller = s3.door.callers.of(token.clone())?;
         Ok(Call { s3, head, caller, owner: (token, sender), bucket, key, chain, query })
+    }
+
+    /// The upload that a form stands for. `head` has the form's fields as headers. Checks the signature of its policy.
+    pub fn of_form(s3: Arc<S3>, head: Parts, key: String, fields: &BTreeMap<String, String>) -> Result<Call, Fault> {
+        let field = |name| fields.get(name).map(String::as_str);
+        let owner = match (&s3.secret, Claim::of_form(fields)?) {
+            (Some(secret), Some(claim)) => {
+                let holder = secret.open(&claim.access_key_id).ok_or_else(unknown_access_key)?;
+                claim.verify_policy(field("policy").ok_or_else(unsigned)?, &holder.secret_key)?;
+                (Some(holder.token), holder.sender)
+            }
+            (Some(_), None) => return Err(unsigned()),
+            (None, claim) => {
+                let named = claim.map(|claim| claim.access_key_id).or(field("awsaccesskeyid").map(str::to_owned));
+                (None, sender_without_keys(named))
+            }
+        };
+        let (bucket, _) = s3.bucket_and_key(&head)?;
+        let caller = s3.door.callers.of(owner.0.clone())?;
+        Ok(Call { s3, head, caller, owner, bucket, key, chain: None, query: BTreeMap::new() })
+    }
+
+    /// The URL of its object, in the style of the request.
+    pub fn location(&self) -> String {
+        let is_tls = self.head.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+        let scheme = if is_tls { "https" } else { "http" };
+        let host = host_of(&self.head);
+        let key = utf8_percent_encode(&self.key, ESCAPED);
+        match self.s3.domains.bucket_of(host) {
+            Some(_) => format!("{scheme}://{host}/{key}"),
+            None => format!("{scheme}://{host}/{}/{key}", self.bucket),
+        }
+    }
+
+    /// A key as a list shows it.
+    pub fn listed(&self, key: &str) -> String {
+        match self.parameter("encoding-type") {
+            Some("url") => utf8_percent_encode(key, ESCAPED).to_string(),
+            _ => key.to_owned(),
+        }
+    }
+
+    pub fn is_about_folder(&self) -> bool {
+        self.key.ends_with('/')
     }
 
     /// The name under which it sends.
@@ -180,6 +221,20 @@ impl Call {
     pub fn no_such_key(&self) -> Fault {
         Fault::new(StatusCode::NOT_FOUND, "NoSuchKey", "no image waits under this key; it may have been received")
     }
+}
+
+fn sender_without_keys(access_key_id: Option<String>) -> String {
+    access_key_id.filter(|name| check_name(name).is_ok()).unwrap_or_else(|| ANYBODY.to_owned())
+}
+
+fn unknown_access_key() -> Fault {
+    let text = "this cluster does not know that access key id: `helio keys client NAME --s3` makes one";
+    Fault::denied("InvalidAccessKeyId", text)
+}
+
+fn unsigned() -> Fault {
+    let text = "sign the request with signature version 4; to presign, boto3 needs signature_version s3v4";
+    Fault::denied("AccessDenied", text)
 }
 
 /// As the header of an answer.

@@ -9,6 +9,7 @@ use super::call::Call;
 use super::fault::Fault;
 use super::object::{self, Found};
 use super::put;
+use super::sums::{self, FULL_OBJECT, STORED};
 use super::xml::{Xml, moment, now_ms};
 use crate::read::Reader;
 use crate::spool::{Spool, Spooled};
@@ -30,6 +31,7 @@ pub async fn copy(mut call: Call) -> Result<Response, Fault> {
         accepted_ms = now_ms();
     }
     let mut xml = Xml::new("CopyObjectResult");
+    xml.add(&sums::element(STORED), sums::text_of(&sums::stored(object.fingerprint))).add("ChecksumType", FULL_OBJECT);
     Ok(xml.add("ETag", format!("\"{}\"", object.etag)).add("LastModified", moment(accepted_ms)).finish())
 }
 

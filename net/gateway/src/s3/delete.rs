@@ -16,6 +16,7 @@ use serde::Deserialize;
 use super::call::Call;
 use super::choice::{Choice, Evidence, Upload};
 use super::fault::Fault;
+use super::folders;
 use super::get::precondition_failed;
 use super::history::Outcome;
 use super::payload::{self, Checksums};
@@ -122,6 +123,10 @@ impl<'a> Deletion<'a> {
         let mut faults = BTreeMap::new();
         let mut targets = Vec::new();
         for named in objects {
+            if named.key.ends_with('/') {
+                folders::forget(self.call, &named.key);
+                continue;
+            }
             let upload =
                 if self.is_downloaded(&named.key) { Upload::NotAsked } else { self.last_upload(&named.key).await? };
             match self.target_of(named, upload) {

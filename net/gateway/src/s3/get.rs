@@ -16,9 +16,11 @@ use super::fault::Fault;
 use super::object::{self, Found, Object, seconds_of};
 use super::put::{META, TIME_LABEL};
 use super::rclone;
+use super::sums;
 use super::xml::time_of;
 use crate::read::{Reader, open, range_of};
 
+const PART: &str = "partNumber";
 /// Parameters that replace a header of the answer.
 const WISHES: [&str; 6] = [
     "response-cache-control",
@@ -30,7 +32,7 @@ const WISHES: [&str; 6] = [
 ];
 
 pub async fn get(call: Call) -> Result<Response, Fault> {
-    call.takes_only(&WISHES)?;
+    call.takes_only(&[&WISHES[..], &[PART]].concat())?;
     let shelf = call.shelf();
     let mut viewer = shelf.refresh(call.viewer(), false).await?;
     let (image, chunk) = loop {
@@ -64,7 +66,7 @@ pub async fn get(call: Call) -> Result<Response, Fault> {
 }
 
 pub async fn head(call: Call) -> Result<Response, Fault> {
-    call.takes_only(&WISHES)?;
+    call.takes_only(&[&WISHES[..], &[PART]].concat())?;
     let Found { object, viewer, may_send } = object::find(&call).await?;
     let (status, mut headers, _) = answer(&call, &object)?;
     if let Some(viewer) = viewer.filter(|_| object.place.is_some()) {
@@ -89,8 +91,15 @@ fn answer(call: &Call, object: &Object) -> Result<(StatusCode, HeaderMap, (u64, 
     if is_named(call, "if-none-match", &object.etag)?.or(since) == Some(true) {
         return Ok((StatusCode::NOT_MODIFIED, headers, (0, 0)));
     }
-    let (status, (start, end)) = match range_of(asked, &headers.typed_get::<ETag>().expect("it was just added"), length)
-    {
+    let part = part_of(call, length)?;
+    let range = range_of(asked, &headers.typed_get::<ETag>().expect("it was just added"), length);
+    if part.is_some() && object.etag.contains('-') {
+        headers.insert("x-amz-mp-parts-count", 1.into());
+    }
+    if range.is_none() && call.extensions().any(|(name, value)| name == "x-amz-checksum-mode" && value == b"ENABLED") {
+        sums::describe_object(&mut headers, object.fingerprint);
+    }
+    let (status, (start, end)) = match part.or(range) {
         None => (StatusCode::OK, (0, length)),
         Some((start, end)) if start < end => {
             headers.typed_insert(ContentRange::bytes(start..end, length).expect("it has an end"));
@@ -108,10 +117,24 @@ fn answer(call: &Call, object: &Object) -> Result<(StatusCode, HeaderMap, (u64, 
     headers.typed_insert(ContentLength(end - start));
     describe(&object.details, &mut headers);
     for (wish, text) in WISHES.into_iter().filter_map(|wish| Some((wish, call.parameter(wish)?))) {
-        let value = HeaderValue::try_from(text).map_err(|_| Fault::invalid(format!("{wish} cannot be a header")))?;
+        let value = HeaderValue::from_bytes(text.as_bytes())
+            .map_err(|_| Fault::invalid(format!("{wish} cannot be a header")))?;
         headers.insert(HeaderName::from_static(&wish["response-".len()..]), value);
     }
     Ok((status, headers, (start, end)))
+}
+
+/// The range of the part that the request names. An image is one part, however it was uploaded.
+fn part_of(call: &Call, length: u64) -> Result<Option<(u64, u64)>, Fault> {
+    match call.number(PART)? {
+        None => Ok(None),
+        Some(0) => Err(Fault::invalid("partNumber begins with 1")),
+        Some(_) if call.head.headers.contains_key(header::RANGE) => {
+            Err(Fault::bad("InvalidRequest", "give either Range or partNumber"))
+        }
+        Some(1) => Ok(Some((0, length))),
+        Some(_) => Err(Fault::new(StatusCode::RANGE_NOT_SATISFIABLE, "InvalidPartNumber", "part 1 is the whole image")),
+    }
 }
 
 /// Whether a condition names this ETag, if the request has it. Tools often leave out the quotes.

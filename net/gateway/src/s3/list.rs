@@ -3,12 +3,11 @@
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use percent_encoding::utf8_percent_encode;
 
 use super::call::Call;
 use super::fault::Fault;
 use super::shelf::{Images, etag_of};
-use super::signature::ESCAPED;
+use super::sums::{FULL_OBJECT, STORED};
 use super::xml::{Xml, moment};
 
 const KEYS_MAX: usize = 1000;
@@ -43,9 +42,7 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
         }
         refreshed => drop(refreshed?),
     }
-    let shown = |key: &str| {
-        if text("encoding-type") == "url" { utf8_percent_encode(key, ESCAPED).to_string() } else { key.to_owned() }
-    };
+    let shown = |key: &str| call.listed(key);
     let (images, mut xml) = (shelf.images(), Xml::new("ListBucketResult"));
     let mut entries = entries(&images, text("prefix"), text("delimiter"), &after);
     let page: Vec<(&str, bool)> = entries.by_ref().take(count).collect();
@@ -57,7 +54,6 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
     let repeated = [
         ("Delimiter", "delimiter"),
         ("EncodingType", "encoding-type"),
-        ("Marker", "marker"),
         ("StartAfter", "start-after"),
         ("ContinuationToken", "continuation-token"),
     ];
@@ -66,6 +62,8 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
     }
     if is_second {
         xml.add("KeyCount", page.len());
+    } else {
+        xml.add("Marker", shown(text("marker")));
     }
     next.into_iter().for_each(|key| {
         _ = if is_second {
@@ -84,6 +82,10 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
             xml.add("Key", shown(key))
                 .add("LastModified", moment(image.accepted_ms))
                 .add("ETag", format!("\"{}\"", etag_of(image)));
+            if !is_second || text("fetch-owner") == "true" {
+                xml.add_client("Owner", &image.sender);
+            }
+            xml.add("ChecksumAlgorithm", STORED.to_uppercase()).add("ChecksumType", FULL_OBJECT);
             xml.add("Size", image.fingerprint.length).add("StorageClass", "STANDARD")
         });
     }

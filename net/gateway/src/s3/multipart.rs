@@ -17,12 +17,13 @@ use super::call::Call;
 use super::fault::Fault;
 use super::payload::{self, Checksums};
 use super::put;
-use super::sums::{self, Sum};
-use super::uploads::{Finished, Part, Subject, Upload, no_such_upload};
-use super::xml::{Xml, hex};
+use super::sums::{self, COMPOSITE, FULL_OBJECT, STORED, Sum, TYPE_HEADER};
+use super::uploads::{Checksum, Finished, Part, Subject, Upload, no_such_upload};
+use super::xml::{Xml, hex, moment, now_ms};
 use crate::blocking::blocking;
 use crate::spool::{self, Spooled};
 
+const ALGORITHM_HEADER: &str = "x-amz-checksum-algorithm";
 const NUMBER_MAX: u16 = 10_000;
 /// Of one upload. S3 wants parts of 5 MiB, so the largest image needs 205.
 const PARTS_MAX: usize = 1024;
@@ -42,12 +43,26 @@ pub async fn begin(call: Call) -> Result<Response, Fault> {
     let details = put::details_of(&call)?;
     call.slip().await?; // Fails if the image would be refused for its sender or receiver.
     put::check_not_sealed(&call).await?;
-    let id = call.s3.uploads.begin(subject_of(&call), details)?;
-    Ok(Xml::new("InitiateMultipartUploadResult")
-        .add("Bucket", &call.bucket)
-        .add("Key", &call.key)
-        .add("UploadId", id)
-        .finish())
+    let checksum = checksum_of(&call)?;
+    let headers = checksum.as_ref().map(|checksum| {
+        [(ALGORITHM_HEADER, checksum.algorithm.to_uppercase()), (TYPE_HEADER, checksum.kind().to_owned())]
+    });
+    let id = call.s3.uploads.begin(subject_of(&call), details, checksum)?;
+    let mut xml = Xml::new("InitiateMultipartUploadResult");
+    Ok((headers, xml.add("Bucket", &call.bucket).add("Key", &call.key).add("UploadId", id).finish()).into_response())
+}
+
+/// The one that a new upload asks for.
+fn checksum_of(call: &Call) -> Result<Option<Checksum>, Fault> {
+    let Some(algorithm) = call.header(ALGORITHM_HEADER)?.map(str::to_lowercase) else { return Ok(None) };
+    Sum::new(&algorithm)?;
+    let is_composite = match call.header(TYPE_HEADER)? {
+        None => algorithm != STORED,
+        Some(COMPOSITE) => true,
+        Some(FULL_OBJECT) => false,
+        Some(_) => return Err(Fault::invalid(format!("{TYPE_HEADER} must be {COMPOSITE} or {FULL_OBJECT}"))),
+    };
+    Ok(Some(Checksum { algorithm, is_composite }))
 }
 
 pub async fn add_part(call: Call, id: &str, body: Body) -> Result<Response, Fault> {
@@ -67,30 +82,44 @@ pub async fn add_part(call: Call, id: &str, body: Body) -> Result<Response, Faul
         }
         _ => Ok(()),
     };
-    let _held = uploads.with(id, &subject, |upload| check(upload, 1).map(|()| upload.hold()))?;
+    let _held = uploads.with(id, &subject, |upload| check(upload, 0).map(|()| upload.hold()))?;
     let room = uploads.room_for_part()?;
-    let (bytes, sums) = payload::spool(&call, body, bytes_max).await?;
-    let (answer, part) = (put::confirm(&call, &sums), Arc::new(Part { bytes, sums, _room: room }));
+    let wanted = uploads.with(id, &subject, |upload| Ok(upload.checksum.clone().map(|checksum| checksum.algorithm)))?;
+    let (bytes, sums) = payload::spool(&call, body, bytes_max, wanted.as_deref()).await?;
+    let mut headers = put::confirm(&call, &sums);
+    wanted.iter().for_each(|algorithm| sums::add_header(&mut headers, algorithm, &sums[algorithm]));
+    let part = Arc::new(Part { bytes, sums, arrived_ms: now_ms(), _room: room });
     uploads.with(id, &subject, |upload| {
         check(upload, part.bytes.fingerprint.length).map(|()| upload.parts.insert(number, part))
     })?;
-    Ok(answer)
+    Ok(headers.into_response())
 }
 
 pub fn list_parts(call: &Call, id: &str) -> Result<Response, Fault> {
     call.takes_only(&["uploadId", "max-parts", "part-number-marker"])?;
     let (after, count) =
-        (call.number("part-number-marker")?.unwrap_or(0), call.number("max-parts")?.unwrap_or(usize::MAX).min(400));
+        (call.number("part-number-marker")?.unwrap_or(0), call.number("max-parts")?.unwrap_or(usize::MAX).min(1000));
     call.s3.uploads.with(id, &subject_of(call), |upload| {
         let (mut xml, mut parts) =
             (Xml::new("ListPartsResult"), upload.parts.iter().filter(|(number, _)| usize::from(**number) > after));
         let mut last = after;
         for (&number, part) in parts.by_ref().take(count) {
             let (etag, bytes) = (format!("\"{}\"", hex(&part.sums["md5"])), part.bytes.fingerprint.length);
-            xml.group("Part", |xml| xml.add("PartNumber", number).add("ETag", etag).add("Size", bytes));
+            xml.group("Part", |xml| {
+                if let Some(Checksum { algorithm, .. }) = &upload.checksum {
+                    xml.add(&sums::element(algorithm), sums::text_of(&part.sums[algorithm]));
+                }
+                xml.add("PartNumber", number)
+                    .add("LastModified", moment(part.arrived_ms))
+                    .add("ETag", etag)
+                    .add("Size", bytes)
+            });
             last = number.into();
         }
         xml.add("Bucket", &call.bucket).add("Key", &call.key).add("UploadId", id).add("MaxParts", count);
+        xml.add_client("Initiator", call.sender()).add_client("Owner", call.sender());
+        xml.add("StorageClass", "STANDARD").add("PartNumberMarker", after);
+        upload.checksum.iter().fold(&mut xml, |xml, checksum| checksum.write(xml));
         Ok(xml.add("NextPartNumberMarker", last).add("IsTruncated", parts.next().is_some()).finish())
     })
 }
@@ -101,28 +130,39 @@ pub async fn complete(call: Call, id: &str, body: Body) -> Result<Response, Faul
     let (uploads, subject) = (&call.s3.uploads, subject_of(&call));
     let _held = uploads.with(id, &subject, |upload| Ok(upload.hold()))?;
     let listed: Completion = payload::document(&call, body, Checksums::OfObject).await?;
-    let (details, parts, finished) = uploads
-        .with(id, &subject, |upload| Ok((upload.details.clone(), upload.parts.clone(), upload.finished.clone())))?;
-    let etag = match finished {
-        Some(finished) if finished.listed == listed.hash() => finished.etag,
+    let upload = uploads.with(id, &subject, |upload| Ok(upload.clone()))?;
+    let Finished { etag, checksum, sum, .. } = match upload.finished {
+        Some(finished) if finished.listed == listed.hash() => finished,
         Some(_) => return Err(no_such_upload()),
         None => {
-            let joined = Arc::new(Joined(choose(&listed, &parts)?));
-            let etag = format!("{}-{}", hex(&joined.sum_of_sums("md5")?.expect("each part has one")), joined.0.len());
-            check_whole(&call, &joined).await?;
-            put::send(&call, details, Spooled { fingerprint: joined.fingerprint(), source: joined }, &etag).await?;
+            let finished = send(&call, upload, &listed).await?;
             // If it was aborted meanwhile, it is accepted all the same.
             let _ = uploads.with(id, &subject, |upload| {
-                Ok((
-                    upload.finished.replace(Finished { listed: listed.hash(), etag: etag.clone() }),
-                    std::mem::take(&mut upload.parts),
-                ))
+                upload.finished = Some(finished.clone());
+                Ok(std::mem::take(&mut upload.parts))
             });
-            etag
+            finished
         }
     };
     let mut xml = Xml::new("CompleteMultipartUploadResult");
-    Ok(xml.add("Bucket", &call.bucket).add("Key", &call.key).add("ETag", format!("\"{etag}\"")).finish())
+    xml.add("Location", call.location()).add("Bucket", &call.bucket).add("Key", &call.key);
+    xml.add(&sums::element(&checksum.algorithm), sum).add("ChecksumType", checksum.kind());
+    Ok(xml.add("ETag", format!("\"{etag}\"")).finish())
+}
+
+async fn send(call: &Call, upload: Upload, listed: &Completion) -> Result<Finished, Fault> {
+    let joined = Arc::new(Joined(choose(listed, &upload.parts)?));
+    let count = joined.0.len();
+    let etag = format!("{}-{count}", hex(&joined.sum_of_sums("md5")?.expect("each part has one")));
+    let verified = check_whole(call, &joined).await?;
+    let checksum =
+        upload.checksum.or(verified).unwrap_or(Checksum { algorithm: STORED.to_owned(), is_composite: false });
+    let sum = match joined.sum_of_sums(&checksum.algorithm)? {
+        Some(sum) if checksum.is_composite => format!("{}-{count}", sums::text_of(&sum)),
+        _ => joined.sum_of_bytes(&checksum.algorithm).await?,
+    };
+    put::send(call, upload.details, Spooled { fingerprint: joined.fingerprint(), source: joined }, &etag).await?;
+    Ok(Finished { listed: listed.hash(), etag, checksum, sum })
 }
 
 pub fn abort(call: &Call, id: &str) -> Result<Response, Fault> {
@@ -161,22 +201,22 @@ fn choose(listed: &Completion, parts: &BTreeMap<u16, Arc<Part>>) -> Result<Vec<A
     if chosen.is_empty() { Err(Fault::bad("MalformedXML", "no part is named")) } else { Ok(chosen) }
 }
 
-/// A checksum of the whole may be that of all bytes, or that of the parts' checksums.
-async fn check_whole(call: &Call, joined: &Arc<Joined>) -> Result<(), Fault> {
+/// A checksum of the whole may be that of all bytes, or that of the parts' checksums. Returns which the request has.
+async fn check_whole(call: &Call, joined: &Arc<Joined>) -> Result<Option<Checksum>, Fault> {
     if call.header("x-amz-mp-object-size")?.is_some_and(|bytes| bytes.parse() != Ok(joined.length())) {
         return Err(Fault::bad("InvalidRequest", "the parts do not have the size that x-amz-mp-object-size names"));
     }
+    let mut verified = None;
     for name in call.head.headers.keys() {
         let Some(algorithm) = Sum::named_by(name.as_str()) else { continue };
         let claim = call.header(name.as_str())?.and_then(|claim| claim.split('-').next()).unwrap_or_default();
-        if joined.sum_of_sums(algorithm)?.is_none_or(|sum| sums::text_of(&sum) != claim) {
-            let (sum, joined) = (Sum::new(algorithm)?, joined.clone());
-            if sums::text_of(&blocking(move || joined.sum(sum)).await?.map_err(spool::no_room)?) != claim {
-                return Err(sums::wrong(algorithm));
-            }
+        let is_composite = joined.sum_of_sums(algorithm)?.is_some_and(|sum| sums::text_of(&sum) == claim);
+        if !is_composite && joined.sum_of_bytes(algorithm).await? != claim {
+            return Err(sums::wrong(algorithm));
         }
+        verified = Some(Checksum { algorithm: algorithm.to_owned(), is_composite });
     }
-    Ok(())
+    Ok(verified)
 }
 
 impl Completion {
@@ -202,6 +242,16 @@ impl Joined {
             .iter()
             .try_for_each(|part| part.sums.get(algorithm).map(|own| sum.update(own)))
             .map(|()| sum.finish()))
+    }
+
+    /// In base64.
+    async fn sum_of_bytes(self: &Arc<Joined>, algorithm: &str) -> Result<String, Fault> {
+        if algorithm == STORED {
+            return Ok(sums::text_of(&sums::stored(self.fingerprint())));
+        }
+        let sum = Sum::new(algorithm)?;
+        let joined = self.clone();
+        Ok(sums::text_of(&blocking(move || joined.sum(sum)).await?.map_err(spool::no_room)?))
     }
 
     /// May block.

@@ -1,9 +1,15 @@
 //! The body of a request as its sender meant it: without framing, and with every checksum verified.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::body::{Body, Bytes, HttpBody};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use client::MemorySource;
 use http_body_util::BodyExt;
+use proto::checksum::CRC64_EMPTY;
+use proto::ids::Fingerprint;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
@@ -41,19 +47,23 @@ struct Payload {
     bytes_max: u64,
 }
 
-/// Reads an image, or a part of one.
-pub async fn spool(call: &Call, body: Body, bytes_max: u64) -> Result<(Spooled, Sums), Fault> {
+/// Reads an image or a part of one, which may be empty. Computes the checksum `wanted` beside those that came with it.
+pub async fn spool(call: &Call, body: Body, bytes_max: u64, wanted: Option<&str>) -> Result<(Spooled, Sums), Fault> {
     let mut payload = Payload::open(call, body, bytes_max, Checksums::OfBody)?;
+    if let Some(algorithm) = wanted {
+        payload.sums.insert(algorithm.to_owned(), Sum::new(algorithm)?);
+    }
     let mut spool = Spool::new(&call.s3.door.spool, payload.announced.unwrap_or(0));
     while let Some(piece) = payload.next().await? {
         spool.push(piece, bytes_max).await?;
     }
     let sums = payload.finish()?;
     spool.end_image();
-    let empty = || {
-        Fault::bad("EntityTooSmall", "the body is empty: an image has at least one byte, and folders need no object")
+    let empty = || Spooled {
+        fingerprint: Fingerprint { length: 0, checksum: CRC64_EMPTY },
+        source: Arc::new(MemorySource(Arc::default())),
     };
-    Ok((spool.finish().await?.pop().ok_or_else(empty)?, sums))
+    Ok((spool.finish().await?.pop().unwrap_or_else(empty), sums))
 }
 
 /// For a request that has no use for a body: success would confirm a picture that was dropped.
@@ -113,6 +123,9 @@ impl Payload {
         if let Some(coding) = list("content-encoding")?.find(|coding| coding != "aws-chunked" && coding != "identity") {
             return Err(Fault::not_offered(&format!("the Content-Encoding {}", crate::problem::quoted(&coding))));
         }
+        if list("transfer-encoding")?.any(|coding| coding != "chunked") {
+            return Err(Fault::not_offered("a Transfer-Encoding other than chunked"));
+        }
         let (chunks, signed) = match call.header(PAYLOAD_HEADER)? {
             Some("STREAMING-AWS4-HMAC-SHA256-PAYLOAD" | "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER") => {
                 (Some(Chunks::new(call.chain.clone())), None)
@@ -129,6 +142,9 @@ impl Payload {
             length.map(str::parse::<u64>).transpose().map_err(|_| Fault::invalid("the length is no number"))?;
         if announced.is_some_and(|length| length > bytes_max) {
             return Err(spool::too_large(bytes_max).into());
+        }
+        if call.header("content-md5")?.is_some_and(|sum| !STANDARD.decode(sum).is_ok_and(|sum| sum.len() == 16)) {
+            return Err(Fault::bad("InvalidDigest", "Content-MD5 must be the 16 bytes of the MD5 in base64"));
         }
         let named = call.head.headers.iter().filter_map(|(name, value)| match name.as_str() {
             "content-md5" => Some(("md5", value)),

@@ -7,6 +7,7 @@ use client::{Description, Details, DetailsError};
 
 use super::call::{Call, etag_header};
 use super::fault::Fault;
+use super::folders;
 use super::payload;
 use super::sums::{self, Sum, Sums};
 use super::xml::hex;
@@ -25,9 +26,16 @@ const NOT_OFFERED: [&str; 7] =
 pub async fn put(call: Call, body: Body) -> Result<Response, Fault> {
     call.takes_only(&[])?;
     let details = details_of(&call)?;
-    let (image, sums) = payload::spool(&call, body, call.caller.image_bytes_max().await?).await?;
-    send(&call, details, image, &hex(&sums["md5"])).await?;
-    Ok(confirm(&call, &sums))
+    let (image, sums) = payload::spool(&call, body, call.caller.image_bytes_max().await?, None).await?;
+    Ok(accept(&call, details, image, &sums).await?.into_response())
+}
+
+/// Takes the whole body of an upload, and returns the headers of the answer.
+pub async fn accept(call: &Call, details: Details, image: Spooled, sums: &Sums) -> Result<HeaderMap, Fault> {
+    let mut headers = confirm(call, sums);
+    sums::describe_object(&mut headers, image.fingerprint);
+    send(call, details, image, &hex(&sums["md5"])).await?;
+    Ok(headers)
 }
 
 /// What the request says about its image.
@@ -38,7 +46,7 @@ pub fn details_of(call: &Call) -> Result<Details, Fault> {
         DetailsError::Labels => Fault::bad("MetadataTooLarge", error),
         _ => Fault::invalid(error),
     };
-    let mut details = Details::default().with_path(&call.key).map_err(invalid)?;
+    let mut details = Details::default().with_path(call.key.strip_suffix('/').unwrap_or(&call.key)).map_err(invalid)?;
     // Tools send these for a type that they do not know.
     let is_told = |kind: &&str| !["", "binary/octet-stream", "application/x-www-form-urlencoded"].contains(kind);
     if let Some(kind) = call.header("content-type")?.or(call.parameter("content-type")).filter(is_told) {
@@ -72,8 +80,14 @@ pub fn check_wishes(call: &Call) -> Result<(), Fault> {
     }
 }
 
-/// Returns when the image is accepted, or was a short while ago.
+/// Returns when the image is accepted, or was a short while ago. A folder marker is not delivered.
 pub async fn send(call: &Call, details: Details, image: Spooled, etag: &str) -> Result<(), Fault> {
+    if call.is_about_folder() {
+        return folders::put(call, image.fingerprint.length).await;
+    }
+    if image.fingerprint.length == 0 {
+        return Err(Fault::bad("EntityTooSmall", "the body is empty: an image has at least one byte"));
+    }
     if image.begins_with(seal::MAGIC).await? {
         check_not_sealed(call).await?;
     }
@@ -98,7 +112,7 @@ pub async fn check_not_sealed(call: &Call) -> Result<(), Fault> {
 }
 
 /// The answer to a body that was taken: its ETag, and the checksums that came with it.
-pub fn confirm(call: &Call, sums: &Sums) -> Response {
+pub fn confirm(call: &Call, sums: &Sums) -> HeaderMap {
     let mut headers = HeaderMap::from_iter(etag_header(&hex(&sums["md5"])));
     for (algorithm, sum) in sums {
         let name = HeaderName::try_from(Sum::header(algorithm)).expect("`Sum` knows the algorithm");
@@ -109,10 +123,10 @@ pub fn confirm(call: &Call, sums: &Sums) -> Response {
                 .get("x-amz-trailer")
                 .is_some_and(|own| own.as_bytes().eq_ignore_ascii_case(name.as_ref()))
         {
-            headers.insert(name, sums::text_of(sum).try_into().expect("it is base64"));
+            sums::add_header(&mut headers, algorithm, sum);
         }
     }
-    headers.into_response()
+    headers
 }
 
 fn sealed(call: &Call) -> Fault {

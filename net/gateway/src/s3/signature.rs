@@ -86,6 +86,27 @@ impl Claim {
         Ok(Some(claim))
     }
 
+    /// `None` for a form without a signature of this version. The names of its fields are in lower case.
+    pub fn of_form(fields: &BTreeMap<String, String>) -> Result<Option<Claim>, Fault> {
+        let field = |name| fields.get(name).map(String::as_str);
+        if field("x-amz-algorithm") != Some(ALGORITHM) {
+            return Ok(None);
+        }
+        let claim =
+            Claim::parse([field("x-amz-credential"), Some(""), field("x-amz-signature")], field("x-amz-date"), None);
+        claim
+            .map(Some)
+            .ok_or_else(|| Fault::invalid("expected x-amz-credential for s3, x-amz-date and x-amz-signature"))
+    }
+
+    /// Of a form, only the policy is signed.
+    pub fn verify_policy(&self, policy: &str, secret_key: &str) -> Result<(), Fault> {
+        let key = generate_signing_key(secret_key, self.time, &self.region, "s3");
+        let wrong =
+            || Fault::denied("SignatureDoesNotMatch", "the signature of the policy is wrong: check the secret key");
+        is_same(&calculate_signature(key, policy.as_bytes()), &self.signature).then_some(()).ok_or_else(wrong)
+    }
+
     fn parse(
         [credential, headers, signature]: [Option<&str>; 3],
         moment: Option<&str>,

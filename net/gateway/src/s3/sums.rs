@@ -2,15 +2,24 @@
 
 use std::collections::BTreeMap;
 
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::CrcAlgorithm;
 use md5::{Digest, Md5};
+use proto::ids::Fingerprint;
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256, SHA512};
 
 use super::fault::Fault;
 
 const PREFIX: &str = "x-amz-checksum-";
+pub const TYPE_HEADER: &str = "x-amz-checksum-type";
+/// The type of a checksum of all bytes.
+pub const FULL_OBJECT: &str = "FULL_OBJECT";
+/// The type of a checksum of the parts' checksums.
+pub const COMPOSITE: &str = "COMPOSITE";
+/// The algorithm of the checksum that the cluster keeps of every image.
+pub const STORED: &str = "crc64nvme";
 
 /// Those of a body, by algorithm. The MD5 is always there.
 pub type Sums = BTreeMap<String, Vec<u8>>;
@@ -66,6 +75,29 @@ impl Sum {
 /// As headers have it.
 pub fn text_of(sum: &[u8]) -> String {
     STANDARD.encode(sum)
+}
+
+/// The checksum of the algorithm `STORED`.
+pub fn stored(fingerprint: Fingerprint) -> [u8; 8] {
+    fingerprint.checksum.to_be_bytes()
+}
+
+/// The name of a checksum in a document.
+pub fn element(algorithm: &str) -> String {
+    format!("Checksum{}", algorithm.to_uppercase())
+}
+
+pub fn add_header(headers: &mut HeaderMap, algorithm: &str, sum: &[u8]) {
+    let name = HeaderName::try_from(Sum::header(algorithm)).expect("`Sum` knows the algorithm");
+    headers.insert(name, text_of(sum).try_into().expect("it is base64"));
+}
+
+/// Makes the headers those of a whole object: with the stored checksum, unless they have another.
+pub fn describe_object(headers: &mut HeaderMap, fingerprint: Fingerprint) {
+    if !headers.keys().any(|name| Sum::named_by(name.as_str()).is_some()) {
+        add_header(headers, STORED, &stored(fingerprint));
+    }
+    headers.insert(TYPE_HEADER, HeaderValue::from_static(FULL_OBJECT));
 }
 
 pub fn wrong(algorithm: &str) -> Fault {

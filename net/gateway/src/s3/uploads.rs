@@ -8,11 +8,12 @@ use axum::http::StatusCode;
 use client::Details;
 use proto::ids::NodeId;
 use proto::slips::REPEAT_MS;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::fault::Fault;
-use super::sums::Sums;
-use super::xml::hex;
+use super::sums::{COMPOSITE, FULL_OBJECT, Sums};
+use super::xml::{Xml, hex, now_ms};
 use crate::spool::Spooled;
 
 /// Unfinished ones, in all and of one client.
@@ -32,9 +33,12 @@ pub struct Uploads {
     all: Mutex<BTreeMap<String, Upload>>,
 }
 
+#[derive(Clone)]
 pub struct Upload {
     subject: Subject,
     pub details: Details,
+    pub checksum: Option<Checksum>,
+    begun_ms: u64,
     pub parts: BTreeMap<u16, Arc<Part>>,
     /// Once it is accepted.
     pub finished: Option<Finished>,
@@ -48,11 +52,42 @@ pub struct Finished {
     /// A hash of the list of parts.
     pub listed: u128,
     pub etag: String,
+    pub checksum: Checksum,
+    /// The value of that checksum.
+    pub sum: String,
+}
+
+/// The kind of checksum that a whole upload gets.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Checksum {
+    /// In lower case.
+    pub algorithm: String,
+    pub is_composite: bool,
+}
+
+impl Checksum {
+    pub fn kind(&self) -> &'static str {
+        if self.is_composite { COMPOSITE } else { FULL_OBJECT }
+    }
+
+    pub fn write<'a>(&self, xml: &'a mut Xml) -> &'a mut Xml {
+        xml.add("ChecksumAlgorithm", self.algorithm.to_uppercase()).add("ChecksumType", self.kind())
+    }
+}
+
+/// An upload in a list. Gateways tell each other theirs in JSON.
+#[derive(Serialize, Deserialize)]
+pub struct Unfinished {
+    pub key: String,
+    pub id: String,
+    pub begun_ms: u64,
+    pub checksum: Option<Checksum>,
 }
 
 pub struct Part {
     pub bytes: Spooled,
     pub sums: Sums,
+    pub arrived_ms: u64,
     pub _room: OwnedSemaphorePermit,
 }
 
@@ -67,7 +102,7 @@ impl Uploads {
     }
 
     /// Returns its id.
-    pub fn begin(&self, subject: Subject, details: Details) -> Result<String, Fault> {
+    pub fn begin(&self, subject: Subject, details: Details, checksum: Option<Checksum>) -> Result<String, Fault> {
         let (mut all, mut random) = (self.lock(), [0; 16]);
         let unfinished = || all.values().filter(|upload| upload.finished.is_none());
         if unfinished().count() >= UPLOADS_MAX
@@ -87,6 +122,8 @@ impl Uploads {
             Upload {
                 subject,
                 details,
+                checksum,
+                begun_ms: now_ms(),
                 parts: BTreeMap::new(),
                 finished: None,
                 used: Instant::now(),
@@ -94,6 +131,21 @@ impl Uploads {
             },
         );
         Ok(id)
+    }
+
+    /// Those of one client in one bucket.
+    pub fn unfinished(&self, owner: &(Option<String>, String), bucket: &str) -> Vec<Unfinished> {
+        let listed = |(id, upload): (&String, &Upload)| {
+            let (own_owner, own_bucket, key) = &upload.subject;
+            let is_listed = upload.finished.is_none() && own_owner == owner && own_bucket == bucket;
+            is_listed.then(|| Unfinished {
+                key: key.clone(),
+                id: id.clone(),
+                begun_ms: upload.begun_ms,
+                checksum: upload.checksum.clone(),
+            })
+        };
+        self.lock().iter().filter_map(listed).collect()
     }
 
     /// The node whose gateway has the upload, unless it is this one.

@@ -33,6 +33,19 @@ impl Xml {
         })
     }
 
+    /// Adds an element if there is a text.
+    pub fn add_some(&mut self, name: &str, text: Option<impl Display>) -> &mut Xml {
+        match text {
+            Some(text) => self.add(name, text),
+            None => self,
+        }
+    }
+
+    /// Adds an `Owner` or an `Initiator`.
+    pub fn add_client(&mut self, role: &str, name: &str) -> &mut Xml {
+        self.group(role, |xml| xml.add("ID", name).add("DisplayName", name))
+    }
+
     /// Adds an element with others in it.
     pub fn group(&mut self, name: &str, fill: impl FnOnce(&mut Xml) -> &mut Xml) -> &mut Xml {
         self.text.extend(["<", name, ">"]);
