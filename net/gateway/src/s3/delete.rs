@@ -12,6 +12,7 @@ use proto::pools::{InboxAction, PLACES_MAX};
 use proto::slips::{WITHDRAWAL, replaced_under};
 use proto::versions::Version;
 use serde::Deserialize;
+use tokio::task::JoinSet;
 
 use super::call::Call;
 use super::choice::{Choice, Evidence, Upload};
@@ -26,6 +27,8 @@ use super::xml::Xml;
 use crate::viewer::Viewer;
 
 const KEYS_MAX: usize = 1000;
+/// Queries for slips that one request has under way. Each waits for a read barrier.
+const QUERIES_MAX: usize = 16;
 
 #[derive(Deserialize)]
 enum Document {
@@ -50,7 +53,7 @@ struct Named {
 
 /// One request's work on one inbox.
 struct Deletion<'a> {
-    call: &'a Call,
+    call: &'a Arc<Call>,
     shelf: Arc<Shelf>,
     viewer: Viewer,
     inbox: InboxId,
@@ -66,6 +69,7 @@ struct Target<'a> {
 
 pub async fn one(call: Call) -> Result<Response, Fault> {
     call.takes_only(&[])?;
+    let call = Arc::new(call);
     let header = |name| call.header(name).map(|text| text.map(str::to_owned));
     let named = Named {
         key: call.key.clone(),
@@ -82,6 +86,7 @@ pub async fn one(call: Call) -> Result<Response, Fault> {
 
 pub async fn many(call: Call, body: Body) -> Result<Response, Fault> {
     call.takes_only(&["delete"])?;
+    let call = Arc::new(call);
     let deletion = Deletion::open(&call).await?;
     let Document::Delete { quiet, object } = payload::document(&call, body, Checksums::OfBody).await?;
     if object.len() > KEYS_MAX {
@@ -102,7 +107,7 @@ pub async fn many(call: Call, body: Body) -> Result<Response, Fault> {
 }
 
 impl<'a> Deletion<'a> {
-    async fn open(call: &'a Call) -> Result<Deletion<'a>, Fault> {
+    async fn open(call: &'a Arc<Call>) -> Result<Deletion<'a>, Fault> {
         let shelf = call.shelf();
         let viewer = shelf.refresh(call.viewer(), false).await?;
         let inbox = shelf.images().inbox.clone();
@@ -120,6 +125,7 @@ impl<'a> Deletion<'a> {
         if objects.iter().any(is_unclear) {
             self.shelf.refresh(self.call.viewer(), true).await?;
         }
+        let uploads = self.last_uploads(objects).await?;
         let mut faults = BTreeMap::new();
         let mut targets = Vec::new();
         for named in objects {
@@ -127,8 +133,7 @@ impl<'a> Deletion<'a> {
                 folders::forget(self.call, &named.key);
                 continue;
             }
-            let upload =
-                if self.is_downloaded(&named.key) { Upload::NotAsked } else { self.last_upload(&named.key).await? };
+            let upload = uploads.get(&named.key).copied().unwrap_or(Upload::NotAsked);
             match self.target_of(named, upload) {
                 Ok(target) => targets.extend(target),
                 Err(fault) => _ = faults.insert(named.key.as_str(), fault),
@@ -156,14 +161,19 @@ impl<'a> Deletion<'a> {
         })
     }
 
-    async fn last_upload(&self, key: &str) -> Result<Upload, Fault> {
-        let slip = match self.call.slip_under(key).await {
-            Err(fault) if fault.is_denied() => None,
-            slip => slip?,
-        };
-        let Some(slip) = slip else { return Ok(Upload::None) };
-        let is_contested = rclone::is_asking(self.call) && self.call.slip_under(&replaced_under(key)).await?.is_some();
-        Ok(Upload::At { place: slip.place, is_contested })
+    /// By key, where no download decides.
+    async fn last_uploads(&self, objects: &[Named]) -> Result<BTreeMap<String, Upload>, Fault> {
+        let mut uploads = BTreeMap::new();
+        for batch in objects.chunks(QUERIES_MAX) {
+            let mut queries = JoinSet::new();
+            for named in batch {
+                if !self.is_downloaded(&named.key) {
+                    queries.spawn(last_upload(self.call.clone(), named.key.clone()));
+                }
+            }
+            uploads.extend(queries.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?);
+        }
+        Ok(uploads)
     }
 
     /// `None` if the image has left already.
@@ -246,6 +256,16 @@ impl Target<'_> {
     fn is_withdrawn(&self) -> bool {
         self.is_own && self.is_unread
     }
+}
+
+async fn last_upload(call: Arc<Call>, key: String) -> Result<(String, Upload), Fault> {
+    let slip = match call.slip_under(&key).await {
+        Err(fault) if fault.is_denied() => None,
+        slip => slip?,
+    };
+    let Some(slip) = slip else { return Ok((key, Upload::None)) };
+    let is_contested = rclone::is_asking(&call) && call.slip_under(&replaced_under(&key)).await?.is_some();
+    Ok((key, Upload::At { place: slip.place, is_contested }))
 }
 
 fn aborted(why: &str) -> Fault {
