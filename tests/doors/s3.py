@@ -1,6 +1,7 @@
-"""boto3, the aws command, rclone and mc use the S3 doors of three nodes with keys, directly over HTTPS and through haproxy.
+"""boto3, aws, rclone, mc, s3cmd and the AWS SDK for JavaScript use the S3 doors of three nodes with keys, over HTTPS and through haproxy.
 
-s3.py HELIO [PART ...]    with the Python that has boto3 and awscrt; the other tools must be beside it, and haproxy on PATH
+s3.py HELIO [PART ...]    with the Python that has boto3 and awscrt; the other tools must be beside it, the SDK in the
+                          node_modules of its prefix, and node and haproxy on PATH
 """
 
 import base64
@@ -30,8 +31,11 @@ from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
+from s3_model import Coverage
+from urllib3 import encode_multipart_formdata
 
 HELIO = str(Path(sys.argv[1]).resolve())
+HERE = Path(__file__).resolve().parent
 PICTURES = Path(__file__).parents[2] / "tools/images"
 NET = f"127.{random.randrange(2, 252)}.{random.randrange(2, 252)}"
 PROXY, DIRECT, KEYLESS = f"http://{NET}.4:9000", f"https://{NET}.1:9000", f"http://{NET}.5:9000"
@@ -61,7 +65,7 @@ def spawn(name: str, *command, **more) -> subprocess.Popen:
 def start_node(number: int) -> None:
     members = [f"--member={n}={NET}.{n}:7400,{NET}.{n}:7500" for n in (1, 2, 3)]
     flags = f"--id {number} --data n{number} --cores 1 --http off --s3 {NET}.{number}:9000 --upload-idle-seconds 15"
-    flags += f" --key heliograph-keys/node-{number}.pem --s3-secret heliograph-keys/s3.secret"
+    flags += f" --key heliograph-keys/node-{number}.pem --s3-secret heliograph-keys/s3.secret --s3-domains s3.test"
     nodes[number] = spawn(f"n{number}", HELIO, "node", *members, *flags.split())
 
 
@@ -355,7 +359,170 @@ def keyless() -> None:
     assert door.list_objects_v2(Bucket="pool")["KeyCount"] == 0
 
 
-PARTS = [tools, kills, refusals, objects, keyless]
+def javascript() -> None:
+    shutil.copy(HERE / "s3.mjs", ".")
+    Path("node_modules").symlink_to(Path(sys.prefix, "node_modules"))
+    tool("http://s3.test:9000", user, "node", "s3.mjs", f"{NET}.4")
+    assert waiting("javascript") == 0
+
+
+def s3cmd() -> None:
+    """It puts the bucket in the host name, and the file's access time in a label."""
+    Path("hosts").mkdir()
+    resolver = f"import socket\nfind = socket.getaddrinfo\nsocket.getaddrinfo = lambda _, *rest: find('{NET}.4', *rest)\n"
+    Path("hosts/sitecustomize.py").write_text(resolver)
+    Path(".s3cfg").write_text("[default]\nhost_base = s3.test:9000\nhost_bucket = %(bucket)s.s3.test:9000\nuse_https = False\n")
+
+    def command(*arguments) -> str:
+        return run("s3cmd", *arguments, env=settings(PROXY, user) | {"PYTHONPATH": "hosts"})
+
+    Path("scans").mkdir()
+    picture = Path("scans", NAMES[0])
+    picture.write_bytes(b"cat")
+    Path("scans/large.tif").write_bytes(os.urandom(16 * MEGABYTE))
+    os.utime(picture, (1, 1))
+    command("mb", "s3://scans")
+    command("sync", "scans/", "s3://scans")
+    command("sync", "s3://scans", "scans-back/")
+    assert tree("scans-back") == tree("scans")
+    assert "large.tif" not in command("multipart", "s3://scans")
+    command("del", "s3://scans/large.tif")
+    for modified, count in ((1, 1), (2, 2)):
+        os.utime(picture, (5, modified))
+        command("put", picture, "s3://scans")
+        assert waiting("scans") == count
+
+
+def cameras() -> None:
+    """Files with equal names, sizes and times are moved in by two cameras, and out by a consumer."""
+    keys = [make_key(name, "--send-to", "*", "--receive", "*") for name in ("left", "right")]
+
+    def move(key: tuple, *arguments, endpoint=PROXY) -> subprocess.Popen:
+        environment = settings(endpoint, key)
+        del environment["AWS_CA_BUNDLE"]
+        return spawn("moves", "rclone", "move", *arguments, env=environment)
+
+    def shoot(bucket: str, count: int) -> list:
+        client(PROXY, user).create_bucket(Bucket=bucket)
+        for path in (Path(f"{bucket}/{side}/{number}.jpg") for side in "ab" for number in range(count)):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(os.urandom(1000))
+            os.utime(path, (1000, 1000))
+        return sorted(tree(bucket).values())
+
+    for bucket, senders, count in (("own-keys", keys, 200), ("one-key", [keys[0]] * 2, 200), ("one-key-for-all", [user] * 2, 40)):
+        written = shoot(bucket, count)
+        moves = [move(senders[number], f"{bucket}/{side}", f"door:{bucket}") for number, side in enumerate("ab")]
+        passes = 0
+        while any(process.poll() is None for process in moves):
+            passes += 1
+            assert passes < 1000
+            # A second attempt would overwrite what the first has moved.
+            move(user, "--retries", "1", f"door:{bucket}", f"{bucket}/out/{passes}", endpoint=DIRECT).wait(120)
+        helio("inbox", bucket, "--out", f"{bucket}/out/rest")
+        assert set(tree(bucket).values()) == set(written), bucket
+        if bucket == "own-keys":
+            assert sorted(tree(f"{bucket}/out").values()) == written, Path("moves.log").read_text()[-3000:]
+
+    # One after the other, and each twice.
+    written = shoot("in-turn", 1)
+    for side in "abab":
+        tool(PROXY, user, "rclone", "copy", "--retries", "1", f"in-turn/{side}", "door:in-turn")
+    helio("inbox", "in-turn", "--out", "in-turn/out")
+    assert sorted(tree("in-turn/out").values()) == written
+    # The same bytes are new only with another time, whether their image was received or still waits.
+    for modified, count in ((1000, 0), (2000, 1), (2000, 1), (3000, 2)):
+        os.utime("in-turn/b/0.jpg", (modified, modified))
+        tool(PROXY, user, "rclone", "copy", "--retries", "1", "in-turn/b/0.jpg", "door:in-turn")
+        assert waiting("in-turn") == count
+
+
+def forms() -> None:
+    door = client(PROXY, user, signature_version="s3v4")
+    door.create_bucket(Bucket="forms")
+
+    def post(changed: dict, picture=b"cat", bucket="forms", seconds=600, **signed):
+        conditions = [["content-length-range", 2, 5], ["starts-with", "$Content-Type", "image/"], *({name: signed[name]} for name in signed)]
+        fields = door.generate_presigned_post("forms", "in/${filename}", signed, conditions, seconds)["fields"]
+        body, kind = encode_multipart_formdata(fields | {"Content-Type": "image/png"} | changed | {"file": ("a b.png", picture)})
+        return plain("POST", f"{PROXY}/{bucket}", body, {"Content-Type": kind, "x-amz-meta-unsigned": "1"})
+
+    for changed in ({"key": "out/a"}, {"x-amz-meta-added": "1"}, {"Content-Type": "text/html"}, {"x-amz-algorithm": ""}):
+        assert post(changed).code == "AccessDenied", changed
+    assert post({}, seconds=-5).code == post({}, bucket="other").code == "AccessDenied"
+    assert post({"policy": "e30="}).code == "SignatureDoesNotMatch"
+    assert [post({}, picture).code for picture in (b"c", b"kitten")] == ["EntityTooSmall", "EntityTooLarge"]
+    assert post({}, **{"x-amz-checksum-crc32": "AAAAAA=="}).code == "BadDigest"
+    assert waiting("forms") == 0
+    assert post({}).headers["Location"] == f"{PROXY}/forms/in/a%20b.png"
+    assert b"<Key>in/a b.png</Key>" in post({}, success_action_status="201").body
+    assert post({}, success_action_redirect=f"{PROXY}/done").headers["Location"].startswith(f"{PROXY}/done?bucket=forms&key=in/a%20b.png&etag=")
+    assert post({}, **{"x-amz-meta-line": "3"}).status == 204 and waiting("forms") == 2
+    found = door.get_object(Bucket="forms", Key="in/a b.png")
+    assert (found["Body"].read(), found["ContentType"], found["Metadata"]) == (b"cat", "image/png", {"line": "3"})
+
+
+def model_of_uploads(door, other) -> None:
+    def text(digest: bytes) -> str:
+        return base64.b64encode(digest).decode()
+
+    for algorithm in ("CRC32", "CRC32C", "CRC64NVME", "MD5", "SHA1", "SHA256", "SHA512"):
+        field = f"Checksum{algorithm}"
+        place = {"Bucket": "model", "Key": f"parts/{algorithm}"}
+        is_crc = algorithm.startswith("CRC")
+        sent = {"ChecksumAlgorithm": algorithm} if is_crc else {field: text(hashlib.new(algorithm, b"cat").digest())}
+        whole = door.put_object(Bucket="model", Key=algorithm, Body=b"cat", **sent)[field]
+        begun = door.create_multipart_upload(**place, ChecksumAlgorithm=algorithm, ChecksumType="FULL_OBJECT" if is_crc else "COMPOSITE")
+        upload = place | {"UploadId": begun["UploadId"]}
+        sums = [other.upload_part(**upload, PartNumber=number, Body=body)[field] for number, body in ((1, b"cat"), (2, b""))]
+        pages = other.get_paginator("list_parts").paginate(**upload, MaxParts=1)
+        parts = [{name: part[name] for name in ("PartNumber", "ETag", field)} for part in pages.search("Parts")]
+        done = other.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+        assert done[field] == (whole if is_crc else text(hashlib.new(algorithm, b"".join(map(base64.b64decode, sums))).digest()) + "-2")
+        assert done["Location"] == f"https://{NET}.2:9000/model/parts/{algorithm}"
+    refused("NoSuchUpload", door.abort_multipart_upload, **upload)
+
+    for at, key in ((door, "a"), (other, "a"), (door, "b/1"), (other, "b/2"), (other, "c")):
+        at.create_multipart_upload(Bucket="model", Key=key, ChecksumAlgorithm="CRC32")
+    listed = door.get_paginator("list_multipart_uploads").paginate(Bucket="model", Delimiter="/", MaxUploads=1).build_full_result()
+    assert [upload["Key"] for upload in listed["Uploads"]] == ["a", "a", "c"] and listed["CommonPrefixes"] == [{"Prefix": "b/"}]
+    assert "Uploads" not in client(PROXY, make_key("neighbour")).list_multipart_uploads(Bucket="model")
+    for upload in other.list_multipart_uploads(Bucket="model", EncodingType="url")["Uploads"]:
+        door.abort_multipart_upload(Bucket="model", Key=upload["Key"], UploadId=upload["UploadId"])
+    assert "Uploads" not in door.list_multipart_uploads(Bucket="model")
+
+
+def model() -> None:
+    """Each field and error code that botocore knows for an operation comes in some answer."""
+    door, other = (client(f"https://{NET}.{number}:9000", user) for number in (1, 2))
+    coverage = Coverage([door, other])
+    door.create_bucket(Bucket="model", CreateBucketConfiguration={"LocationConstraint": "eu-west-1"})
+    door.head_bucket(Bucket="model")
+    door.get_bucket_location(Bucket="model")
+    helio("register", "model-sealed", "--seal")
+    refused("InvalidRequest", door.put_object, Bucket="model-sealed", Key="a", Body=b"cat")
+    door.list_buckets(Prefix="model", MaxBuckets=1)
+    model_of_uploads(door, other)
+    for operation, more in (("list_objects", {}), ("list_objects_v2", {"FetchOwner": True, "StartAfter": "A"})):
+        listed = door.get_paginator(operation).paginate(Bucket="model", Delimiter="/", MaxKeys=3, **more).build_full_result()
+        assert len(listed["Contents"]) == 7
+        refused("NoSuchBucket", getattr(door, operation), Bucket="nobody")
+    place = {"Bucket": "model", "Key": "parts/MD5"}
+    wishes = {f"Response{name}": "x" for name in ("CacheControl", "ContentDisposition", "ContentEncoding", "ContentLanguage")}
+    for read in (door.head_object, door.get_object):
+        found = read(**place, **wishes, ResponseExpires=0, PartNumber=1, ChecksumMode="ENABLED")
+        assert (found["ContentRange"], found["PartsCount"]) == ("bytes 0-2/3", 1)
+    assert found["Body"].read() == b"cat"  # This verifies the checksum.
+    refused("InvalidPartNumber", door.get_object, **place, PartNumber=2)
+    refused("InvalidDigest", door.put_object, **place, Body=b"cat", ContentMD5="cat")
+    refused("NoSuchKey", door.get_object, Bucket="model", Key="nothing")
+    door.copy_object(**place, CopySource=place, MetadataDirective="REPLACE")
+    door.delete_object(**place)
+    door.delete_objects(Bucket="model", Delete={"Objects": [{"Key": "MD5"}, {"Key": "SHA1", "ETag": "00"}]})
+    assert not coverage.missing(), coverage.missing()
+
+
+PARTS = [tools, kills, refusals, objects, keyless, javascript, s3cmd, cameras, forms, model]
 HAPROXY = f"""defaults
     mode http
     timeout connect 5s
