@@ -21,7 +21,7 @@ import sys
 import tempfile
 import time
 import zlib
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -331,7 +331,11 @@ def objects() -> None:
     assert doors[1].get_object(**place)["Body"].read() == b"123" and waiting("objects") == before + 1
 
     def spooled() -> int:
-        return sum("(deleted)" in os.path.realpath(link) for link in Path(f"/proc/{nodes[1].pid}/fd").iterdir())
+        count = 0
+        for link in Path(f"/proc/{nodes[1].pid}/fd").iterdir():
+            with suppress(FileNotFoundError):  # It was closed meanwhile.
+                count += "(deleted)" in os.readlink(link)
+        return count
 
     before, upload = spooled(), place | {"UploadId": door.create_multipart_upload(**place)["UploadId"]}
     door.upload_part(**upload, PartNumber=1, Body=bytes(5 * MEGABYTE))
