@@ -1,0 +1,80 @@
+"""Writes pictures as cameras do, and remembers which ones must still exist."""
+
+import itertools
+import math
+import os
+import random
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+from processes import note
+
+# Few sizes, so that different pictures often agree in name and length.
+SIZES = (3_000, 3_000, 3_000, 20_000, 20_000, 150_000)
+CLOCK_START = 1_600_000_000
+
+
+class Pictures:
+    def __init__(self):
+        self.written = {}  # The description of each picture, by its bytes.
+        self.given_up = set()  # Those that a person deleted, or allowed to be deleted.
+        self.threads = ThreadPoolExecutor(32)
+        self.writers = []
+
+    def new(self, size, place):
+        number = len(self.written) + 1
+        picture = b"\xff\xd8\xff\xe0" + random.Random(number).randbytes(size - 4)
+        self.written[picture] = f"picture {number} ({place}, {size} bytes)"
+        note(self.written[picture])
+        return picture
+
+    def create(self, folder):
+        """Opens the first free name. So names come back as soon as a sender has removed their files."""
+        for number in itertools.count(1):
+            with suppress(FileExistsError):
+                return open(folder / f"IMG_{number:04}.jpg", "xb", buffering=0)
+
+    def write(self, folder, size, has_clock=True, stall=0, preallocates=False, stall_max=math.inf):
+        """Writes a new file; one that stalls is finished in the background. A watcher may remove a file that takes `stall_max`."""
+        opened = time.monotonic()
+        file = self.create(folder)
+        picture = self.new(size, file.name)
+        modified = CLOCK_START + (10 * len(self.written) if has_clock else 0)
+        if preallocates:
+            file.truncate(size)
+        file.write(picture[:size // 3])
+
+        def finish():
+            time.sleep(stall)
+            with file:
+                file.write(picture[size // 3:])
+                os.utime(file.fileno(), (modified, modified))
+            if time.monotonic() - opened >= stall_max:
+                self.given_up.add(picture)
+
+        if stall:
+            self.writers.append(self.threads.submit(finish))
+        else:
+            finish()
+
+    def finish_writing(self):
+        while self.writers:
+            self.writers.pop().result()
+
+    def replace(self, path):
+        """Saves another picture over `path`, with the same length and time."""
+        self.finish_writing()
+        with suppress(FileNotFoundError):
+            before = path.stat()
+            self.given_up.add(path.read_bytes())
+            temporary = path.with_suffix(".tmp")
+            temporary.write_bytes(self.new(before.st_size, path))
+            os.utime(temporary, ns=(before.st_atime_ns, before.st_mtime_ns))
+            temporary.replace(path)
+
+    def missing(self, found):
+        return [picture for picture in self.written if picture not in found and picture not in self.given_up]
+
+    def among(self, contents):
+        return {content for content in contents if content in self.written}

@@ -1,0 +1,58 @@
+"""Plays one seed, in the namespaces that `run` makes for it: seed.py SEED HELIO WORK LOGS"""
+
+import os
+import sys
+import time
+from pathlib import Path
+from random import Random
+
+import steps
+from folders import system
+from processes import Failure, check_command_lines, pause
+from programs import REMOVE_AFTER_SECONDS
+from world import World
+
+MISTAKES = 12
+PAUSES = (0, 0.1, 0.3, 0.5, 0.8)
+
+
+def enter(helio, work, logs):
+    home = Path(work, "world")
+    system("ip", "link", "set", "lo", "up")
+    system("mount", "-t", "tmpfs", "-o", "size=4g", "world", home)
+    os.chdir(home)
+    for folder in ("bin", "mnt", "targets", "tmp"):
+        os.mkdir(folder)
+    for link, target in {"bin/helio": helio, "bin/python": sys.executable, "users": work, "logs": logs}.items():
+        os.symlink(target, link)
+    os.environ.update(HOME=str(home), TMPDIR=f"{home}/tmp", PATH=f"{home}/bin:{os.environ['PATH']}", AWS_EC2_METADATA_DISABLED="true")
+
+
+def play(seed):
+    started = time.monotonic()
+    world = World(Random(f"{seed} world"))
+    world.rehearse(Random(f"{seed} rehearsal"))
+    for number, step in enumerate(steps.draw(world, Random(f"{seed} steps"), MISTAKES), 1):
+        print(f"  {number:2}. {step.__name__.replace('_', ' ')} (at {time.monotonic() - started:.1f} s)")
+        # A generator for each step, so that what timing changes in one step does not change the draws of the next.
+        random = Random(f"{seed} step {number}")
+        seconds = random.choice(PAUSES)
+        step(world, random)
+        pause(seconds)
+    pause(1)
+    if world.watcher and "--remove-after" in world.watcher.command:
+        time.sleep(REMOVE_AFTER_SECONDS)
+    world.check()
+    check_command_lines()
+    print(f"{world}: {len(world.pictures.written)} pictures, {len(world.delivered())} at their target, "
+          f"{len(world.pictures.given_up)} given up by the person")
+
+
+if __name__ == "__main__":
+    if os.getpid() != 1:
+        sys.exit("a seed needs namespaces of its own; start it with tests/mistakes/run")
+    enter(*sys.argv[2:])
+    try:
+        play(sys.argv[1])
+    except Failure as failure:
+        sys.exit(str(failure))

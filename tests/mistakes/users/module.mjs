@@ -1,0 +1,44 @@
+// A user's program for the TypeScript module: module.mjs URL send|receive|work|relay INBOX FOLDER [HANDLER]
+//
+// A handler that runs to its end has saved the picture, or returned it as a result.
+
+import { randomUUID } from "node:crypto";
+import { readFile, readdir, unlink, writeFile } from "node:fs/promises";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Heliograph } from "heliograph";
+
+const [url, role, inbox, folder, handler] = process.argv.slice(2);
+let calls = 0;
+
+const save = (image) => writeFile(`${folder}/${randomUUID()}.jpg`, image.stream());
+const plain = (image) => (role === "relay" ? image.bytes() : save(image));
+const slow = (image) => sleep(100).then(() => plain(image));
+
+const handlers = {
+  plain,
+  slow,
+  async flaky(image) {
+    if (++calls % 3 === 0) throw new Error("the database is away");
+    return plain(image);
+  },
+  thenable: (image) => ({ then: (resolve, reject) => slow(image).then(resolve, reject) }),
+  *generator(image) {
+    yield save(image);
+  },
+  async *asyncGenerator(image) {
+    yield;
+    await save(image);
+  },
+};
+
+const helio = new Heliograph(url);
+if (role === "send") {
+  for (const name of await readdir(folder)) {
+    await helio.send(await readFile(`${folder}/${name}`), { from: "script", to: inbox, name });
+    await unlink(`${folder}/${name}`);
+  }
+} else if (role === "receive") {
+  await helio.receive(inbox, handlers[handler]);
+} else {
+  await helio.work(inbox, handlers[handler], role === "relay" ? { resultTo: "second" } : {});
+}
