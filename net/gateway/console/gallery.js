@@ -39,14 +39,14 @@ export async function gallery([name = ""], draw, signal, query) {
   // The slider runs along the order, so its values are negative if the newest come first.
   const sign = selection.isNewestFirst ? -1 : 1;
   const note = () => {
-    if (signal.aborted || goal !== undefined || innerWidth !== width || !location.hash.startsWith(`#/inboxes/${encodeURIComponent(name)}?`)) return;
+    if (signal.aborted || goal !== undefined || innerWidth !== width) return;
     const { images, last_place: last } = selection.state;
     const [min = 0, max = 0] = [sign * (images[0]?.place ?? last), sign * last].sort((one, other) => one - other);
     noted = roll.place;
     if (!slider.matches(":active")) Object.assign(slider, { min, max, value: roll.place ? sign * roll.place : min });
-    if (location.hash !== selection.galleryAt(roll.place)) history.replaceState(null, "", selection.galleryAt(roll.place));
+    selection.rewrite(selection.galleryAt(roll.place));
   };
-  history.replaceState(null, "", selection.galleryAt(goal));
+  selection.rewrite(selection.galleryAt(goal));
   slider.addEventListener("input", () => {
     goal = slider.value === slider.min ? 0 : Math.abs(slider.valueAsNumber);
     nap.abort();

@@ -15,6 +15,8 @@ const LIMIT_MAX = 256;
  */
 
 export class Selection {
+  #address = location.hash;
+
   /**
    * Asks for the inbox.
    * @param {string} name
@@ -87,6 +89,16 @@ export class Selection {
   /** @param {number} place */
   viewerAt(place) {
     return `#/inboxes/${encodeURIComponent(this.name)}/${place}?${this.#query()}`;
+  }
+
+  /**
+   * Replaces the page's address, unless the user has just left it: its signal ends only a moment later.
+   * @param {string} address
+   */
+  rewrite(address) {
+    if (this.signal.aborted || location.hash !== this.#address) return;
+    if (address !== this.#address) history.replaceState(null, "", address);
+    this.#address = location.hash;
   }
 
   #query() {

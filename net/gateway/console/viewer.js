@@ -57,8 +57,6 @@ class View {
   /** Steps and decisions, one after the other. */
   #queue = Promise.resolve();
   #queued = 0;
-  /** Any other address means that the user has left. The page's signal ends a moment later. */
-  #address = location.hash;
 
   /**
    * @param {Selection} selection
@@ -88,12 +86,11 @@ class View {
    * @param {Image | undefined} image None if it is gone.
    */
   show(place, image) {
-    if (this.selection.signal.aborted || location.hash !== this.#address) return;
+    if (this.selection.signal.aborted) return;
     this.shown.loading.abort();
     this.shown = { place, image, loading: new AbortController() };
     // Going back leads to the gallery, not through every image.
-    history.replaceState(null, "", this.selection.viewerAt(place));
-    this.#address = location.hash;
+    this.selection.rewrite(this.selection.viewerAt(place));
     this.#back.setAttribute("href", this.selection.galleryAt(place));
     this.#stage.zoom(0);
     this.#stage.show(...(image ? [] : [placeholder("Gone", "it was received, decided or deleted")]));

@@ -14,6 +14,18 @@ async function listed(name, token) {
   return (await (await fetch(`${site()}/v1/inboxes/${name}`, { headers: { Authorization: `Bearer ${token}` } })).json()).images;
 }
 
+/** Reloads the page, which then hears late that its address has changed. What it does meanwhile must not write the old one back. */
+async function delayNextMove(page) {
+  await page.addInitScript(() => addEventListener("hashchange", (event) => {
+    if (!event.isTrusted || !sessionStorage.getItem("delay")) return;
+    sessionStorage.removeItem("delay");
+    event.stopImmediatePropagation();
+    setTimeout(() => dispatchEvent(new Event("hashchange")), 2500);
+  }));
+  await page.evaluate(() => sessionStorage.setItem("delay", "yes"));
+  await page.reload();
+}
+
 /** One reviewer filters, steps through ten images by keyboard and decides them. */
 export async function review() {
   await helio("register", "review", "--pool");
@@ -57,6 +69,8 @@ export async function review() {
 
   await page.click("text=Clear");
   await shows(14);
+  await delayNextMove(page);
+  await shows(14);
   await page.selectOption("select[name=state]", "failed");
   await shows(2);
   await page.click(".pictures a");
@@ -73,12 +87,7 @@ export async function review() {
   await page.keyboard.press("Enter");
   await viewing(page, all[7]);
   assert.equal((await lines("list", "review"))[0].pool.failed, 1, "the question was answered with no");
-  // The viewer notices that its image is gone between leaving for the gallery and being told of that.
-  await page.addInitScript(() => addEventListener("hashchange", (event) => {
-    event.stopImmediatePropagation();
-    setTimeout(() => dispatchEvent(new Event("hashchange")), 2500);
-  }, { once: true }));
-  await page.reload();
+  await delayNextMove(page);
   await viewing(page, all[7]);
   await page.keyboard.press("Delete");
   await page.click("dialog .danger");
