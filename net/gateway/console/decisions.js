@@ -3,7 +3,7 @@
 // A decision in a pool first leases the image by its place. Only one of two people gets it, and the other is told. Looking takes no
 // lease: it would keep the image from workers, and a closed tab would count as a failed attempt.
 
-import { ask, count, json } from "./parts.js";
+import { count, json } from "./parts.js";
 import { original } from "./pictures.js";
 import { hasKey, isSealed, resealFor } from "./seals.js";
 import { stageOf, titleOf } from "./selection.js";
@@ -96,7 +96,7 @@ export async function receivedUpTo(selection, image) {
   const hidden = older && selection.filter.size ? " That includes those which the filter hides." : "";
   if (!await agrees(`Mark ${which} as received?`, `What is received is removed from “${name}” for good.${hidden}`, "Mark as received")) return undefined;
   const query = new URLSearchParams({ inbox: state.inbox });
-  await ask(`v1/inboxes/${encodeURIComponent(name)}/ack?${query}`, { method: "POST", body: JSON.stringify({ upto: image.place }) });
+  await json(`v1/inboxes/${encodeURIComponent(name)}/ack?${query}`, { method: "POST", body: JSON.stringify({ upto: image.place }) });
   return `Received: ${which}.`;
 }
 

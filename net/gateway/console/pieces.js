@@ -28,7 +28,7 @@ export async function uploadInPieces(file, fields, from, to, key, onProgress) {
   try {
     const headers = { ...always, "Upload-Length": `${file.size}`, "Upload-Metadata": metadata.join(",") };
     const created = await fetch(`v1/uploads/?${new URLSearchParams(parameters(fields))}`, { method: "POST", headers });
-    if (!created.ok) return await refusal(created);
+    if (created.status !== 201) return await refusal(created);
     if (isDemanded(fields) && !created.headers.has("Heliograph-Receipt")) return { status: 404, text: TOO_OLD };
     const notes = [created.headers.get("Heliograph-Note")];
     const place = new URL(created.headers.get("Location") ?? "", created.url);
@@ -36,7 +36,8 @@ export async function uploadInPieces(file, fields, from, to, key, onProgress) {
       onProgress(offset / file.size);
       const headers = { ...always, "Upload-Offset": `${offset}`, "Content-Type": "application/offset+octet-stream" };
       const answer = await fetch(place, { method: "PATCH", headers, body: file.slice(offset, offset + PIECE_BYTES) });
-      if (!answer.ok) return await refusal(answer);
+      // The sign-in page of a proxy is "ok", too.
+      if (!answer.ok || answer.headers.get("Upload-Offset") !== `${Math.min(file.size, offset + PIECE_BYTES)}`) return await refusal(answer);
       notes.push(answer.headers.get("Heliograph-Note"));
     }
     return { status: 201, notes: notes.filter(Boolean).join("; ") };
@@ -48,6 +49,7 @@ export async function uploadInPieces(file, fields, from, to, key, onProgress) {
 /** @param {Response} answer */
 async function refusal(answer) {
   const problem = await answer.json().catch(() => ({}));
+  if (answer.ok) return { status: AGAIN, text: "not sent: something other than the gateway has answered; reload the page" };
   // 409 says that the upload was lost with its node.
   return { status: answer.status === 409 ? AGAIN : answer.status, text: problem.detail ?? `refused (${answer.status})` };
 }

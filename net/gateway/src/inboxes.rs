@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::body::{Body, HttpBody};
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use client::Client;
@@ -28,6 +28,7 @@ use crate::openapi::{Filter, Name, Receivers};
 use crate::problem::{Notes, Path, Problem, Query};
 use crate::rules::Standing;
 use crate::send::{Content, receivers_of};
+use crate::unused_body::UnusedBody;
 use crate::viewer::{Image, List, Meant, Viewer};
 use crate::{guard, receivers};
 
@@ -68,16 +69,13 @@ async fn register(
     Query(Registering { key }): Query<Registering>,
     notes: Notes,
     headers: HeaderMap,
-    body: Body,
+    _: UnusedBody,
 ) -> Result<Json<Registered>, Problem> {
     let caller = door.callers.of(guard::token(&headers)?)?;
     if let Some(Err(error)) = key.as_deref().map(seal::check_public) {
         return Err(Problem::bad(error));
     }
     check_conditions(&caller, &name, &headers).await?;
-    if body.size_hint().exact() != Some(0) {
-        notes.add("the body was ignored: this registers a receiver. Send images with POST /v1/images");
-    }
     let registered = name.clone();
     let register = move |client: &mut Client| match &key {
         Some(key) => client.register_sealed(&registered, key),

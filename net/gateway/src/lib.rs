@@ -40,6 +40,7 @@ mod signing_in;
 mod spool;
 mod thumbnails;
 mod turn;
+mod unused_body;
 mod viewer;
 mod watch;
 

@@ -22,6 +22,7 @@ use crate::callers::Caller;
 use crate::door::{Door, Shared};
 use crate::limits::LEASE_WAIT_MS_MAX;
 use crate::problem::{Notes, Path, Problem, Query, quoted};
+use crate::unused_body::UnusedBody;
 use crate::viewer::{Image, Meant, Viewer};
 use crate::{guard, watch};
 
@@ -177,6 +178,7 @@ async fn lease(
     Query(meant): Query<Meant>,
     notes: Notes,
     headers: HeaderMap,
+    _: UnusedBody,
 ) -> Result<Json<Lease>, Problem> {
     let (caller, lease, began) = (door.callers.of(guard::token(&headers)?)?, number_of(&path.lease)?, Instant::now());
     if wish.wait_ms > LEASE_WAIT_MS_MAX {
@@ -214,6 +216,7 @@ async fn renew(
     Query(known): Query<Known>,
     notes: Notes,
     headers: HeaderMap,
+    _: UnusedBody,
 ) -> Result<Json<LeaseTime>, Problem> {
     let action = InboxAction::Renew { lease: number_of(&path.lease)?, lease_ms: 0 };
     let changed = Pool::of((&door, &headers), path.name, known.inbox).await?.change(action).await?;
@@ -251,6 +254,7 @@ async fn give_back(
     Query(why): Query<Why>,
     notes: Notes,
     headers: HeaderMap,
+    _: UnusedBody,
 ) -> Result<Json<Changed>, Problem> {
     let how = match why.how {
         How::Failed => Back::Retry,
@@ -272,6 +276,7 @@ async fn done(
     Query(known): Query<Known>,
     notes: Notes,
     headers: HeaderMap,
+    _: UnusedBody,
 ) -> Result<Json<Changed>, Problem> {
     let action = InboxAction::Done { places: vec![InboxSeq(path.place)] };
     Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
@@ -288,6 +293,7 @@ async fn retry(
     Query(known): Query<Known>,
     notes: Notes,
     headers: HeaderMap,
+    _: UnusedBody,
 ) -> Result<Json<Changed>, Problem> {
     let action = InboxAction::Revive { places: vec![InboxSeq(path.place)] };
     Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
@@ -313,6 +319,7 @@ async fn discard(
     Query(under): Query<Under>,
     notes: Notes,
     headers: HeaderMap,
+    _: UnusedBody,
 ) -> Result<Json<Changed>, Problem> {
     let lease = under.lease.as_deref().map_or(Ok(0), number_of)?;
     let action = InboxAction::Discard { places: vec![InboxSeq(path.place)], is_received: false, lease };

@@ -27,6 +27,7 @@ use crate::problem::{Notes, Path, Problem, Query};
 use crate::read::Reader;
 use crate::send::{Content, Parameters, Receipt, Sending, Way, read_picture};
 use crate::spool::{Spool, Spooled};
+use crate::unused_body::UnusedBody;
 use crate::viewer::{Meant, Viewer};
 use crate::{guard, spool};
 
@@ -115,6 +116,7 @@ async fn forward(
     Query(address): Query<Address>,
     notes: Notes,
     headers: HeaderMap,
+    _: UnusedBody,
 ) -> Result<(StatusCode, Json<Receipt>), Problem> {
     let caller = door.callers.of(guard::token(&headers)?)?;
     let input = Input::find(caller.clone(), path, &address).await?;

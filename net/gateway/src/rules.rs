@@ -18,6 +18,7 @@ use crate::door::{Door, Shared};
 use crate::guard;
 use crate::openapi::Name;
 use crate::problem::{Notes, Path, Problem, Query};
+use crate::unused_body::UnusedBody;
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -134,6 +135,7 @@ async fn register_pool(
     Query(rules): Query<Rules>,
     notes: Notes,
     headers: HeaderMap,
+    _: UnusedBody,
 ) -> Result<Json<Configured>, Problem> {
     configure(door, (name, true, rules), &notes, &headers).await
 }
@@ -150,6 +152,7 @@ async fn change_rules(
     Query(rules): Query<Rules>,
     notes: Notes,
     headers: HeaderMap,
+    _: UnusedBody,
 ) -> Result<Json<Configured>, Problem> {
     configure(door, (name, false, rules), &notes, &headers).await
 }

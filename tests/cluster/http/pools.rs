@@ -55,3 +55,27 @@ fn worker_waits_leases_fails_and_sends_one_result() {
     let found = json!([page["waiting"], page["images"][1]["path"], page["images"][1]["labels"]]);
     assert_eq!(found, json!([2, "a/b.png", { "line": "3", "input": sent["image"] }]));
 }
+
+#[test]
+fn route_that_stores_no_body_never_answers_a_picture_with_success() {
+    let cluster = cluster();
+    let gateway = gateway(&cluster, 1);
+    let ask = |line: &str, body: &[u8]| ask(&gateway, line, &[], body);
+    assert!(ask("PUT /v1/pools/detect", b"{}").json()["notes"][0].as_str().unwrap().contains("body was ignored"));
+    ask("POST /v1/images?from=camera&to=detect", b"cat");
+    let lease = ask("PUT /v1/pools/detect/leases/0000000000000001", b"").json();
+    let inbox = lease["inbox"].as_str().unwrap();
+    for line in [
+        "PUT /v1/inboxes/cat.jpg",
+        "PUT /v1/pools/detect",
+        "PUT /v1/inboxes/detect/rules",
+        &format!("POST /v1/pools/detect/images/1/done?inbox={inbox}"),
+        &format!("POST /v1/pools/detect/images/1/forward?from=model&to=detect&inbox={inbox}"),
+    ] {
+        for picture in [&b"\xff\xd8\xff\xe0"[..], b"<svg/>", &[b'1'; 5000]] {
+            ask(line, picture).fails(400, "POST /v1/images");
+        }
+    }
+    assert_eq!(ask("GET /v1/inboxes/detect", b"").json()["pool"]["leased"], 1);
+    assert_eq!(ask("GET /v1/inboxes/cat.jpg", b"").status, 404);
+}

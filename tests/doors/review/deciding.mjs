@@ -217,3 +217,28 @@ export async function ordered() {
   await until(async () => assert.deepEqual(await inView(watcher), [6, 5]));
   await Promise.all([page, watcher].map((each) => each.context().close()));
 }
+
+/** A proxy answers in the gateway's place, and a name is registered anew while its image is shown. */
+export async function unproven() {
+  await helio("register", "proof");
+  const { file } = await key("emil", "--receive=proof", "--send-to=proof");
+  await send(photographs("former", 1), "--to=proof");
+  const page = await signedIn(file, site());
+  await page.route("**/v1/uploads/**", (route) => (route.request().method() === "PATCH" ? route.fulfill({ body: "Sign in" }) : route.continue()));
+  const outcome = await page.evaluate(async () => {
+    const { uploadInPieces } = await import(new URL("pieces.js", document.querySelector("script[src]").src));
+    return uploadInPieces(new File(["cat"], "cat.png"), [], "emil", "proof", "one", () => {});
+  });
+  assert.match(outcome.text ?? "accepted", /not sent/);
+
+  await page.goto(`${site()}/#/inboxes/proof/1`);
+  await page.getByText("Received up to here").click();
+  await page.locator("dialog .danger").waitFor();
+  await helio("unregister", "proof", "--yes");
+  await helio("register", "proof");
+  await send(photographs("later", 1), "--to=proof");
+  await page.click("dialog .danger");
+  await page.getByText("another inbox").first().waitFor();
+  assert.equal((await lines("list", "proof"))[0].images, 1);
+  await page.context().close();
+}
