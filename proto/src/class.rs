@@ -3,6 +3,7 @@
 use crate::client::{Begin, ClientRequest};
 use crate::ids::RequestId;
 use crate::inboxes::InboxRequest;
+use crate::postponing::ALL_INBOXES;
 
 /// All that a node must know of a request to admit it, count it and route it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +87,7 @@ impl ClientRequest {
             Self::Find { .. } => (None, Question, Right::Any),
             Self::Status { request } | Self::InboxEnd { request } => (Some(request), Question, Right::Any),
             // Core 0 answers these with what the key may see.
+            Self::Postponed { request, .. } => (Some(request), Query(CommittedIfLed), Right::Any),
             Self::Inboxes { request, .. } | Self::Received { request, .. } => {
                 (Some(request), Query(Applied), Right::Any)
             }
@@ -106,6 +108,13 @@ impl ClientRequest {
             Self::ChangeInbox { request, change } => {
                 (Some(request), if change.body.is_work() { Work } else { Leader }, Right::Receive(&change.name))
             }
+            Self::Preview { request, name, counted, .. } => {
+                (Some(request), query(!counted.is_unfinished, Applied), Right::Receive(name))
+            }
+            Self::Postpone { request, postponement } => match postponement.inbox {
+                ALL_INBOXES => (Some(request), Leader, Right::Administer),
+                _ => (Some(request), Leader, Right::Receive(&postponement.name)),
+            },
             Self::OpenSession { request, sender, .. } => (Some(request), Leader, Right::SendAs(sender)),
             Self::Drop { request, drop } => match drop.into() {
                 InboxRequest::LookUp(name) => (Some(request), Leader, Right::LookUp(name)),

@@ -31,7 +31,9 @@ use crate::inboxes::{InboxDrop, InboxDropped, InboxPage, PlacedImage, WaitingPag
 use crate::links::{Link, LinkChange};
 use crate::members::{ClusterChange, Settings};
 use crate::pools::{InboxChange, InboxChanged, PoolPlace};
+use crate::postponing::{PostponedPage, Postponement, Tally};
 use crate::ring::Ring;
+use crate::rules::Rules;
 use crate::versions::Version;
 
 /// Where a connection wants to be served. The listener hands it to that core before anything else is read.
@@ -283,6 +285,34 @@ pub enum ClientRequest {
         request: RequestId,
         /// For what.
         search: crate::search::Search,
+    },
+    /// Counts the images that a change of limits would delete. Needs `Version::EVIDENCE`. Answered by `Previewed`.
+    #[wire(kind = 0x011c)]
+    Preview {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// The receiver.
+        name: String,
+        /// The change.
+        change: Rules,
+        /// The last answer; empty at first.
+        counted: Tally,
+    },
+    /// Changes limits later. Needs `Version::EVIDENCE`. Answered by `InboxChanged`.
+    #[wire(kind = 0x011d)]
+    Postpone {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// What, and when.
+        postponement: Postponement,
+    },
+    /// Lists the changes that have not begun. Needs `Version::EVIDENCE`.
+    #[wire(kind = 0x011e)]
+    Postponed {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// From this inbox on.
+        first: InboxId,
     },
 }
 
@@ -599,6 +629,22 @@ pub enum ClientReply {
         /// What it did.
         changed: InboxChanged,
     },
+    /// Answers `Preview`.
+    #[wire(kind = 0x021e)]
+    Previewed {
+        /// From the request.
+        request: RequestId,
+        /// It includes what was counted before.
+        tally: Tally,
+    },
+    /// Answers `Postponed`.
+    #[wire(kind = 0x021f)]
+    Postponed {
+        /// From the request.
+        request: RequestId,
+        /// The changes.
+        page: PostponedPage,
+    },
 }
 
 impl ClientReply {
@@ -637,6 +683,8 @@ impl ClientReply {
             | ClientReply::Seals { .. }
             | ClientReply::Slip { .. }
             | ClientReply::Found { .. }
+            | ClientReply::Previewed { .. }
+            | ClientReply::Postponed { .. }
             | ClientReply::Peeked { .. }
             | ClientReply::Head(_)
             | ClientReply::Guide(_)

@@ -24,6 +24,7 @@ pub mod name;
 mod needs;
 pub mod peer;
 pub mod pools;
+pub mod postponing;
 pub mod record;
 pub mod ring;
 pub mod rules;

@@ -17,6 +17,7 @@ impl RecordBody {
         match self {
             RecordBody::Enable { version } => *version,
             RecordBody::ChangeInbox(_) => Version::POOLS,
+            RecordBody::Postpone(_) => Version::EVIDENCE,
             RecordBody::Ready(ready) if ready.input.is_some() => Version::POOLS,
             RecordBody::Ready(ready) => ready.description.details().needs().max(needs_of_order(ready.after)),
             RecordBody::Refused { refusal, .. } => refusal.needs(),
@@ -53,6 +54,7 @@ impl LeaderRequest {
         match self {
             LeaderRequest::ChangeCluster(change) => change.needs(),
             LeaderRequest::ChangeInbox(_) => Version::POOLS,
+            LeaderRequest::Postpone(_) => Version::EVIDENCE,
             LeaderRequest::Intent(intent) if intent.input.is_some() => Version::POOLS,
             LeaderRequest::Intent(intent) => intent.description.details().needs().max(needs_of_order(intent.after)),
             LeaderRequest::Withdraw { refusal, .. } => refusal.needs(),

@@ -20,6 +20,7 @@ use crate::inboxes::{InboxDrop, InboxDropped};
 use crate::links::{LinkChange, Origin};
 use crate::members::ClusterChange;
 use crate::pools::{InboxChange, InboxChanged, PoolPlace};
+use crate::postponing::Postponement;
 use crate::record::Copies;
 use crate::versions::{Span, Version};
 
@@ -489,6 +490,8 @@ pub enum LeaderRequest {
     ChangeCluster(#[wire(name = change)] ClusterChange),
     /// Changes the rules of an inbox, or works on a pool.
     ChangeInbox(#[wire(name = change)] InboxChange),
+    /// Changes limits later.
+    Postpone(#[wire(name = postponement)] Postponement),
 }
 
 /// See `LeaderRequest::Intent`.

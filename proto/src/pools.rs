@@ -92,7 +92,7 @@ pub enum InboxAction {
         /// How long it lasts from now; 0 for the pool's time.
         lease_ms: u64,
     },
-    /// These images are gone, whoever has them. Fresh ones stay.
+    /// These images are gone, whoever has them. Those that no worker has tried stay.
     Done {
         /// At most `PLACES_MAX`.
         places: Vec<InboxSeq>,

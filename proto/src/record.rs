@@ -11,6 +11,7 @@ use crate::ids::{
 use crate::links::{LinkChange, Origin};
 use crate::members::{Leaving, Seat, Settings};
 use crate::pools::InboxChange;
+use crate::postponing::Postponement;
 use crate::ring::Member;
 use crate::versions::Version;
 
@@ -35,7 +36,7 @@ impl Record {
         Record { time_ms, behind_s, body }
     }
 
-    /// The leader's wall clock, to within a second. It is only shown to people, since it may be wrong.
+    /// The leader's wall clock, to within a second. It may be wrong, so nothing is deleted by it.
     pub fn wall_ms(&self) -> u64 {
         self.time_ms.saturating_add_signed(i64::from(self.behind_s) * 1000)
     }
@@ -203,6 +204,8 @@ pub enum RecordBody {
     },
     /// The rules of an inbox change, or images of a pool do.
     ChangeInbox(#[wire(name = change)] InboxChange),
+    /// Limits change after a delay.
+    Postpone(#[wire(name = postponement)] Postponement),
 }
 
 impl RecordBody {

@@ -52,6 +52,55 @@ impl Rules {
         }
     }
 
+    /// Only the rules that can delete images.
+    #[must_use]
+    pub fn limits(self) -> Rules {
+        self.limits_without(Rules::default())
+    }
+
+    /// All but the limits.
+    #[must_use]
+    pub fn without_limits(self) -> Rules {
+        Rules { max_images: None, max_bytes: None, keep_ms: None, drops_oldest: None, ..self }
+    }
+
+    /// The limits of this change that `other` does not name.
+    #[must_use]
+    pub fn limits_without(self, other: Rules) -> Rules {
+        Rules {
+            max_images: self.max_images.filter(|_| other.max_images.is_none()),
+            max_bytes: self.max_bytes.filter(|_| other.max_bytes.is_none()),
+            keep_ms: self.keep_ms.filter(|_| other.keep_ms.is_none()),
+            drops_oldest: self.drops_oldest.filter(|_| other.drops_oldest.is_none()),
+            ..Rules::default()
+        }
+    }
+
+    /// One change that does to the limits what this one does, and then `later`.
+    #[must_use]
+    pub fn followed_by(self, later: Rules) -> Rules {
+        Rules {
+            max_images: later.max_images.or(self.max_images),
+            max_bytes: later.max_bytes.or(self.max_bytes),
+            keep_ms: later.keep_ms.or(self.keep_ms),
+            drops_oldest: later.drops_oldest.or(self.drops_oldest),
+            ..Rules::default()
+        }
+    }
+
+    /// The limits by which `change` deletes sooner than these rules do, once `postponed` has begun: the age, the size of an
+    /// inbox that drops, both or neither.
+    #[must_use]
+    pub fn tightened_by(self, postponed: Rules, change: Rules) -> Rules {
+        let is_lower =
+            |new: Option<u64>, old: Option<u64>| new.is_some_and(|new| (1..old.unwrap_or(u64::MAX)).contains(&new));
+        let after = self.changed_by(postponed).changed_by(change);
+        let is_smaller = is_lower(change.max_images, self.max_images) || is_lower(change.max_bytes, self.max_bytes);
+        let drops_more = after.is_dropping() && (is_smaller || change.is_dropping() && !self.is_dropping());
+        let sizes = if drops_more { after.limits() } else { Rules::default() };
+        Rules { keep_ms: change.keep_ms.filter(|_| is_lower(change.keep_ms, self.keep_ms)), ..sizes }
+    }
+
     /// Whether one of them means something only for a pool.
     pub fn is_for_pool(&self) -> bool {
         self.lease_ms.or(self.attempt_ms).or(self.delay_ms).is_some() || self.attempts.is_some()

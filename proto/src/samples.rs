@@ -336,6 +336,16 @@ pub fn client_requests() -> Vec<ClientRequest> {
             stages: 9,
         },
     }])
+    .chain([
+        ClientRequest::Preview {
+            request: REQUEST,
+            name: "detect".into(),
+            change: pools::postponement(INBOX).change,
+            counted: pools::TALLY,
+        },
+        ClientRequest::Postpone { request: REQUEST, postponement: pools::postponement(INBOX) },
+        ClientRequest::Postponed { request: REQUEST, first: INBOX },
+    ])
     .collect()
 }
 
@@ -437,6 +447,8 @@ pub fn client_replies() -> Vec<ClientReply> {
             page: WaitingPage { inbox: pools::status(inbox_status("detect")), images: Vec::new() },
         },
         ClientReply::Slip { request: REQUEST, slip: Some(slip()) },
+        ClientReply::Previewed { request: REQUEST, tally: pools::TALLY },
+        ClientReply::Postponed { request: REQUEST, page: pools::postponed(INBOX) },
         ClientReply::Found {
             request: REQUEST,
             found: crate::search::Found {
@@ -808,6 +820,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::ChangeCluster(ClusterChange::Leave(NodeId(4), Leaving::Safely)),
         LeaderRequest::Drop(inbox_drop()),
         LeaderRequest::ChangeInbox(pools::changes(INBOX, SEAL).next().expect("there are some")),
+        LeaderRequest::Postpone(pools::postponement(INBOX)),
     ]
 }
 
@@ -898,6 +911,7 @@ pub fn records() -> Vec<Record> {
         .chain(details().into_iter().map(detailed))
         .chain([following, slow, RecordBody::Ready(Ready { input: Some((InboxId(40), InboxSeq(41))), ..ready() })])
         .chain(pools::changes(INBOX, SEAL).map(RecordBody::ChangeInbox))
+        .chain([RecordBody::Postpone(pools::postponement(INBOX))])
         .enumerate()
         .map(with_time)
         .collect()
@@ -913,6 +927,7 @@ pub fn pieces() -> Vec<Piece> {
         ring: ring(),
         rejoined: vec![(NodeId(2), u128::MAX - 8)],
         links: vec![link()],
+        postponed: None,
         down: vec![(NodeId(3), Down { since_ms: 1_763_803_300_000, is_gone: true })],
         gone_s: 900,
         voters: 5,
@@ -961,6 +976,7 @@ pub fn pieces() -> Vec<Piece> {
             undelivered: vec![UndeliveredItem { description: described(details().remove(0)), ..undelivered.clone() }],
             ..Piece::default()
         },
+        pools::postponed_piece(inbox.clone()),
         pools::piece(inbox, undelivered.clone()),
         Piece {
             undelivered: vec![UndeliveredItem {

@@ -19,6 +19,7 @@ use crate::ids::{
 };
 use crate::links::Link;
 use crate::pools::Work;
+use crate::postponing::Postponed;
 use crate::ring::Ring;
 use crate::rules::Rules;
 use crate::versions::{Span, Version};
@@ -97,6 +98,8 @@ pub struct Head {
     /// What members said about their versions, ascending. Snapshots of the first release have none.
     #[wire(with = sparse)]
     pub reports: Vec<(NodeId, Reported)>,
+    /// A change of the limits for all inboxes that has not begun.
+    pub postponed: Option<Postponed>,
 }
 
 /// What a member said last about its version.
@@ -213,6 +216,8 @@ pub struct ExtraItem {
     pub expired: u64,
     /// See `InboxStatus`.
     pub dropped: u64,
+    /// A change of its limits that has not begun.
+    pub postponed: Option<Postponed>,
 }
 
 /// An image of a pool that is not fresh.

@@ -67,3 +67,10 @@ impl PoolStatus {
         self.leased + self.waiting + self.failed
     }
 }
+
+impl Work {
+    /// Whether the image waits, and has no trace of an attempt.
+    pub fn is_untried(&self) -> bool {
+        self.stage == Stage::Waiting && self.attempts == 0 && self.reason.is_empty()
+    }
+}

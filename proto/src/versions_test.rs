@@ -17,13 +17,18 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 9] = [
+const LATER_KINDS: [(Kind, &str); 14] = [
     (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSlip, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSearch, "nothing: a client sends it only to a node of version 8"),
+    (Kind::RequestPreview, "nothing: a client sends it only once version 9 is enabled"),
+    (Kind::RequestPostpone, "nothing: a client sends it only once version 9 is enabled"),
+    (Kind::RequestPostponed, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::ReplyInboxChanged, "nothing: it answers `ChangeInbox`"),
     (Kind::ReplySlip, "nothing: it answers `Slip`"),
     (Kind::ReplyFound, "nothing: it answers `Search`"),
+    (Kind::ReplyPreviewed, "nothing: it answers `Preview`"),
+    (Kind::ReplyPostponed, "nothing: it answers `Postponed`"),
     (Kind::LinkKept, "nothing: bodies are sent whole again"),
     (Kind::PeerLag, "nothing: it is sent only once version 8 is enabled"),
     (Kind::PeerReceiving, "nothing: it is sent only once version 8 is enabled"),
@@ -59,7 +64,14 @@ fn every_new_refusal_has_one_that_protocol_7_knows_and_treats_alike() {
 fn every_reply_reaches_protocol_7_in_a_frame_and_with_codes_that_it_knows() {
     for (message, refusal) in Message::samples().iter().flat_map(|message| Refusal::ALL.map(|code| (message, code))) {
         let Message::Reply(mut reply) = message.clone() else { continue };
-        if matches!(reply, ClientReply::InboxChanged { .. } | ClientReply::Slip { .. } | ClientReply::Found { .. }) {
+        if matches!(
+            reply,
+            ClientReply::InboxChanged { .. }
+                | ClientReply::Slip { .. }
+                | ClientReply::Found { .. }
+                | ClientReply::Previewed { .. }
+                | ClientReply::Postponed { .. }
+        ) {
             continue; // Protocol 7 cannot ask for it.
         }
         refusals_in(&mut reply).into_iter().for_each(|place| *place = refusal);

@@ -366,6 +366,9 @@ impl Stages {
             ClientRequest::ChangeInbox { request, change } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::ChangeInbox(change));
             }
+            ClientRequest::Postpone { request, postponement } => {
+                self.clients.ask(cx, conn, request, LeaderRequest::Postpone(postponement));
+            }
             ClientRequest::ChangeLink { request, change } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::ChangeLink(change));
             }

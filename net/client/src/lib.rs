@@ -74,6 +74,7 @@ pub use shell::links::find_link;
 pub use shell::naming::Naming;
 pub use shell::options::{Options, SealOptions};
 pub use shell::pool_directory::PoolDirectory;
+pub use shell::postponing::{LimitsPreview, PostponedLimits};
 pub use shell::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample};
 pub use shell::receiver_of;
 pub use shell::sender::{

@@ -14,7 +14,7 @@ macro_rules! replies_of {
         ClientReply::InboxOpened { .. } | ClientReply::Head(_) | ClientReply::Chunk { .. } | ClientReply::Acked { .. } | ClientReply::InboxEnd { .. }
     };
     (questions) => {
-        ClientReply::Registered { .. } | ClientReply::Status { .. } | ClientReply::ProbeDone { .. } | ClientReply::Inboxes { .. } | ClientReply::Waiting { .. } | ClientReply::Peeked { .. } | ClientReply::Dropped { .. } | ClientReply::Grants { .. } | ClientReply::Seals { .. } | ClientReply::Slip { .. } | ClientReply::Found { .. } | ClientReply::Links { .. } | ClientReply::Received { .. } | ClientReply::InboxChanged { .. }
+        ClientReply::Registered { .. } | ClientReply::Status { .. } | ClientReply::ProbeDone { .. } | ClientReply::Inboxes { .. } | ClientReply::Waiting { .. } | ClientReply::Peeked { .. } | ClientReply::Dropped { .. } | ClientReply::Grants { .. } | ClientReply::Seals { .. } | ClientReply::Slip { .. } | ClientReply::Found { .. } | ClientReply::Previewed { .. } | ClientReply::Postponed { .. } | ClientReply::Links { .. } | ClientReply::Received { .. } | ClientReply::InboxChanged { .. }
     };
     ($($group:ident),+) => {
         $(replies_of!($group))|+

@@ -17,8 +17,10 @@ use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, WaitingPage};
 use proto::limits::{PROBE_BYTES_MAX, RECEIVERS_MAX};
 use proto::links::{Link, LinkChange};
 use proto::members::ClusterChange;
-use proto::name::{NameError, check_inner_name, check_prefix, check_receiver};
+use proto::name::{NameError, check_inner_name, check_name, check_prefix, check_receiver};
 use proto::pools::{InboxChange, InboxChanged};
+use proto::postponing::{PostponedPage, Postponement, Tally};
+use proto::rules::Rules;
 use proto::search::{Found, Search};
 
 use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, REQUESTS_MAX};
@@ -65,6 +67,12 @@ pub enum Question {
     Slip(String, String, String),
     /// Searches an inbox. Only for a node of `Version::SEARCH`.
     Search(Search),
+    /// Goes on counting what this change of a receiver's limits would delete. Only once `Version::EVIDENCE` is enabled.
+    Preview(String, Rules, Tally),
+    /// Changes limits later. Only once `Version::EVIDENCE` is enabled.
+    Postpone(Postponement),
+    /// The postponed changes from this inbox on. Only once `Version::EVIDENCE` is enabled.
+    Postponed(InboxId),
 }
 
 /// The answer to a question.
@@ -94,12 +102,16 @@ pub enum Answer {
     Received(u32),
     /// To `Received`, if the image was deleted for some receivers: how many do not have it and still may, and for how many that was.
     Deleted(u32, u32),
-    /// To `ChangeInbox`.
+    /// To `ChangeInbox` and `Postpone`.
     InboxChanged(InboxChanged),
     /// To `Slip`.
     Slip(Option<proto::slips::Slip>),
     /// To `Search`.
     Found(Found),
+    /// To `Preview`.
+    Previewed(Tally),
+    /// To `Postponed`.
+    Postponed(PostponedPage),
 }
 
 /// An input of a request session.
@@ -252,6 +264,7 @@ impl RequestSession {
                 | Question::Peek(name, ..),
                 _,
             ) => check_inner_name(name).err().map(invalid),
+            (Question::Preview(name, ..), _) => check_name(name).err().map(invalid),
             (Question::Search(search), _) => search.check().err().map(|error| (Refusal::BadRequest, error.to_string())),
             (Question::Inboxes(prefix, after), _) => check_prefix(prefix).and(check_prefix(after)).err().map(invalid),
             (Question::Received(records, _), _) if records.is_empty() || records.len() > RECEIVERS_MAX => {
@@ -303,6 +316,8 @@ impl RequestSession {
             ClientReply::Seals { request, seals } => self.on_answer(request, Answer::Seals(seals), actions),
             ClientReply::Slip { request, slip } => self.on_answer(request, Answer::Slip(slip), actions),
             ClientReply::Found { request, found } => self.on_answer(request, Answer::Found(found), actions),
+            ClientReply::Previewed { request, tally } => self.on_answer(request, Answer::Previewed(tally), actions),
+            ClientReply::Postponed { request, page } => self.on_answer(request, Answer::Postponed(page), actions),
             ClientReply::Links { request, links } => self.on_answer(request, Answer::Links(links), actions),
             ClientReply::Received { request, missing, deleted } => {
                 let answer = if deleted == 0 { Answer::Received(missing) } else { Answer::Deleted(missing, deleted) };
@@ -339,7 +354,9 @@ impl RequestSession {
                     | (Question::Slip(..), Answer::Slip(_))
                     | (Question::Search(_), Answer::Found(_))
                     | (Question::Received(..), Answer::Received(_) | Answer::Deleted(..))
-                    | (Question::ChangeInbox(_), Answer::InboxChanged(_))
+                    | (Question::ChangeInbox(_) | Question::Postpone(_), Answer::InboxChanged(_))
+                    | (Question::Preview(..), Answer::Previewed(_))
+                    | (Question::Postponed(_), Answer::Postponed(_))
             )
         };
         if !self.open.get(&request).is_some_and(fits) {
@@ -432,6 +449,11 @@ impl RequestSession {
                     ClientRequest::Slip { request, sender: sender.clone(), name: name.clone(), path: path.clone() }
                 }
                 Question::Search(search) => ClientRequest::Search { request, search: search.clone() },
+                Question::Preview(name, change, counted) => {
+                    ClientRequest::Preview { request, name: name.clone(), change: *change, counted: *counted }
+                }
+                Question::Postpone(change) => ClientRequest::Postpone { request, postponement: change.clone() },
+                Question::Postponed(first) => ClientRequest::Postponed { request, first: *first },
                 Question::Drop(drop) => ClientRequest::Drop { request, drop: drop.clone() },
                 Question::Received(records, wait_ms) => {
                     ClientRequest::Received { request, records: records.clone(), wait_ms: *wait_ms }

@@ -14,6 +14,7 @@ use crate::limits::{
 };
 use crate::links::OUTBOXES;
 use crate::name::check_prefix;
+use crate::postponing::POSTPONED_PAGE;
 
 impl ClientRequest {
     /// Whether the message keeps the rules.
@@ -34,6 +35,9 @@ impl ClientRequest {
                 length("path", path.len(), 0, crate::limits::PATH_BYTES_MAX)
             }
             ClientRequest::Search { request: _, search } => search.check(),
+            ClientRequest::Preview { name, change, .. } => client_name("name", name).and(change.check()),
+            ClientRequest::Postpone { request: _, postponement } => postponement.check(),
+            ClientRequest::Postponed { .. } => Ok(()),
             ClientRequest::Seals { request: _, names } => receiver_names(names, false),
             ClientRequest::OpenSession { request: _, sender, key: _ } => inner_name("sender", sender),
             ClientRequest::Find { name } => inner_name("name", name),
@@ -160,6 +164,8 @@ impl ClientReply {
                 placed.image.check()
             }
             ClientReply::Slip { request: _, slip } => slip.iter().try_for_each(crate::slips::Slip::check),
+            ClientReply::Previewed { .. } => Ok(()),
+            ClientReply::Postponed { request: _, page } => length("changes", page.changes.len(), 0, POSTPONED_PAGE),
             ClientReply::Found { request: _, found } => {
                 found.inbox.check()?;
                 length("images", found.images.len(), 0, WAITING_PAGE)?;

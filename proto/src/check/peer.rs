@@ -161,6 +161,7 @@ impl LeaderRequest {
             LeaderRequest::OpenSession { sender, key: _ } => inner_name("sender", sender),
             LeaderRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
             LeaderRequest::ChangeInbox(change) => change.check(),
+            LeaderRequest::Postpone(postponement) => postponement.check(),
             LeaderRequest::Intent(intent) => {
                 intent.input.iter().try_for_each(|input| input.check())?;
                 image(intent.image)?;

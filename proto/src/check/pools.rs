@@ -4,6 +4,7 @@ use super::{CheckError, at_least_one, client_name, inbox, length, range, seal};
 use crate::pools::{
     InboxAction, InboxChange, InboxChanged, LEASE_WAIT_MS_MAX, PLACES_MAX, PoolPlace, REASON_BYTES_MAX, Work,
 };
+use crate::postponing::{ALL_INBOXES, Postponement};
 use crate::rules::{ATTEMPTS_MAX, KEEP_MS_MAX, LEASE_MS_MIN, Rules, WORK_MS_MAX};
 
 impl InboxChange {
@@ -42,6 +43,25 @@ impl Rules {
         lease_time("attempt_ms", self.attempt_ms.unwrap_or(0))?;
         range("attempts", self.attempts.unwrap_or(0).into(), 0, ATTEMPTS_MAX.into())?;
         range("delay_ms", self.delay_ms.unwrap_or(0), 0, WORK_MS_MAX)
+    }
+}
+
+impl Postponement {
+    /// Whether it changes only limits, and only those that its inbox or the cluster has.
+    pub fn check(&self) -> Result<(), CheckError> {
+        let Rules { max_images, max_bytes, .. } = self.change;
+        let allowed = if self.inbox == ALL_INBOXES {
+            length("name", self.name.len(), 0, 0)?;
+            at_least_one("max_images", max_images.unwrap_or(1))?;
+            at_least_one("max_bytes", max_bytes.unwrap_or(1))?;
+            Rules { max_images, max_bytes, ..Rules::default() }
+        } else {
+            client_name("name", &self.name)?;
+            self.change.limits()
+        };
+        range("rules other than limits", (self.change != allowed).into(), 0, 0)?;
+        range("delay_ms", self.delay_ms, 1, WORK_MS_MAX)?;
+        self.change.check()
     }
 }
 

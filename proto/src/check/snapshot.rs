@@ -63,6 +63,7 @@ impl InboxItem {
         inbox(self.inbox)?;
         inner_name("inboxes.name", &self.name)?;
         self.extra.iter().try_for_each(|extra| extra.rules.check())?;
+        self.extra.iter().flat_map(|extra| extra.postponed).try_for_each(|postponed| postponed.change.check())?;
         seal(&self.seal)
     }
 }

@@ -3519,6 +3519,383 @@ impl ::core::fmt::Debug for ChangeInbox<'_> {
       ds.finish()
   }
 }
+pub enum PreviewOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Preview<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Preview<'a> {
+  type Inner = Preview<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Preview<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 6;
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 8;
+  pub const VT_COUNTED: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Preview { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PreviewArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Preview<'bldr>> {
+    let mut builder = PreviewBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.counted { builder.add_counted(x); }
+    if let Some(x) = args.change { builder.add_change(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Preview::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Preview::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn change(&self) -> super::ids::Rules<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Rules>>(Preview::VT_CHANGE, None).unwrap()}
+  }
+  #[inline]
+  pub fn counted(&self) -> super::ids::Tally<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Tally>>(Preview::VT_COUNTED, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Preview<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Rules>>("change", Self::VT_CHANGE, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Tally>>("counted", Self::VT_COUNTED, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PreviewArgs<'a> {
+    pub request: u64,
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub change: Option<::flatbuffers::WIPOffset<super::ids::Rules<'a>>>,
+    pub counted: Option<::flatbuffers::WIPOffset<super::ids::Tally<'a>>>,
+}
+impl<'a> Default for PreviewArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PreviewArgs {
+      request: 0,
+      name: None, // required field
+      change: None, // required field
+      counted: None, // required field
+    }
+  }
+}
+
+pub struct PreviewBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PreviewBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Preview::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Preview::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::Rules<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Rules>>(Preview::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn add_counted(&mut self, counted: ::flatbuffers::WIPOffset<super::ids::Tally<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Tally>>(Preview::VT_COUNTED, counted);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PreviewBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PreviewBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Preview<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Preview::VT_NAME,"name");
+    self.fbb_.required(o, Preview::VT_CHANGE,"change");
+    self.fbb_.required(o, Preview::VT_COUNTED,"counted");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Preview<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Preview");
+      ds.field("request", &self.request());
+      ds.field("name", &self.name());
+      ds.field("change", &self.change());
+      ds.field("counted", &self.counted());
+      ds.finish()
+  }
+}
+pub enum PostponeOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Postpone<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Postpone<'a> {
+  type Inner = Postpone<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Postpone<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_POSTPONEMENT: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Postpone { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PostponeArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Postpone<'bldr>> {
+    let mut builder = PostponeBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.postponement { builder.add_postponement(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Postpone::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn postponement(&self) -> super::ids::Postponement<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Postponement>>(Postpone::VT_POSTPONEMENT, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Postpone<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Postponement>>("postponement", Self::VT_POSTPONEMENT, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PostponeArgs<'a> {
+    pub request: u64,
+    pub postponement: Option<::flatbuffers::WIPOffset<super::ids::Postponement<'a>>>,
+}
+impl<'a> Default for PostponeArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PostponeArgs {
+      request: 0,
+      postponement: None, // required field
+    }
+  }
+}
+
+pub struct PostponeBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PostponeBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Postpone::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_postponement(&mut self, postponement: ::flatbuffers::WIPOffset<super::ids::Postponement<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Postponement>>(Postpone::VT_POSTPONEMENT, postponement);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PostponeBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PostponeBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Postpone<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Postpone::VT_POSTPONEMENT,"postponement");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Postpone<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Postpone");
+      ds.field("request", &self.request());
+      ds.field("postponement", &self.postponement());
+      ds.finish()
+  }
+}
+pub enum PostponedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Postponed<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Postponed<'a> {
+  type Inner = Postponed<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Postponed<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_FIRST: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Postponed { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PostponedArgs
+  ) -> ::flatbuffers::WIPOffset<Postponed<'bldr>> {
+    let mut builder = PostponedBuilder::new(_fbb);
+    builder.add_first(args.first);
+    builder.add_request(args.request);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Postponed::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn first(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Postponed::VT_FIRST, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Postponed<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<u64>("first", Self::VT_FIRST, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PostponedArgs {
+    pub request: u64,
+    pub first: u64,
+}
+impl<'a> Default for PostponedArgs {
+  #[inline]
+  fn default() -> Self {
+    PostponedArgs {
+      request: 0,
+      first: 0,
+    }
+  }
+}
+
+pub struct PostponedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PostponedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Postponed::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_first(&mut self, first: u64) {
+    self.fbb_.push_slot::<u64>(Postponed::VT_FIRST, first, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PostponedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PostponedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Postponed<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Postponed<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Postponed");
+      ds.field("request", &self.request());
+      ds.field("first", &self.first());
+      ds.finish()
+  }
+}
 }  // pub mod request
 
 #[allow(unused_imports, dead_code)]
@@ -9360,6 +9737,234 @@ impl ::core::fmt::Debug for InboxChanged<'_> {
     let mut ds = f.debug_struct("InboxChanged");
       ds.field("request", &self.request());
       ds.field("changed", &self.changed());
+      ds.finish()
+  }
+}
+pub enum PreviewedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Previewed<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Previewed<'a> {
+  type Inner = Previewed<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Previewed<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_TALLY: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Previewed { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PreviewedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Previewed<'bldr>> {
+    let mut builder = PreviewedBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.tally { builder.add_tally(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Previewed::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn tally(&self) -> super::ids::Tally<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Tally>>(Previewed::VT_TALLY, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Previewed<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Tally>>("tally", Self::VT_TALLY, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PreviewedArgs<'a> {
+    pub request: u64,
+    pub tally: Option<::flatbuffers::WIPOffset<super::ids::Tally<'a>>>,
+}
+impl<'a> Default for PreviewedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PreviewedArgs {
+      request: 0,
+      tally: None, // required field
+    }
+  }
+}
+
+pub struct PreviewedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PreviewedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Previewed::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_tally(&mut self, tally: ::flatbuffers::WIPOffset<super::ids::Tally<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Tally>>(Previewed::VT_TALLY, tally);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PreviewedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PreviewedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Previewed<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Previewed::VT_TALLY,"tally");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Previewed<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Previewed");
+      ds.field("request", &self.request());
+      ds.field("tally", &self.tally());
+      ds.finish()
+  }
+}
+pub enum PostponedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Postponed<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Postponed<'a> {
+  type Inner = Postponed<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Postponed<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PAGE: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Postponed { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PostponedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Postponed<'bldr>> {
+    let mut builder = PostponedBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.page { builder.add_page(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Postponed::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn page(&self) -> super::ids::PostponedPage<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::PostponedPage>>(Postponed::VT_PAGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Postponed<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::PostponedPage>>("page", Self::VT_PAGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PostponedArgs<'a> {
+    pub request: u64,
+    pub page: Option<::flatbuffers::WIPOffset<super::ids::PostponedPage<'a>>>,
+}
+impl<'a> Default for PostponedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PostponedArgs {
+      request: 0,
+      page: None, // required field
+    }
+  }
+}
+
+pub struct PostponedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PostponedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Postponed::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_page(&mut self, page: ::flatbuffers::WIPOffset<super::ids::PostponedPage<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::PostponedPage>>(Postponed::VT_PAGE, page);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PostponedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PostponedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Postponed<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Postponed::VT_PAGE,"page");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Postponed<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Postponed");
+      ds.field("request", &self.request());
+      ds.field("page", &self.page());
       ds.finish()
   }
 }

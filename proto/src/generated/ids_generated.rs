@@ -5969,5 +5969,563 @@ impl ::core::fmt::Debug for Found<'_> {
       ds.finish()
   }
 }
+pub enum PostponementOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Postponement<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Postponement<'a> {
+  type Inner = Postponement<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Postponement<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 6;
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 8;
+  pub const VT_DELAY_MS: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Postponement { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PostponementArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Postponement<'bldr>> {
+    let mut builder = PostponementBuilder::new(_fbb);
+    builder.add_delay_ms(args.delay_ms);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.change { builder.add_change(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Postponement::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Postponement::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn change(&self) -> Rules<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Rules>>(Postponement::VT_CHANGE, None).unwrap()}
+  }
+  #[inline]
+  pub fn delay_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Postponement::VT_DELAY_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Postponement<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Rules>>("change", Self::VT_CHANGE, true)?
+     .visit_field::<u64>("delay_ms", Self::VT_DELAY_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PostponementArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub inbox: u64,
+    pub change: Option<::flatbuffers::WIPOffset<Rules<'a>>>,
+    pub delay_ms: u64,
+}
+impl<'a> Default for PostponementArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PostponementArgs {
+      name: None, // required field
+      inbox: 0,
+      change: None, // required field
+      delay_ms: 0,
+    }
+  }
+}
+
+pub struct PostponementBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PostponementBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Postponement::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(Postponement::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<Rules<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Rules>>(Postponement::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn add_delay_ms(&mut self, delay_ms: u64) {
+    self.fbb_.push_slot::<u64>(Postponement::VT_DELAY_MS, delay_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PostponementBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PostponementBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Postponement<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Postponement::VT_NAME,"name");
+    self.fbb_.required(o, Postponement::VT_CHANGE,"change");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Postponement<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Postponement");
+      ds.field("name", &self.name());
+      ds.field("inbox", &self.inbox());
+      ds.field("change", &self.change());
+      ds.field("delay_ms", &self.delay_ms());
+      ds.finish()
+  }
+}
+pub enum PostponedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Postponed<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Postponed<'a> {
+  type Inner = Postponed<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Postponed<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_DUE_MS: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Postponed { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PostponedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Postponed<'bldr>> {
+    let mut builder = PostponedBuilder::new(_fbb);
+    builder.add_due_ms(args.due_ms);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.change { builder.add_change(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Postponed::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn change(&self) -> Rules<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Rules>>(Postponed::VT_CHANGE, None).unwrap()}
+  }
+  #[inline]
+  pub fn due_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Postponed::VT_DUE_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Postponed<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Rules>>("change", Self::VT_CHANGE, true)?
+     .visit_field::<u64>("due_ms", Self::VT_DUE_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PostponedArgs<'a> {
+    pub inbox: u64,
+    pub change: Option<::flatbuffers::WIPOffset<Rules<'a>>>,
+    pub due_ms: u64,
+}
+impl<'a> Default for PostponedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PostponedArgs {
+      inbox: 0,
+      change: None, // required field
+      due_ms: 0,
+    }
+  }
+}
+
+pub struct PostponedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PostponedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(Postponed::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<Rules<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Rules>>(Postponed::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn add_due_ms(&mut self, due_ms: u64) {
+    self.fbb_.push_slot::<u64>(Postponed::VT_DUE_MS, due_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PostponedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PostponedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Postponed<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Postponed::VT_CHANGE,"change");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Postponed<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Postponed");
+      ds.field("inbox", &self.inbox());
+      ds.field("change", &self.change());
+      ds.field("due_ms", &self.due_ms());
+      ds.finish()
+  }
+}
+pub enum PostponedPageOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct PostponedPage<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for PostponedPage<'a> {
+  type Inner = PostponedPage<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> PostponedPage<'a> {
+  pub const VT_NOW_MS: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CHANGES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_NEXT: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    PostponedPage { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PostponedPageArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<PostponedPage<'bldr>> {
+    let mut builder = PostponedPageBuilder::new(_fbb);
+    builder.add_next(args.next);
+    builder.add_now_ms(args.now_ms);
+    if let Some(x) = args.changes { builder.add_changes(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn now_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PostponedPage::VT_NOW_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn changes(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Postponed<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Postponed>>>>(PostponedPage::VT_CHANGES, None).unwrap()}
+  }
+  #[inline]
+  pub fn next(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PostponedPage::VT_NEXT, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for PostponedPage<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("now_ms", Self::VT_NOW_MS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Postponed>>>>("changes", Self::VT_CHANGES, true)?
+     .visit_field::<u64>("next", Self::VT_NEXT, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PostponedPageArgs<'a> {
+    pub now_ms: u64,
+    pub changes: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Postponed<'a>>>>>,
+    pub next: u64,
+}
+impl<'a> Default for PostponedPageArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PostponedPageArgs {
+      now_ms: 0,
+      changes: None, // required field
+      next: 0,
+    }
+  }
+}
+
+pub struct PostponedPageBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PostponedPageBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_now_ms(&mut self, now_ms: u64) {
+    self.fbb_.push_slot::<u64>(PostponedPage::VT_NOW_MS, now_ms, 0);
+  }
+  #[inline]
+  pub fn add_changes(&mut self, changes: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Postponed<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(PostponedPage::VT_CHANGES, changes);
+  }
+  #[inline]
+  pub fn add_next(&mut self, next: u64) {
+    self.fbb_.push_slot::<u64>(PostponedPage::VT_NEXT, next, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PostponedPageBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PostponedPageBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<PostponedPage<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, PostponedPage::VT_CHANGES,"changes");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for PostponedPage<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("PostponedPage");
+      ds.field("now_ms", &self.now_ms());
+      ds.field("changes", &self.changes());
+      ds.field("next", &self.next());
+      ds.finish()
+  }
+}
+pub enum TallyOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Tally<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Tally<'a> {
+  type Inner = Tally<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Tally<'a> {
+  pub const VT_UPTO: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_BYTES: ::flatbuffers::VOffsetT = 8;
+  pub const VT_UNFINISHED: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Tally { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args TallyArgs
+  ) -> ::flatbuffers::WIPOffset<Tally<'bldr>> {
+    let mut builder = TallyBuilder::new(_fbb);
+    builder.add_bytes(args.bytes);
+    builder.add_images(args.images);
+    builder.add_upto(args.upto);
+    builder.add_unfinished(args.unfinished);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn upto(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Tally::VT_UPTO, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn images(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Tally::VT_IMAGES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Tally::VT_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn unfinished(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Tally::VT_UNFINISHED, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Tally<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("upto", Self::VT_UPTO, false)?
+     .visit_field::<u64>("images", Self::VT_IMAGES, false)?
+     .visit_field::<u64>("bytes", Self::VT_BYTES, false)?
+     .visit_field::<bool>("unfinished", Self::VT_UNFINISHED, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct TallyArgs {
+    pub upto: u64,
+    pub images: u64,
+    pub bytes: u64,
+    pub unfinished: bool,
+}
+impl<'a> Default for TallyArgs {
+  #[inline]
+  fn default() -> Self {
+    TallyArgs {
+      upto: 0,
+      images: 0,
+      bytes: 0,
+      unfinished: false,
+    }
+  }
+}
+
+pub struct TallyBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TallyBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_upto(&mut self, upto: u64) {
+    self.fbb_.push_slot::<u64>(Tally::VT_UPTO, upto, 0);
+  }
+  #[inline]
+  pub fn add_images(&mut self, images: u64) {
+    self.fbb_.push_slot::<u64>(Tally::VT_IMAGES, images, 0);
+  }
+  #[inline]
+  pub fn add_bytes(&mut self, bytes: u64) {
+    self.fbb_.push_slot::<u64>(Tally::VT_BYTES, bytes, 0);
+  }
+  #[inline]
+  pub fn add_unfinished(&mut self, unfinished: bool) {
+    self.fbb_.push_slot::<bool>(Tally::VT_UNFINISHED, unfinished, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> TallyBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    TallyBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Tally<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Tally<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Tally");
+      ds.field("upto", &self.upto());
+      ds.field("images", &self.images());
+      ds.field("bytes", &self.bytes());
+      ds.field("unfinished", &self.unfinished());
+      ds.finish()
+  }
+}
 }  // pub mod ids
 

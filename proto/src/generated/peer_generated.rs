@@ -726,10 +726,10 @@ pub mod ask {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_REQUEST: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_REQUEST: u8 = 14;
+pub const ENUM_MAX_LEADER_REQUEST: u8 = 15;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 15] = [
+pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 16] = [
   LeaderRequest::NONE,
   LeaderRequest::Register,
   LeaderRequest::OpenSession,
@@ -745,6 +745,7 @@ pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 15] = [
   LeaderRequest::Copied,
   LeaderRequest::ChangeCluster,
   LeaderRequest::ChangeInbox,
+  LeaderRequest::Postpone,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -767,9 +768,10 @@ impl LeaderRequest {
   pub const Copied: Self = Self(12);
   pub const ChangeCluster: Self = Self(13);
   pub const ChangeInbox: Self = Self(14);
+  pub const Postpone: Self = Self(15);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 14;
+  pub const ENUM_MAX: u8 = 15;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Register,
@@ -786,6 +788,7 @@ impl LeaderRequest {
     Self::Copied,
     Self::ChangeCluster,
     Self::ChangeInbox,
+    Self::Postpone,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -805,6 +808,7 @@ impl LeaderRequest {
       Self::Copied => Some("Copied"),
       Self::ChangeCluster => Some("ChangeCluster"),
       Self::ChangeInbox => Some("ChangeInbox"),
+      Self::Postpone => Some("Postpone"),
       _ => None,
     }
   }
@@ -2739,6 +2743,103 @@ impl ::core::fmt::Debug for ChangeInbox<'_> {
       ds.finish()
   }
 }
+pub enum PostponeOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Postpone<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Postpone<'a> {
+  type Inner = Postpone<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Postpone<'a> {
+  pub const VT_POSTPONEMENT: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Postpone { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PostponeArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Postpone<'bldr>> {
+    let mut builder = PostponeBuilder::new(_fbb);
+    if let Some(x) = args.postponement { builder.add_postponement(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn postponement(&self) -> super::ids::Postponement<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Postponement>>(Postpone::VT_POSTPONEMENT, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Postpone<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Postponement>>("postponement", Self::VT_POSTPONEMENT, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PostponeArgs<'a> {
+    pub postponement: Option<::flatbuffers::WIPOffset<super::ids::Postponement<'a>>>,
+}
+impl<'a> Default for PostponeArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PostponeArgs {
+      postponement: None, // required field
+    }
+  }
+}
+
+pub struct PostponeBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PostponeBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_postponement(&mut self, postponement: ::flatbuffers::WIPOffset<super::ids::Postponement<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Postponement>>(Postpone::VT_POSTPONEMENT, postponement);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PostponeBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PostponeBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Postpone<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Postpone::VT_POSTPONEMENT,"postponement");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Postpone<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Postpone");
+      ds.field("postponement", &self.postponement());
+      ds.finish()
+  }
+}
 }  // pub mod ask
 
 #[allow(unused_imports, dead_code)]
@@ -4415,6 +4516,20 @@ impl<'a> Request<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_postpone(&self) -> Option<super::ask::Postpone<'a>> {
+    if self.body_type() == super::ask::LeaderRequest::Postpone {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::ask::Postpone::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Request<'_> {
@@ -4442,6 +4557,7 @@ impl ::flatbuffers::Verifiable for Request<'_> {
           super::ask::LeaderRequest::Copied => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Copied>>("super::ask::LeaderRequest::Copied", pos),
           super::ask::LeaderRequest::ChangeCluster => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeCluster>>("super::ask::LeaderRequest::ChangeCluster", pos),
           super::ask::LeaderRequest::ChangeInbox => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeInbox>>("super::ask::LeaderRequest::ChangeInbox", pos),
+          super::ask::LeaderRequest::Postpone => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Postpone>>("super::ask::LeaderRequest::Postpone", pos),
           _ => Ok(()),
         }
      })?
@@ -4612,6 +4728,13 @@ impl ::core::fmt::Debug for Request<'_> {
         },
         super::ask::LeaderRequest::ChangeInbox => {
           if let Some(x) = self.body_as_change_inbox() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::ask::LeaderRequest::Postpone => {
+          if let Some(x) = self.body_as_postpone() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

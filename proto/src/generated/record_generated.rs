@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 27;
+pub const ENUM_MAX_RECORD_BODY: u8 = 28;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 28] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 29] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -44,6 +44,7 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 28] = [
   RecordBody::Enable,
   RecordBody::Slow,
   RecordBody::ChangeInbox,
+  RecordBody::Postpone,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -79,9 +80,10 @@ impl RecordBody {
   pub const Enable: Self = Self(25);
   pub const Slow: Self = Self(26);
   pub const ChangeInbox: Self = Self(27);
+  pub const Postpone: Self = Self(28);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 27;
+  pub const ENUM_MAX: u8 = 28;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -111,6 +113,7 @@ impl RecordBody {
     Self::Enable,
     Self::Slow,
     Self::ChangeInbox,
+    Self::Postpone,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -143,6 +146,7 @@ impl RecordBody {
       Self::Enable => Some("Enable"),
       Self::Slow => Some("Slow"),
       Self::ChangeInbox => Some("ChangeInbox"),
+      Self::Postpone => Some("Postpone"),
       _ => None,
     }
   }
@@ -3421,6 +3425,103 @@ impl ::core::fmt::Debug for ChangeInbox<'_> {
       ds.finish()
   }
 }
+pub enum PostponeOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Postpone<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Postpone<'a> {
+  type Inner = Postpone<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Postpone<'a> {
+  pub const VT_POSTPONEMENT: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Postpone { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PostponeArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Postpone<'bldr>> {
+    let mut builder = PostponeBuilder::new(_fbb);
+    if let Some(x) = args.postponement { builder.add_postponement(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn postponement(&self) -> super::ids::Postponement<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Postponement>>(Postpone::VT_POSTPONEMENT, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Postpone<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Postponement>>("postponement", Self::VT_POSTPONEMENT, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PostponeArgs<'a> {
+    pub postponement: Option<::flatbuffers::WIPOffset<super::ids::Postponement<'a>>>,
+}
+impl<'a> Default for PostponeArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PostponeArgs {
+      postponement: None, // required field
+    }
+  }
+}
+
+pub struct PostponeBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PostponeBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_postponement(&mut self, postponement: ::flatbuffers::WIPOffset<super::ids::Postponement<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Postponement>>(Postpone::VT_POSTPONEMENT, postponement);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PostponeBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PostponeBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Postpone<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Postpone::VT_POSTPONEMENT,"postponement");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Postpone<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Postpone");
+      ds.field("postponement", &self.postponement());
+      ds.finish()
+  }
+}
 pub enum RecordOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -3866,6 +3967,20 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_postpone(&self) -> Option<Postpone<'a>> {
+    if self.body_type() == RecordBody::Postpone {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Postpone::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -3904,6 +4019,7 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::Enable => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Enable>>("RecordBody::Enable", pos),
           RecordBody::Slow => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Slow>>("RecordBody::Slow", pos),
           RecordBody::ChangeInbox => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<ChangeInbox>>("RecordBody::ChangeInbox", pos),
+          RecordBody::Postpone => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Postpone>>("RecordBody::Postpone", pos),
           _ => Ok(()),
         }
      })?
@@ -4157,6 +4273,13 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::ChangeInbox => {
           if let Some(x) = self.body_as_change_inbox() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::Postpone => {
+          if let Some(x) = self.body_as_postpone() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

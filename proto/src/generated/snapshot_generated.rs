@@ -631,6 +631,7 @@ impl<'a> Head<'a> {
   pub const VT_INBOX_BYTES_MAX: ::flatbuffers::VOffsetT = 28;
   pub const VT_ENABLED: ::flatbuffers::VOffsetT = 30;
   pub const VT_REPORTS: ::flatbuffers::VOffsetT = 32;
+  pub const VT_POSTPONED: ::flatbuffers::VOffsetT = 34;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -646,6 +647,7 @@ impl<'a> Head<'a> {
     builder.add_inbox_images_max(args.inbox_images_max);
     builder.add_log_time_ms(args.log_time_ms);
     builder.add_image_bytes_max(args.image_bytes_max);
+    if let Some(x) = args.postponed { builder.add_postponed(x); }
     if let Some(x) = args.reports { builder.add_reports(x); }
     if let Some(x) = args.removed { builder.add_removed(x); }
     builder.add_gone_s(args.gone_s);
@@ -766,6 +768,13 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, Reported>>>(Head::VT_REPORTS, None)}
   }
+  #[inline]
+  pub fn postponed(&self) -> Option<super::ids::Postponed<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Postponed>>(Head::VT_POSTPONED, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -789,6 +798,7 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<u64>("inbox_bytes_max", Self::VT_INBOX_BYTES_MAX, false)?
      .visit_field::<u16>("enabled", Self::VT_ENABLED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Reported>>>("reports", Self::VT_REPORTS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Postponed>>("postponed", Self::VT_POSTPONED, false)?
      .finish();
     Ok(())
   }
@@ -809,6 +819,7 @@ pub struct HeadArgs<'a> {
     pub inbox_bytes_max: u64,
     pub enabled: u16,
     pub reports: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Reported>>>,
+    pub postponed: Option<::flatbuffers::WIPOffset<super::ids::Postponed<'a>>>,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -829,6 +840,7 @@ impl<'a> Default for HeadArgs<'a> {
       inbox_bytes_max: 0,
       enabled: 0,
       reports: None,
+      postponed: None,
     }
   }
 }
@@ -899,6 +911,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Head::VT_REPORTS, reports);
   }
   #[inline]
+  pub fn add_postponed(&mut self, postponed: ::flatbuffers::WIPOffset<super::ids::Postponed<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Postponed>>(Head::VT_POSTPONED, postponed);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -933,6 +949,7 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("inbox_bytes_max", &self.inbox_bytes_max());
       ds.field("enabled", &self.enabled());
       ds.field("reports", &self.reports());
+      ds.field("postponed", &self.postponed());
       ds.finish()
   }
 }
@@ -957,6 +974,7 @@ impl<'a> Extra<'a> {
   pub const VT_SINCE_MS: ::flatbuffers::VOffsetT = 8;
   pub const VT_EXPIRED: ::flatbuffers::VOffsetT = 10;
   pub const VT_DROPPED: ::flatbuffers::VOffsetT = 12;
+  pub const VT_POSTPONED: ::flatbuffers::VOffsetT = 14;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -971,6 +989,7 @@ impl<'a> Extra<'a> {
     builder.add_dropped(args.dropped);
     builder.add_expired(args.expired);
     builder.add_since_ms(args.since_ms);
+    if let Some(x) = args.postponed { builder.add_postponed(x); }
     if let Some(x) = args.rules { builder.add_rules(x); }
     builder.add_pool(args.pool);
     builder.finish()
@@ -1012,6 +1031,13 @@ impl<'a> Extra<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Extra::VT_DROPPED, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn postponed(&self) -> Option<super::ids::Postponed<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Postponed>>(Extra::VT_POSTPONED, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Extra<'_> {
@@ -1025,6 +1051,7 @@ impl ::flatbuffers::Verifiable for Extra<'_> {
      .visit_field::<u64>("since_ms", Self::VT_SINCE_MS, false)?
      .visit_field::<u64>("expired", Self::VT_EXPIRED, false)?
      .visit_field::<u64>("dropped", Self::VT_DROPPED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Postponed>>("postponed", Self::VT_POSTPONED, false)?
      .finish();
     Ok(())
   }
@@ -1035,6 +1062,7 @@ pub struct ExtraArgs<'a> {
     pub since_ms: u64,
     pub expired: u64,
     pub dropped: u64,
+    pub postponed: Option<::flatbuffers::WIPOffset<super::ids::Postponed<'a>>>,
 }
 impl<'a> Default for ExtraArgs<'a> {
   #[inline]
@@ -1045,6 +1073,7 @@ impl<'a> Default for ExtraArgs<'a> {
       since_ms: 0,
       expired: 0,
       dropped: 0,
+      postponed: None,
     }
   }
 }
@@ -1075,6 +1104,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ExtraBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Extra::VT_DROPPED, dropped, 0);
   }
   #[inline]
+  pub fn add_postponed(&mut self, postponed: ::flatbuffers::WIPOffset<super::ids::Postponed<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Postponed>>(Extra::VT_POSTPONED, postponed);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ExtraBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ExtraBuilder {
@@ -1098,6 +1131,7 @@ impl ::core::fmt::Debug for Extra<'_> {
       ds.field("since_ms", &self.since_ms());
       ds.field("expired", &self.expired());
       ds.field("dropped", &self.dropped());
+      ds.field("postponed", &self.postponed());
       ds.finish()
   }
 }

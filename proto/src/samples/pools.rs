@@ -3,6 +3,7 @@
 use crate::ids::{InboxId, InboxSeq, LogIndex};
 use crate::inboxes::{InboxStatus, WaitingImage};
 use crate::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolStatus, Stage, Work};
+use crate::postponing::{Postponed, PostponedPage, Postponement, Tally};
 use crate::rules::Rules;
 use crate::snapshot::{ExtraItem, InboxItem, OutItem, Piece, SpentItem, UndeliveredItem};
 
@@ -47,7 +48,7 @@ pub(super) fn status(usual: InboxStatus) -> InboxStatus {
 }
 
 pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> Piece {
-    let extra = Some(ExtraItem { is_pool: true, rules: RULES, since_ms: 11, expired: 4, dropped: 5 });
+    let extra = Some(ExtraItem { is_pool: true, rules: RULES, since_ms: 11, expired: 4, dropped: 5, postponed: None });
     let (id, place, record) = (inbox.inbox, InboxSeq(14), LogIndex(800));
     Piece {
         inboxes: vec![InboxItem { extra, ..inbox }],
@@ -65,4 +66,23 @@ pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> Piece {
         undelivered: vec![UndeliveredItem { log_ms: 10, ..image }],
         ..Piece::default()
     }
+}
+
+pub(super) const TALLY: Tally = Tally { upto: InboxSeq(9), images: 4, bytes: 500, is_unfinished: true };
+
+pub(super) fn postponement(inbox: InboxId) -> Postponement {
+    Postponement { name: "detect".into(), inbox, change: RULES.limits(), delay_ms: 600_000 }
+}
+
+pub(super) fn postponed(inbox: InboxId) -> PostponedPage {
+    PostponedPage {
+        now_ms: 16,
+        changes: vec![Postponed { inbox, change: RULES.limits(), due_ms: 17 }],
+        next: InboxId(99),
+    }
+}
+
+pub(super) fn postponed_piece(inbox: InboxItem) -> Piece {
+    let extra = Some(ExtraItem { postponed: postponed(inbox.inbox).changes.pop(), ..ExtraItem::default() });
+    Piece { inboxes: vec![InboxItem { extra, ..inbox }], ..Piece::default() }
 }

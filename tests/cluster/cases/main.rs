@@ -41,6 +41,7 @@ mod stalls;
 mod storage;
 mod target_site;
 mod targets;
+mod tightening;
 mod trees;
 mod typed;
 mod versions;

@@ -99,7 +99,9 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         LeaderRequest::Return { .. } | LeaderRequest::Lost(_) | LeaderRequest::Copied(_) => {
             |answer| matches!(answer, LeaderAnswer::Noted)
         }
-        LeaderRequest::ChangeInbox(_) => |answer| matches!(answer, LeaderAnswer::InboxChanged(_)),
+        LeaderRequest::ChangeInbox(_) | LeaderRequest::Postpone(_) => {
+            |answer| matches!(answer, LeaderAnswer::InboxChanged(_))
+        }
         LeaderRequest::Drop(_) => |answer| matches!(answer, LeaderAnswer::Dropped(_)),
     }
 }

@@ -11,6 +11,7 @@ use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::WaitingImage;
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolPlace, Stage};
+use proto::postponing::{ALL_INBOXES, Postponement, Tally};
 use proto::rules::Rules;
 use proto::versions::Version;
 
@@ -228,6 +229,10 @@ impl Worker {
             );
             return Some(Doing::Registering);
         }
+        if !common.is_ending && world.checks.enabled() >= Version::EVIDENCE && common.random.chance(15) {
+            self.change_limits(world, common);
+            return Some(Doing::Telling);
+        }
         let failed: Vec<InboxSeq> =
             images.iter().filter(|(_, stage)| *stage == Some(Stage::Failed)).map(|(place, _)| place.1).collect();
         let some = images
@@ -255,6 +260,37 @@ impl Worker {
         };
         self.change(world, common, action);
         Some(doing)
+    }
+
+    /// As an operator who mistypes limits, looks at them, and corrects them.
+    fn change_limits(&mut self, world: &mut World, common: &mut Common) {
+        let random = &mut common.random;
+        let change = Rules {
+            keep_ms: random.chance(60).then(|| random.within(0, 8) * 1000),
+            max_images: random.chance(40).then(|| random.within(0, 8)),
+            drops_oldest: random.chance(30).then(|| random.chance(50)),
+            ..Rules::default()
+        };
+        let name = POOLS[self.pool].to_owned();
+        let delay_ms = random.within(500, 5000);
+        let question = match random.within(0, 10) {
+            0 => Question::Preview(name, change, Tally::default()),
+            1 => Question::Postponed(ALL_INBOXES),
+            2 => {
+                // High enough for the other users of the cluster.
+                let change = Rules { max_images: Some(random.within(90_000, 100_000)), ..Rules::default() };
+                Question::Postpone(Postponement { name: String::new(), inbox: ALL_INBOXES, change, delay_ms })
+            }
+            3..=6 => Question::Postpone(Postponement { name, inbox: common.pools[self.pool], change, delay_ms }),
+            _ => {
+                return self.change(
+                    world,
+                    common,
+                    InboxAction::Configure { is_pool: true, rules: change, seal: String::new() },
+                );
+            }
+        };
+        self.ask(world, question);
     }
 
     /// `None`: the worker vanishes with its image.

@@ -15,6 +15,7 @@ mod crew;
 mod disk;
 pub mod faults;
 mod keyed;
+mod limit_checks;
 pub mod lines;
 pub mod links;
 mod members;

@@ -12,6 +12,9 @@ use logic::group::state::{Outcome, State};
 use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{InboxAction, InboxChange, Stage, Work};
 use proto::record::RecordBody;
+use proto::versions::Version;
+
+use crate::limit_checks::LimitChecks;
 
 type Place = (InboxId, InboxSeq);
 
@@ -26,6 +29,7 @@ struct Image {
 #[derive(Clone, Debug, Default)]
 pub struct PoolChecks {
     pools: Vec<InboxId>,
+    limits: LimitChecks,
     images: BTreeMap<Place, Image>,
     leases: BTreeMap<u64, (Place, u64)>, // its image, and when it is over
     /// Leases that got an image.
@@ -47,6 +51,7 @@ impl PoolChecks {
 
     /// `state` has just applied the record.
     pub fn after(&mut self, record: &RecordBody, outcome: &Outcome, state: &State) {
+        self.limits.after(record, outcome, state);
         if let Outcome::Inbox(Ok(changed), _) = outcome
             && state.is_pool(changed.inbox)
             && !self.pools.contains(&changed.inbox)
@@ -117,9 +122,13 @@ impl PoolChecks {
             RecordBody::ChangeInbox(InboxChange { inbox, body, .. }) if *inbox == place.0 => body,
             _ => return false,
         };
+        let was_seen = image
+            .work
+            .as_ref()
+            .is_some_and(|work| image.lease != 0 || !work.reason.is_empty() || state.enabled() < Version::EVIDENCE);
         match action {
-            InboxAction::Done { places } => places.contains(&place.1) && image.work.is_some(),
-            InboxAction::Lease { done, .. } => *done == place.1 && image.work.is_some(),
+            InboxAction::Done { places } => places.contains(&place.1) && was_seen,
+            InboxAction::Lease { done, .. } => *done == place.1 && was_seen,
             InboxAction::Discard { places, lease: 0, .. } => places.contains(&place.1) && !self.is_held(image, now_ms),
             InboxAction::Discard { places, lease, .. } => {
                 let is_leased = image.work.as_ref().is_some_and(|work| work.stage == Stage::Leased);

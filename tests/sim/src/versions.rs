@@ -25,18 +25,20 @@ const OLDER_PERCENT: (u64, u64) = (40, 20);
 pub(crate) struct Programs {
     random: Option<Random>, // none: only today's
     next: Option<Version>,  // for the next start, whatever is drawn
+    older: Version,
 }
 
 impl Programs {
     pub fn new(plan: &Plan) -> Programs {
-        Programs { random: plan.is_mixed.then(|| Random::new(plan.seed ^ 0x0001_de57)), next: None }
+        let older = if plan.seed.is_multiple_of(2) { Version::GATE } else { Version::FIRST };
+        Programs { older, random: plan.is_mixed.then(|| Random::new(plan.seed ^ 0x0001_de57)), next: None }
     }
 
     /// The program for this start of a node.
     pub fn draw(&mut self, node: &Node) -> Version {
         let percent = if node.start <= 1 { OLDER_PERCENT.0 } else { OLDER_PERCENT.1 };
         let is_older = self.random.as_mut().is_some_and(|random| random.chance(percent));
-        let drawn = self.next.take().unwrap_or(if is_older { Version::FIRST } else { Version::OWN });
+        let drawn = self.next.take().unwrap_or(if is_older { self.older } else { Version::OWN });
         // The operator reads why the older one is refused, and starts the newer one.
         drawn.max(node.identity().map_or(Version::FIRST, |identity| identity.floor))
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, Options, Routing};
+use client::{Client, Options, Routing, Rules};
 use proto::client::NodeStatus;
 use proto::ids::NodeId;
 use proto::members::{ClusterChange, Leaving, Seat, Settings};
@@ -17,6 +17,8 @@ use serde_json::{Value, json};
 
 pub use self::arguments::ClusterCommand;
 use self::arguments::ClusterSetArguments;
+use super::rules;
+use super::tightening::{GRACE, Start, explain_cluster_limits, note_grace, postponed_of};
 use crate::connect::{self, Nodes, Watch};
 use crate::exit::{Cause, Failure};
 use crate::survey;
@@ -44,7 +46,12 @@ pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
 fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
     let ClusterSetArguments { node, weight, zone, nodes, json, .. } = arguments;
     let (_watch, mut client) = connect::watched(nodes)?;
-    let wanted = arguments.settings.over(&Settings::default());
+    let mut wanted = arguments.settings.change();
+    let limits = Rules { max_images: wanted.inbox_images_max, max_bytes: wanted.inbox_bytes_max, ..Rules::default() };
+    let start = explain_cluster_limits(&mut client, limits)?.confirm(arguments.yes)?;
+    if start == Start::AfterGrace {
+        wanted = Settings { inbox_images_max: None, inbox_bytes_max: None, ..wanted };
+    }
     if wanted != Settings::default() {
         client.change_cluster(ClusterChange::Set(wanted))?;
     }
@@ -52,14 +59,21 @@ fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
         let seat = Seat { node: NodeId(node), weight: *weight, zone: zone.clone() };
         client.change_cluster(ClusterChange::Seat(seat))?;
     }
+    if start == Start::AfterGrace {
+        client.postpone_limits(None, limits, GRACE)?;
+    }
     let NodeStatus { settings: known, .. } = client.status()?;
     // The node that answers may not have applied the change yet.
-    let shown = settings::named(&arguments.settings.over(&known));
+    let shown = settings::named(&settings::changed(&known, &wanted));
     let shown = shown.into_iter().map(|(name, value)| (name, value.unwrap_or_default()));
     if *json {
         say!("{}", Value::from_iter(shown));
     } else {
         shown.for_each(|(name, value)| say!("{:<17}{value}", name.replace('_', "-")));
+    }
+    if let Some(postponed) = postponed_of(&mut client, None)? {
+        note!("For every inbox, {}.", rules::text_of_postponed(&postponed));
+        note_grace(postponed.begins_in);
     }
     Ok(())
 }

@@ -1,10 +1,11 @@
 //! `helio list`: the registered names, and the images that wait for each.
 
+use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
 use clap::Args;
-use client::Client;
+use client::{Client, PostponedLimits};
 use proto::grants::matches;
 use proto::ids::LogIndex;
 use proto::inboxes::{InboxPage, InboxStatus};
@@ -28,7 +29,8 @@ One line for each name:
   waiting  images that were accepted and not yet received; an image for several receivers counts for each
   places   places of the first and the last of them in the inbox, as in the file names of `helio inbox`
   oldest   how long ago the first of them was accepted
-  notes    whether it is full; of a pool, its images by their stage, and its workers; what expired or was dropped; the rules
+  notes    whether it is full; of a pool, its images by their stage, and its workers; what expired or was dropped; the rules,
+           and limits that begin later
 
 Any node answers. If it cannot reach a leader, the list may be out of date. Then a line on standard error says so, and the \
 exit code is 4.
@@ -53,6 +55,8 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
     let prefix = prefix_of(&arguments.pattern)?;
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     let mut page = first_page(&mut client, prefix)?;
+    let postponed = client.postponed_limits()?;
+    let postponed: BTreeMap<_, _> = postponed.iter().map(|change| (change.inbox, change)).collect();
     let (mut names, mut images, mut bytes) = (0, 0, 0);
     let mut table = Rows::new();
     loop {
@@ -61,10 +65,11 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
             // Only the leader knows the workers. A key that may not receive is not told.
             let newer = (inbox.pool.is_some() && page.contact).then(|| client.inbox(&inbox.name).ok()).flatten();
             let inbox = &InboxStatus { receivers: newer.as_ref().unwrap_or(inbox).receivers, ..inbox.clone() };
+            let later = postponed.get(&Some(inbox.inbox)).copied();
             if arguments.json {
-                say!("{}", json_of(inbox));
+                say!("{}", json_of(inbox, later));
             } else {
-                table.add(inbox);
+                table.add(inbox, later);
             }
         }
         let Some(last) = page.inboxes.last().filter(|_| page.more) else { break };
@@ -73,6 +78,9 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
     if !arguments.json {
         table.print();
         say!("{}, {} waiting, {}", counted(names, "name"), counted(images, "image"), counted(bytes, "byte"));
+        if let Some(postponed) = postponed.get(&None) {
+            say!("for every inbox, {}", rules::text_of_postponed(postponed));
+        }
     }
     if !page.contact {
         let text = "no leader can be reached: recent changes may be missing from the list";
@@ -83,7 +91,7 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
 
 /// The first page of a node that has applied everything committed before this command began. Without a leader, the page
 /// may be older.
-fn first_page(client: &mut Client, prefix: &str) -> Result<InboxPage, Failure> {
+pub fn first_page(client: &mut Client, prefix: &str) -> Result<InboxPage, Failure> {
     let mut mark = None;
     loop {
         let page = client.inboxes(prefix, "")?;
@@ -106,12 +114,13 @@ fn prefix_of(pattern: &str) -> Result<&str, Failure> {
     }
 }
 
-fn json_of(inbox: &InboxStatus) -> serde_json::Value {
+fn json_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>) -> serde_json::Value {
     let oldest = (inbox.images > 0).then_some(inbox.oldest_ms);
     json!({
         "name": inbox.name, "inbox": inbox.inbox.0, "images": inbox.images, "bytes": inbox.bytes,
         "received_upto": inbox.acked.0, "last": inbox.acked.0 + inbox.images, "oldest_ms": oldest,
         "expired": inbox.expired, "dropped": inbox.dropped, "rules": rules::json_of(&inbox.rules), "full": inbox.is_full,
+        "postponed": postponed.map(rules::json_of_postponed),
         "pool": inbox.pool.map(|pool| json!({
             "fresh": inbox.images - pool.out(), "leased": pool.leased, "waiting": pool.waiting, "failed": pool.failed,
             "workers": inbox.receivers,
@@ -119,7 +128,7 @@ fn json_of(inbox: &InboxStatus) -> serde_json::Value {
     })
 }
 
-fn notes_of(inbox: &InboxStatus) -> String {
+fn notes_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>) -> String {
     let pool = inbox.pool.map(|pool| {
         let [fresh, leased, waiting, failed] =
             [inbox.images - pool.out(), pool.leased, pool.waiting, pool.failed].map(grouped);
@@ -131,7 +140,11 @@ fn notes_of(inbox: &InboxStatus) -> String {
     let deleted = [(inbox.expired, "expired"), (inbox.dropped, "dropped")].into_iter().filter(|(count, _)| *count > 0);
     let full = inbox.is_full.then(|| "full".to_owned());
     let parts = full.into_iter().chain(pool).chain(deleted.map(|(count, how)| format!("{} {how}", grouped(count))));
-    parts.chain(rules::text_of(&inbox.rules)).collect::<Vec<_>>().join("; ")
+    parts
+        .chain(rules::text_of(&inbox.rules))
+        .chain(postponed.map(rules::text_of_postponed))
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 /// The part of the table that is not printed yet.
@@ -145,12 +158,12 @@ impl Rows {
         Rows { rows: Vec::new(), now_ms: now_ms() }
     }
 
-    fn add(&mut self, inbox: &InboxStatus) {
+    fn add(&mut self, inbox: &InboxStatus, postponed: Option<&PostponedLimits>) {
         let InboxStatus { name, acked, images, bytes, oldest_ms, .. } = inbox;
         let places = (*images > 0 && inbox.pool.is_none()).then(|| format!("{}-{}", acked.0 + 1, acked.0 + images));
         let age = (*images > 0).then(|| age(self.now_ms.saturating_sub(*oldest_ms)));
         let [places, age] = [places, age].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
-        self.rows.push([name.clone(), grouped(*images), grouped(*bytes), places, age, notes_of(inbox)]);
+        self.rows.push([name.clone(), grouped(*images), grouped(*bytes), places, age, notes_of(inbox, postponed)]);
         if self.rows.len() == ROWS_MAX {
             self.print();
         }

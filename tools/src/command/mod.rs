@@ -25,6 +25,7 @@ pub mod service;
 pub mod snapshot;
 pub mod status;
 pub mod thumbnail;
+mod tightening;
 pub mod trace;
 pub mod work;
 

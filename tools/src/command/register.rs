@@ -3,13 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use client::{Client, ClientError, Rules, text_file, warn_if_public};
+use client::{Client, ClientError, PostponedLimits, Rules, text_file, warn_if_public};
+use proto::error::Refusal;
 use proto::ids::InboxId;
+use proto::inboxes::InboxStatus;
 use proto::name::{check_name, check_receiver};
 use seal::Keys;
 use serde_json::json;
 
 use super::rules::{self, RuleArguments};
+use super::tightening::{GRACE, Loss, Start, note_grace, postponed_of};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::secret_file::{Draft, file_failure, make_folder};
@@ -20,6 +23,9 @@ A name that is registered already keeps its inbox, and the rules that the comman
 
 An ordered inbox has one receiver, which gets the images in order. The images of a pool are shared by any number of workers: see \
 `helio work`. The kind is chosen when a name is first registered.
+
+If a new or tighter limit would delete waiting images, the command says how many, and asks on a terminal. In a script the former \
+limits hold for ten more minutes, in which you can set the limit again. --yes skips both.
 
 With --seal, senders encrypt images for this receiver, and no server can see them. The command makes a private key on this machine and \
 prints the public one: tell it to senders, so that they can compare. Make a copy of the private key. Without it nobody can open the \
@@ -44,6 +50,9 @@ pub struct RegisterArguments {
     /// File with the private key [default: ~/.config/heliograph/NAME.seal-key]
     #[arg(long, requires = "seal", value_name = "FILE")]
     pub seal_key: Option<PathBuf>,
+    /// Apply a limit at once and without asking, even if it deletes waiting images.
+    #[arg(long)]
+    pub yes: bool,
     #[command(flatten)]
     pub nodes: Nodes,
     /// Print JSON.
@@ -69,60 +78,122 @@ pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {
     }
     let (watch, mut client) = connect::watched(&arguments.nodes)?;
     for name in &arguments.names {
-        if arguments.seal {
-            register_sealed(&mut client, arguments, name)?;
-            watch.on_news();
-            continue;
-        }
-        let (inbox, more) = match arguments.has_rules() {
-            true => configure(&mut client, arguments, name, "")?,
-            false => (client.register(name)?, String::new()),
-        };
+        register(&mut client, arguments, name)?;
         watch.on_news();
-        if arguments.json {
-            say!("{}", json!({ "name": name, "inbox": inbox.0 }));
-        } else {
-            say!("{name}: inbox {inbox}{more}");
-        }
     }
     Ok(())
 }
 
-/// Returns the inbox, and its kind and all its rules in words, each after a comma.
+fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> Result<(), Failure> {
+    let loss = explain_limits(client, name, arguments.rules.change().limits())?;
+    let start = loss.confirm(arguments.yes)?;
+    let sealing = arguments.seal.then(|| Sealing::prepare(client, arguments, name)).transpose()?;
+    let public = sealing.as_ref().map_or("", |sealing| &sealing.public);
+    let Registered { inbox, mut words, postponed } = match (arguments.has_rules(), arguments.seal) {
+        (true, _) => configure(client, arguments, name, public, start)?,
+        (false, true) => Registered { inbox: client.register_sealed(name, public)?, ..Registered::default() },
+        (false, false) => Registered { inbox: client.register(name)?, ..Registered::default() },
+    };
+    let mut fields = json!({ "name": name, "inbox": inbox.0 });
+    if arguments.has_rules() {
+        fields["deletes"] = json!(loss.images);
+        fields["postponed"] = json!(postponed.as_ref().map(rules::json_of_postponed));
+    }
+    if let Some(sealing) = &sealing {
+        fields["key"] = json!(public);
+        fields["key_file"] = json!(sealing.path.to_string_lossy());
+        words.push(format!("sealed for {public}"));
+    }
+    if arguments.json {
+        say!("{fields}");
+    } else {
+        words.insert(0, format!("inbox {inbox}"));
+        words.extend(postponed.as_ref().map(rules::text_of_postponed));
+        say!("{name}: {}", words.join(", "));
+        sealing.iter().for_each(Sealing::advise);
+    }
+    if let Some(postponed) = postponed.filter(|_| start == Start::AfterGrace) {
+        note_grace(postponed.begins_in);
+    }
+    Ok(())
+}
+
+/// Says what the limits mean, and how many waiting images they delete.
+fn explain_limits(client: &mut Client, name: &str, change: Rules) -> Result<Loss, Failure> {
+    let mut loss = Loss::default();
+    if change == Rules::default() {
+        return Ok(loss);
+    }
+    let inbox = match client.inbox(name) {
+        Err(ClientError::Refused { refusal: Refusal::UnknownReceiver, .. }) => InboxStatus::default(),
+        inbox => inbox?,
+    };
+    let postponed = postponed_of(client, Some(inbox.inbox))?.map(|postponed| postponed.change);
+    let meaning = rules::meaning_of(change, inbox.rules.changed_by(postponed.unwrap_or_default()).changed_by(change));
+    for sentence in &meaning {
+        note!("{name}: {sentence}.");
+    }
+    if inbox.inbox != InboxId::default() {
+        loss.add(client, &inbox, change)?;
+    }
+    if loss.images == 0 && !meaning.is_empty() {
+        note!("{name}: this change deletes no waiting image now.");
+    }
+    Ok(loss)
+}
+
+#[derive(Default)]
+struct Registered {
+    inbox: InboxId,
+    words: Vec<String>, // its kind and its rules
+    postponed: Option<PostponedLimits>,
+}
+
 fn configure(
     client: &mut Client,
     arguments: &RegisterArguments,
     name: &str,
     public: &str,
-) -> Result<(InboxId, String), Failure> {
-    let inbox = client.configure(name, arguments.pool, arguments.rules.change(), public)?;
+    start: Start,
+) -> Result<Registered, Failure> {
+    let change = arguments.rules.change();
+    let at_once = if start == Start::Now { change } else { change.without_limits() };
+    let inbox = client.configure(name, arguments.pool, at_once, public)?;
     let status = client.inbox(name)?;
-    let parts = status.pool.map(|_| "a pool".to_owned()).into_iter().chain(rules::text_of(&status.rules));
-    Ok((inbox, parts.map(|part| format!(", {part}")).collect()))
+    if start == Start::AfterGrace {
+        client.postpone_limits(Some(&status), change.limits(), GRACE)?;
+    }
+    let words = status.pool.map(|_| "a pool".to_owned()).into_iter().chain(rules::text_of(&status.rules)).collect();
+    Ok(Registered { inbox, words, postponed: postponed_of(client, Some(inbox))? })
 }
 
-fn register_sealed(client: &mut Client, arguments: &RegisterArguments, name: &str) -> Result<(), Failure> {
-    let path = match &arguments.seal_key {
-        Some(path) => path.clone(),
-        None => connect::seal_key_path(name)?,
-    };
-    let keys = load_or_make(&path)?;
-    let public = keys.public();
-    let before = client.seals(&[name.to_owned()])?;
-    let (inbox, more) = match arguments.has_rules() {
-        true => configure(client, arguments, name, &public)?,
-        false => (client.register_sealed(name, &public)?, String::new()),
-    };
-    if arguments.json {
-        say!("{}", json!({ "name": name, "inbox": inbox.0, "key": public, "key_file": path.to_string_lossy() }));
-        return Ok(());
+/// The recipient key of a name that is being registered.
+struct Sealing {
+    path: PathBuf,
+    public: String,
+    replaced: Option<String>,
+}
+
+impl Sealing {
+    fn prepare(client: &mut Client, arguments: &RegisterArguments, name: &str) -> Result<Sealing, Failure> {
+        let path = match &arguments.seal_key {
+            Some(path) => path.clone(),
+            None => connect::seal_key_path(name)?,
+        };
+        let public = load_or_make(&path)?.public();
+        let replaced = client.seals(&[name.to_owned()])?.pop().filter(|before| !before.is_empty() && *before != public);
+        Ok(Sealing { path, public, replaced })
     }
-    say!("{name}: inbox {inbox}{more}, sealed for {public}");
-    note!("The private key is in {}. Keep a copy: without it nobody can open the images.", path.display());
-    if let Some(before) = before.first().filter(|before| !before.is_empty() && **before != public) {
-        note!("It replaces {before}. Tell the senders: their next image is refused until they confirm the new key.");
+
+    fn advise(&self) {
+        note!("The private key is in {}. Keep a copy: without it nobody can open the images.", self.path.display());
+        if let Some(before) = &self.replaced {
+            note!(
+                "It replaces {before}. Tell the senders: their next image is refused until they confirm the new key."
+            );
+            note!("Keep the former private key, too: images that wait already open only with that one.");
+        }
     }
-    Ok(())
 }
 
 /// The keys in the file. If there is none, it gets a new one, which only this user can read.

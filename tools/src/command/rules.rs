@@ -1,7 +1,7 @@
 //! The rules of an inbox, as commands take and show them.
 
 use clap::{Args, ValueEnum};
-use client::Rules;
+use client::{PostponedLimits, Rules};
 use node::units::{SECONDS, duration, size};
 use proto::rules::{ATTEMPTS_MAX, KEEP_MS_MAX, LEASE_MS_MIN, WORK_MS_MAX};
 use serde_json::{Value, json};
@@ -20,7 +20,8 @@ pub struct RuleArguments {
     /// What happens to a new image then [default: refuse]
     #[arg(long, value_name = "WHAT")]
     when_full: Option<WhenFull>,
-    /// Delete images that have waited for this long, also those that wait now. A plain number counts seconds.
+    /// Delete images that have waited for this long, also those that wait now. 30d is days; a plain number counts seconds,
+    /// and both m and M are minutes.
     #[arg(long, value_name = "DURATION", value_parser = milliseconds(1000, KEEP_MS_MAX))]
     keep_for: Option<u64>,
     /// Pools: an image fails after so many attempts [default: 5]
@@ -76,13 +77,55 @@ fn time_of(ms: u64) -> String {
     format!("{}{name}", ms / of)
 }
 
+/// The same with the unit spelled out: `6M` may have been meant as months.
+fn time_in_words(ms: u64) -> String {
+    let units = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1000, "second")];
+    let (of, name) = units.into_iter().find(|(of, _)| ms.is_multiple_of(*of)).unwrap_or((1, "millisecond"));
+    counted(ms / of, name)
+}
+
+/// What the limits that `change` names mean, once the inbox has the rules `after`.
+pub fn meaning_of(change: Rules, after: Rules) -> Vec<String> {
+    let age = change.keep_ms.and(after.keep_ms);
+    let age = age.map(|ms| format!("images are deleted when they have waited for {}", time_in_words(ms)));
+    let names_size = change.is_dropping() || change.max_images.max(change.max_bytes) > Some(0);
+    let then = if after.is_dropping() { "the oldest images are deleted" } else { "new images are refused" };
+    let size = names_size.then(|| format!("beyond {}, {then}", size_in_words(after)));
+    age.into_iter().chain(size).collect()
+}
+
+/// When an inbox with these rules is full.
+pub fn size_in_words(rules: Rules) -> String {
+    match (rules.max_images, rules.max_bytes) {
+        (Some(images), Some(bytes)) => format!("{} or {}", counted(images, "image"), counted(bytes, "byte")),
+        (Some(images), None) => counted(images, "image"),
+        (None, Some(bytes)) => counted(bytes, "byte"),
+        (None, None) => "the cluster's limits".to_owned(),
+    }
+}
+
+/// A postponed change, for people.
+pub fn text_of_postponed(postponed: &PostponedLimits) -> String {
+    let minutes = counted(postponed.begins_in.as_secs().div_ceil(60), "minute");
+    format!("in {minutes}: {}", text_of(&postponed.change).join(", "))
+}
+
+/// The same for programs.
+pub fn json_of_postponed(postponed: &PostponedLimits) -> Value {
+    json!({ "rules": json_of(&postponed.change), "begins_in_ms": postponed.begins_in.as_millis() as u64 })
+}
+
 /// The rules that are set, for people.
 pub fn text_of(rules: &Rules) -> Vec<String> {
+    let at_most = |count, unit| match count {
+        0 => format!("any number of {unit}s"),
+        _ => format!("at most {}", counted(count, unit)),
+    };
     let parts = [
-        rules.max_images.map(|images| format!("at most {}", counted(images, "image"))),
-        rules.max_bytes.map(|bytes| format!("at most {}", counted(bytes, "byte"))),
+        rules.max_images.map(|images| at_most(images, "image")),
+        rules.max_bytes.map(|bytes| at_most(bytes, "byte")),
         rules.drops_oldest.map(|drops| format!("{} when full", if drops { "drops the oldest" } else { "refuses" })),
-        rules.keep_ms.map(|ms| format!("keeps for {}", time_of(ms))),
+        rules.keep_ms.map(|ms| format!("keeps for {}", if ms == 0 { "ever".to_owned() } else { time_of(ms) })),
         rules.attempts.map(|attempts| counted(attempts.into(), "attempt")),
         rules.delay_ms.map(|ms| format!("retries after {}", time_of(ms))),
         rules.lease_ms.map(|ms| format!("leases for {}", time_of(ms))),

@@ -23,6 +23,7 @@ mod outs;
 mod pieces;
 mod pool_items;
 mod pools;
+mod postponed;
 mod rebuild;
 mod search;
 mod sessions;
@@ -48,7 +49,7 @@ use proto::versions::Version;
 pub use self::copies::Wanting;
 use self::frozen::Frozen;
 use self::holders::{HolderSets, Holders};
-use self::items::{Inbox, ReadyState, Receivers, Session, Slips};
+use self::items::{Inbox, Postponements, ReadyState, Receivers, Session, Slips};
 pub use self::links::text_of_unknown;
 pub use self::memory::{Remembered, Waiting};
 use self::pool_items::{Deleted, Outs};
@@ -161,6 +162,7 @@ pub struct State {
     pools: Arc<BTreeSet<Arc<str>>>, // their names
     deleting: BTreeSet<InboxId>,    // those whose rules delete images
     deleted: Deleted,
+    postponed: Postponements,
     outs: Outs,
     slips: Slips,
     sessions: BTreeMap<SessionId, Session>,
@@ -168,6 +170,7 @@ pub struct State {
     readies: BTreeMap<LogIndex, ReadyState>,
     holder_sets: HolderSets,
     log_time_ms: u64, // never falls
+    wall_ms: u64,     // of the record that is being applied, or was last; 0 after a snapshot
     applied: LogIndex,
     frozen: Option<Box<Frozen>>, // while a snapshot is made
 }
@@ -179,13 +182,16 @@ impl State {
         assert!(is_new, "record {index:?} applied again or out of order, applied {:?}", self.applied);
         self.applied = index;
         self.log_time_ms = self.log_time_ms.max(record.time_ms);
+        self.wall_ms = record.wall_ms();
         self.sweep_slips();
+        self.begin_postponed();
         match &record.body {
             RecordBody::Genesis { cluster, members, copies, image_bytes_max } => {
                 self.found(index, *cluster, members, *copies, *image_bytes_max)
             }
             RecordBody::Register { name, seal } => Outcome::Registered(self.register(index, name, seal)),
-            RecordBody::ChangeInbox(change) => self.change_inbox(index, change, record.wall_ms()),
+            RecordBody::ChangeInbox(change) => self.change_inbox(index, change),
+            RecordBody::Postpone(postponement) => self.postpone(postponement),
             RecordBody::OpenSession { sender, key } => self.open_session(index, sender, *key),
             RecordBody::EndSession { session } => {
                 self.end_session(*session);

@@ -68,6 +68,14 @@ fn key_allows_what_its_grant_names() {
     };
     check(&search("gallery"), [false, true, false]);
     check(&search("other"), [false; 3]);
+    let postpone = |name: &str, inbox| {
+        let postponement =
+            proto::postponing::Postponement { name: name.into(), inbox, change: Default::default(), delay_ms: 1 };
+        ClientRequest::Postpone { request, postponement }
+    };
+    check(&postpone("gallery", InboxId(5)), [false, true, false]);
+    check(&postpone("other", InboxId(5)), [false; 3]);
+    check(&postpone("gallery", proto::postponing::ALL_INBOXES), [false; 3]);
     check(&register("gallery"), [false, true, false]);
     check(&register("camera-1"), [false, false, false]);
     check(&open("gallery"), [false, true, false]);

@@ -132,7 +132,7 @@ pub const STRANGER_ASK_US: u64 = 200_000;
 pub const STRANGER_WAIT_US: u64 = 2_000_000;
 /// Names that core 0 looks through for one page of the inboxes that a key may read.
 pub const LIST_LOOKS_MAX: usize = 65_536;
-/// Images that core 0 looks at for one `Search`.
+/// Images that core 0 looks at for one `Search` or `Preview`.
 pub const SEARCH_LOOKS_MAX: usize = 2048;
 /// Bytes of their paths and labels after which it ends earlier.
 pub const SEARCH_BYTES_MAX: usize = 256 << 10;

@@ -138,6 +138,10 @@ mutants! {
     SnapshotForgetsAttempts = "snapshot-forgets-attempts",
     /// Images expire by the leader's wall clock.
     AgeByWallClock = "age-by-wall-clock",
+    /// A postponed limit begins by the leader's wall clock.
+    GraceByWallClock = "grace-by-wall-clock",
+    /// A postponed limit begins although it was set again meanwhile.
+    CorrectionIgnored = "correction-ignored",
     /// Raft messages that arrive over a replaced link are accepted.
     OldLink = "old-link",
     /// A request is answered with the outcome of any record applied at its index, even one of another leader (P1).

@@ -18,6 +18,7 @@ mod naming_test;
 pub mod options;
 pub mod pool_directory;
 mod pools;
+pub(crate) mod postponing;
 pub mod probe;
 mod reading;
 mod record;

@@ -407,6 +407,9 @@ impl Connection {
             | ClientRequest::ChangeInbox { .. }
             | ClientRequest::Slip { .. }
             | ClientRequest::Search { .. }
+            | ClientRequest::Preview { .. }
+            | ClientRequest::Postpone { .. }
+            | ClientRequest::Postponed { .. }
             | ClientRequest::ChangeCluster { .. }
             | ClientRequest::Links { .. }
             | ClientRequest::Peek { .. }

@@ -104,7 +104,8 @@ Example:
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The change counts for the whole cluster, at once. With more copies, the images that already wait get more, too.
+The change counts for the whole cluster, at once. With more copies, the images that already wait get more, too. If a lower limit for inboxes \
+would delete waiting images, the command asks first, or postpones it by ten minutes, as `helio register` does.
 
 A node with weight 2 serves twice as many clients as one with weight 1, and stores twice as many images. Nodes that may fail together, \
 since they share a rack or a building, belong to one zone: the copies of an image go to different zones.
@@ -128,6 +129,9 @@ pub struct ClusterSetArguments {
     /// Its zone, such as a rack; an empty one for none.
     #[arg(long, value_name = "NAME")]
     pub zone: Option<String>,
+    /// Apply a limit at once and without asking, even if it deletes waiting images.
+    #[arg(long)]
+    pub yes: bool,
     #[command(flatten)]
     pub nodes: Nodes,
     /// Print JSON.

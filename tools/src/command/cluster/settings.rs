@@ -15,10 +15,15 @@ macro_rules! settings {
         }
 
         impl SettingFlags {
-            /// The settings that have a flag, and the others as in `known`.
-            pub fn over(&self, known: &Settings) -> Settings {
-                Settings { $($field: self.$name.or(known.$field),)* }
+            /// The settings that have a flag.
+            pub fn change(&self) -> Settings {
+                Settings { $($field: self.$name,)* }
             }
+        }
+
+        /// The known settings after a change.
+        pub fn changed(known: &Settings, change: &Settings) -> Settings {
+            Settings { $($field: change.$field.or(known.$field),)* }
         }
 
         /// Each setting with its name.

@@ -2,6 +2,7 @@
 
 use proto::ids::InboxSeq;
 use proto::pools::{InboxAction, InboxChange};
+use proto::postponing::{ALL_INBOXES, Postponement};
 use serde_json::{Value, json};
 
 use crate::command::rules;
@@ -62,4 +63,15 @@ pub fn json_of(change: &InboxChange) -> Value {
     };
     (body["name"], body["inbox"]) = (json!(change.name), json!(change.inbox.0));
     body
+}
+
+pub fn text_of_postponement(postponement: &Postponement) -> String {
+    let Postponement { name, inbox, change, delay_ms } = postponement;
+    let whose = if *inbox == ALL_INBOXES { "every inbox".to_owned() } else { format!("inbox {name:?}") };
+    format!("{whose}: in {delay_ms} ms, {}", rules::text_of(change).join(", "))
+}
+
+pub fn json_of_postponement(postponement: &Postponement) -> Value {
+    let Postponement { name, inbox, change, delay_ms } = postponement;
+    json!({ "action": "postpone", "name": name, "inbox": inbox.0, "rules": rules::json_of(change), "delay_ms": delay_ms })
 }

@@ -121,7 +121,7 @@ impl<'a> Entry<'a> {
                 RecordBody::Probe { .. } => Kind::Probe,
                 RecordBody::Enable { .. } => Kind::Enable,
                 RecordBody::Slow { .. } => Kind::Slow,
-                RecordBody::ChangeInbox(_) => Kind::Inbox,
+                RecordBody::ChangeInbox(_) | RecordBody::Postpone(_) => Kind::Inbox,
                 RecordBody::Lost(_) => Kind::Lost,
                 RecordBody::Dropped { .. } => Kind::Dropped,
                 RecordBody::Refused { .. } => Kind::Refused,
@@ -226,6 +226,7 @@ impl<'a> Entry<'a> {
                 )
             }
             RecordBody::ChangeInbox(change) => changes::text_of(change),
+            RecordBody::Postpone(postponement) => changes::text_of_postponement(postponement),
             RecordBody::Acked { upto } => format!("acked {}", list(upto, acknowledged)),
             RecordBody::RingChange { node, incarnation, up, rejoin, .. } => {
                 let begins = if rejoin.is_some() { " begins with a new data directory" } else { "" };
@@ -317,6 +318,7 @@ impl<'a> Entry<'a> {
                 ready.description.details(),
             ),
             RecordBody::ChangeInbox(change) => changes::json_of(change),
+            RecordBody::Postpone(postponement) => changes::json_of_postponement(postponement),
             RecordBody::Acked { upto } => json!({
                 "upto": upto.iter().map(|(inbox, seq)| json!({ "inbox": inbox.0, "seq": seq.0 })).collect::<Vec<_>>(),
             }),

@@ -160,6 +160,7 @@ impl Desk for LeaderDesk<'_> {
             LeaderRequest::Probe { payload } => self.admission.propose(Some(asker), RecordBody::Probe { payload }),
             LeaderRequest::Drop(drop) => self.on_inbox_request(asker, &drop),
             LeaderRequest::ChangeInbox(change) => self.change_inbox(asker, change),
+            LeaderRequest::Postpone(change) => self.admission.propose(Some(asker), RecordBody::Postpone(change)),
             LeaderRequest::ChangeLink(change) => self.change_link(asker, change),
             LeaderRequest::Return { node, incarnation, cores, client_address, peer_address, applied, heals } => {
                 answer(self.out, asker, LeaderAnswer::Noted);
@@ -602,6 +603,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::EndSession { .. }
         | RecordBody::ExpireSessions { .. }
         | RecordBody::RingChange { .. }
+        | RecordBody::Postpone(_)
         | RecordBody::Enable { .. }
         | RecordBody::Genesis { .. } => true,
         RecordBody::ChangeInbox(change) => !matches!(change.body, InboxAction::Configure { is_pool: true, .. }),

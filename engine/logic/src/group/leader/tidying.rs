@@ -63,10 +63,14 @@ impl Tidying {
         let leasing = state.first_lease_end().map(|(pool, _)| pool);
         let mut records: Vec<_> =
             next.iter().chain(&leasing).filter_map(|&inbox| self.look_at(state, inbox, now)).collect();
+        let postponed_ms = state.first_postponed_ms();
+        // Any record lets a postponed change begin.
+        let is_due = postponed_ms.is_some_and(|due_ms| log_ms >= due_ms.max(self.stepped_ms + REQUEST_RETRY_US / 1000));
         // Log time that no record carries is lost with its leader.
-        if log_ms >= state.log_time_ms().max(self.stepped_ms) + LOG_TIME_STEP_MS
-            && (leasing.is_some() || next.iter().any(|&inbox| state.expiry_of(inbox).is_some()))
-        {
+        let has_deadline = || {
+            leasing.is_some() || postponed_ms.is_some() || next.iter().any(|&inbox| state.expiry_of(inbox).is_some())
+        };
+        if is_due || log_ms >= state.log_time_ms().max(self.stepped_ms) + LOG_TIME_STEP_MS && has_deadline() {
             self.stepped_ms = log_ms;
             records.push(RecordBody::Probe { payload: Vec::new() });
         }

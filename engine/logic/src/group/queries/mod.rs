@@ -209,6 +209,14 @@ impl Queries {
                 None if is_absence_unsure => self.defer(cx, asker, query),
                 None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(&search.name)),
             },
+            ClientRequest::Preview { request, name, change, counted } => match state.preview(&name, change, counted) {
+                Some(tally) => asker.tell(cx, ClientReply::Previewed { request, tally }),
+                None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(&name)),
+            },
+            ClientRequest::Postponed { request, first } => {
+                let page = state.postponed_from(first, asker.grant.as_deref());
+                asker.tell(cx, ClientReply::Postponed { request, page });
+            }
             ClientRequest::Slip { request, sender, name, path } => match state.slip(&sender, &name, &path) {
                 Ok(slip) => asker.tell(cx, ClientReply::Slip { request, slip }),
                 Err(refusal) => asker.refuse(cx, request, refusal, &text_of_unregistered(&name)),

@@ -3,7 +3,9 @@
 use proto::ids::{Holder, Incarnation, LogIndex, NodeId, RingEpoch};
 use proto::limits::NODES_REMOVED_MAX;
 use proto::members::{ClusterChange, Leaving, Seat, Settings};
+use proto::postponing::ALL_INBOXES;
 use proto::ring::Member;
+use proto::rules::Rules;
 
 use super::{Outcome, State};
 use crate::seam::mutant::Mutant;
@@ -94,6 +96,9 @@ impl State {
         self.voters = settings.voters.unwrap_or(self.voters);
         self.inbox_images_max = settings.inbox_images_max.unwrap_or(self.inbox_images_max);
         self.inbox_bytes_max = settings.inbox_bytes_max.unwrap_or(self.inbox_bytes_max);
+        let limits =
+            Rules { max_images: settings.inbox_images_max, max_bytes: settings.inbox_bytes_max, ..Rules::default() };
+        self.correct_postponed(ALL_INBOXES, limits);
         Outcome::Changed
     }
 

@@ -128,12 +128,13 @@ pub(super) fn session_item(session: SessionId, state: &Session) -> SessionItem {
 
 pub(super) fn inbox_item(inbox: InboxId, state: &Inbox) -> InboxItem {
     let Inbox { name, acked, acked_record, seal, extra, .. } = state;
-    let extra = extra.as_deref().map(|&Extra { rules, since_ms, expired, dropped, ref pool }| ExtraItem {
+    let extra = extra.as_deref().map(|&Extra { rules, since_ms, expired, dropped, postponed, ref pool }| ExtraItem {
         is_pool: pool.is_some(),
         rules,
         since_ms,
         expired,
         dropped,
+        postponed,
     });
     let seal = seal.as_deref().unwrap_or_default().to_owned();
     InboxItem { inbox, name: name.clone(), acked: *acked, acked_record: *acked_record, seal, extra }

@@ -159,6 +159,7 @@ impl State {
 
     /// Removes an inbox in which nothing waits.
     fn unregister(&mut self, id: InboxId) {
+        self.set_postponed(id, None);
         let inbox = self.inboxes.remove(&id).expect("the caller looked at it");
         assert!(inbox.waiting.is_empty() && inbox.bytes == 0, "{id} is removed with {} images", inbox.waiting.len());
         if let Some(frozen) = &mut self.frozen {

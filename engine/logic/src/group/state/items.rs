@@ -8,6 +8,7 @@ use proto::error::Refusal;
 use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence};
 use proto::links::{is_link, is_remote};
 use proto::pools::{PoolStatus, Stage};
+use proto::postponing::Postponed;
 use proto::rules::Rules;
 use proto::snapshot::SlipItem;
 
@@ -34,6 +35,15 @@ pub(super) struct Extra {
     pub expired: u64,
     pub dropped: u64,
     pub pool: Option<Pool>,
+    pub postponed: Option<Postponed>,
+}
+
+/// The cluster's postponed change, and indices over it and those of the inboxes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Postponements {
+    pub of_cluster: Option<Postponed>,
+    pub inboxes: BTreeSet<InboxId>,
+    pub times: BTreeSet<(u64, InboxId)>,
 }
 
 /// What follows from the `Outs` of one pool.

@@ -48,10 +48,16 @@ impl State {
 
     /// When the oldest image that is not leased expires, by log time.
     pub fn expiry_of(&self, inbox: InboxId) -> Option<u64> {
-        let extra = self.inboxes.get(&inbox)?.extra.as_ref()?;
-        let keep_ms = extra.rules.keep_ms?;
-        let accepted_ms = self.readies[&self.oldest_free(inbox)?.1].log_ms;
-        Some(if accepted_ms == 0 { extra.since_ms } else { accepted_ms }.saturating_add(keep_ms))
+        let keep_ms = self.rules_of(inbox).keep_ms?;
+        Some(self.waiting_since_ms(inbox, self.oldest_free(inbox)?.1).saturating_add(keep_ms))
+    }
+
+    /// The log time from which an image's age counts. If that is unknown, it counts from the inbox's first rules.
+    pub(super) fn waiting_since_ms(&self, inbox: InboxId, record: LogIndex) -> u64 {
+        match self.readies[&record].log_ms {
+            0 => self.inboxes[&inbox].extra.as_ref().map_or(self.log_time_ms, |extra| extra.since_ms),
+            accepted_ms => accepted_ms,
+        }
     }
 
     /// Whether an inbox that drops its oldest images has too many, and one that is not leased.
@@ -140,13 +146,24 @@ impl State {
         is_pool: bool,
         change: Rules,
     ) -> InboxId {
-        let (id, since_ms) = (self.register(index, name, seal), self.log_time_ms);
-        let inbox = self.inbox_to_change(id);
-        let pool = is_pool.then(Pool::default);
-        let extra = inbox.extra.get_or_insert_with(|| Box::new(Extra { since_ms, pool, ..Extra::default() }));
-        extra.rules = extra.rules.changed_by(change);
-        self.index_rules(id);
+        let id = self.register(index, name, seal);
+        if is_pool {
+            self.extra_to_change(id).pool.get_or_insert_with(Pool::default);
+        }
+        self.change_rules(id, change);
         id
+    }
+
+    pub(super) fn change_rules(&mut self, id: InboxId, change: Rules) {
+        let extra = self.extra_to_change(id);
+        extra.rules = extra.rules.changed_by(change);
+        self.correct_postponed(id, change);
+        self.index_rules(id);
+    }
+
+    pub(super) fn extra_to_change(&mut self, id: InboxId) -> &mut Extra {
+        let since_ms = self.log_time_ms;
+        self.inbox_to_change(id).extra.get_or_insert_with(|| Box::new(Extra { since_ms, ..Extra::default() }))
     }
 
     /// Enters an inbox in the lists that its kind and its rules call for.
@@ -162,8 +179,8 @@ impl State {
     }
 
     /// Deletes images that are too old or too many, the oldest first. Returns how many.
-    pub(super) fn keep_limits(&mut self, inbox: InboxId, may_drop: bool, wall_ms: u64, freed: &mut Vec<Freed>) -> u64 {
-        let now_ms = if Mutant::AgeByWallClock.is_planted() { wall_ms } else { self.log_time_ms };
+    pub(super) fn keep_limits(&mut self, inbox: InboxId, may_drop: bool, freed: &mut Vec<Freed>) -> u64 {
+        let now_ms = if Mutant::AgeByWallClock.is_planted() { self.wall_ms } else { self.log_time_ms };
         let mut count = 0;
         while count < PLACES_MAX as u64 {
             let why = match () {

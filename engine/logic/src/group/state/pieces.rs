@@ -35,6 +35,7 @@ impl State {
             inbox_bytes_max: self.inbox_bytes_max,
             removed: self.removed.iter().map(|(&node, &life)| (node, life)).collect(),
             enabled: self.enabled,
+            postponed: self.postponed.of_cluster,
             reports: self.reports.iter().map(|(&node, &reported)| (node, reported)).collect(),
         };
         self.frozen = Some(Box::new(Frozen {

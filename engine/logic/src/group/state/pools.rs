@@ -84,7 +84,7 @@ impl State {
     }
 
     /// Applies `RecordBody::ChangeInbox`.
-    pub(super) fn change_inbox(&mut self, index: LogIndex, change: &InboxChange, wall_ms: u64) -> Outcome {
+    pub(super) fn change_inbox(&mut self, index: LogIndex, change: &InboxChange) -> Outcome {
         if let Some(fault) = self.fault_of_inbox_change(change) {
             return Outcome::Inbox(Err(fault), Vec::new());
         }
@@ -96,12 +96,13 @@ impl State {
                 changed.inbox = self.configure(index, (&change.name, seal), is_pool, rules);
             }
             InboxAction::Lease { lease, lease_ms, place, done, wait_ms: _ } => {
-                changed.images = self.finish((inbox, done), &mut freed).into();
+                changed.images = self.finish_worked((inbox, done), &mut freed).into();
                 self.lease(&mut changed, (lease, lease_ms), place);
             }
             InboxAction::Renew { lease, lease_ms } => self.renew(&mut changed, lease, lease_ms),
             InboxAction::Done { ref places } => {
-                changed.images = places.iter().filter(|&&place| self.finish((inbox, place), &mut freed)).count() as u64;
+                changed.images =
+                    places.iter().filter(|&&place| self.finish_worked((inbox, place), &mut freed)).count() as u64;
             }
             InboxAction::GiveBack { lease, how, ref reason } => {
                 let stale = || self.outs.after(inbox, InboxSeq(0)).find(|out| out.work.stage == Stage::Leased);
@@ -119,10 +120,16 @@ impl State {
             }
             InboxAction::Tidy { may_drop } => {
                 self.end_leases();
-                changed.images = self.keep_limits(inbox, may_drop, wall_ms, &mut freed);
+                changed.images = self.keep_limits(inbox, may_drop, &mut freed);
             }
         }
         Outcome::Inbox(Ok(changed), freed)
+    }
+
+    /// Removes an image unless no worker has seen it: naming a later image takes it out of the queue, too.
+    fn finish_worked(&mut self, place: Place, freed: &mut Vec<Freed>) -> bool {
+        let is_unseen = self.outs.images.get(&place).is_some_and(|out| out.work.is_untried());
+        !(is_unseen && self.enabled >= Version::EVIDENCE) && self.finish(place, freed)
     }
 
     /// Removes an image unless it is fresh. Returns whether it did.

@@ -48,7 +48,7 @@ impl Feed {
         self
     }
 
-    fn apply(&mut self, body: RecordBody) -> Outcome {
+    pub fn apply(&mut self, body: RecordBody) -> Outcome {
         let index = LogIndex(self.state.applied().0 + 1);
         self.state.apply(index, &Record::at(self.time_ms, self.time_ms + self.ahead_ms, body))
     }
@@ -89,7 +89,7 @@ impl Feed {
         }
     }
 
-    fn change(&mut self, body: InboxAction) -> InboxChanged {
+    pub fn change(&mut self, body: InboxAction) -> InboxChanged {
         self.try_change(body).unwrap()
     }
 
@@ -109,7 +109,7 @@ impl Feed {
         self.change(InboxAction::Done { places: vec![InboxSeq(place)] }).images
     }
 
-    fn tidy_after(&mut self, ms: u64) {
+    pub fn tidy_after(&mut self, ms: u64) {
         self.time_ms += ms;
         self.change(InboxAction::Tidy { may_drop: true });
     }
@@ -123,7 +123,7 @@ impl Feed {
     }
 
     /// The state from a snapshot that is taken while `meanwhile` changes it.
-    fn snapshot(&mut self, meanwhile: impl FnOnce(&mut Feed)) -> State {
+    pub fn snapshot(&mut self, meanwhile: impl FnOnce(&mut Feed)) -> State {
         let mut rebuild = Rebuild::new(self.state.applied());
         self.state.freeze();
         meanwhile(self);
@@ -398,4 +398,14 @@ fn lease_of_a_named_image_says_whether_somebody_has_rejected_it() {
     assert!(feed.lease_at(2, 1).was_failed && feed.lease_at(2, 1).was_failed);
     feed.back(2, Back::Untouched);
     assert_eq!(feed.work(1), Some((Stage::Failed, 1)));
+}
+
+#[test]
+fn done_spares_an_image_that_only_lay_before_a_leased_one() {
+    for (enabled, finished) in [(Version::POOLS, 1), (Version::EVIDENCE, 0)] {
+        let mut feed = Feed::pool(2);
+        feed.state.enabled = enabled;
+        feed.lease_at(1, 2);
+        assert_eq!([feed.done(1), feed.done(2)], [finished, 1]);
+    }
 }

@@ -8,6 +8,7 @@ use proto::grants::Grant;
 use proto::ids::{InboxId, LogIndex, SessionId};
 use proto::limits::SESSION_WINDOW;
 use proto::pools::Stage;
+use proto::postponing::ALL_INBOXES;
 use proto::snapshot::{
     Down, ExtraItem, Head, ImageItem, InboxItem, OutItem, Piece, SessionItem, SpentItem, UndeliveredItem,
 };
@@ -110,6 +111,7 @@ impl Rebuild {
             inbox_bytes_max,
             enabled,
             reports,
+            postponed,
         } = head;
         let (voters, removed) = (voters.max(VOTERS_MIN), removed.into_iter().collect());
         let (rejoined, links) = (rejoined.into_iter().collect(), Arc::new(links));
@@ -139,6 +141,7 @@ impl Rebuild {
             reports: reports.into_iter().collect(),
             ..before
         };
+        self.state.set_postponed(ALL_INBOXES, postponed);
     }
 
     fn add_grant(&mut self, grant: Arc<Grant>) -> Result<(), BadSnapshot> {
@@ -160,12 +163,14 @@ impl Rebuild {
             return Err(BadSnapshot::Value { list, found });
         }
         let InboxItem { inbox, name, acked, acked_record, seal, extra } = item;
-        let extra = extra.map(|ExtraItem { is_pool, rules, since_ms, expired, dropped }| {
-            Box::new(Extra { rules, since_ms, expired, dropped, pool: is_pool.then(Pool::default) })
+        let postponed = extra.and_then(|extra| extra.postponed);
+        let extra = extra.map(|ExtraItem { is_pool, rules, since_ms, expired, dropped, postponed: _ }| {
+            Box::new(Extra { rules, since_ms, expired, dropped, pool: is_pool.then(Pool::default), postponed: None })
         });
         let (waiting, seal) = (VecDeque::new(), (!seal.is_empty()).then(|| seal.into()));
         self.state.inboxes.insert(inbox, Inbox { name, acked, acked_record, waiting, bytes: 0, seal, extra });
         self.state.index_rules(inbox);
+        self.state.set_postponed(inbox, postponed);
         Ok(())
     }
 
@@ -296,10 +301,11 @@ pub(super) fn picture(state: &State) -> String {
         outs,
         pools,
         deleting,
+        postponed,
         ..
     } = state;
     format!(
         "{cluster:?} {copies} {image_bytes_max} {ring:?} {rejoined:?} {links:?} {grants:?} {down:?} {gone_s} {voters} {removed:?} {inbox_images_max} {inbox_bytes_max} {clients:?} {inboxes:?} {sessions:?} {readies:?} \
-         {enabled} {reports:?} {log_time_ms} {applied:?} {outs:?} {pools:?} {deleting:?}"
+         {enabled} {reports:?} {log_time_ms} {applied:?} {outs:?} {pools:?} {deleting:?} {postponed:?}"
     )
 }

@@ -1,0 +1,75 @@
+//! Which limits an inbox may have after each record, by a memory of its own.
+//!
+//! The newest word on each limit counts. A postponed one never begins before its delay is over, and always once the delays of
+//! all postponements for its inbox are.
+
+use std::collections::BTreeMap;
+
+use logic::group::state::{Outcome, State};
+use proto::ids::InboxId;
+use proto::pools::{InboxAction, InboxChange};
+use proto::postponing::ALL_INBOXES;
+use proto::record::RecordBody;
+use proto::rules::Rules;
+
+/// See the top of this file.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LimitChecks {
+    inboxes: BTreeMap<InboxId, [Limit; 4]>,
+}
+
+/// 0 stands for no limit.
+#[derive(Clone, Copy, Debug, Default)]
+struct Limit {
+    present: u64,
+    wanted: u64,
+    earliest_ms: u64,
+    latest_ms: u64,
+}
+
+impl LimitChecks {
+    /// `state` has just applied the record.
+    pub fn after(&mut self, record: &RecordBody, outcome: &Outcome, state: &State) {
+        let now_ms = state.log_time_ms();
+        let changed = match (record, outcome) {
+            (RecordBody::Postpone(record), Outcome::Inbox(Ok(_), _)) if record.inbox != ALL_INBOXES => {
+                Some((record.inbox, record.change, record.delay_ms))
+            }
+            (
+                RecordBody::ChangeInbox(InboxChange { body: InboxAction::Configure { rules, .. }, .. }),
+                Outcome::Inbox(Ok(changed), _),
+            ) => Some((changed.inbox, *rules, 0)),
+            _ => None,
+        };
+        if let Some((inbox, ..)) = changed {
+            self.inboxes.entry(inbox).or_default();
+        }
+        for (&inbox, limits) in &mut self.inboxes {
+            let (_, change, delay_ms) = changed.filter(|changed| changed.0 == inbox).unwrap_or_default();
+            for ((limit, named), found) in limits.iter_mut().zip(values(change)).zip(values(state.rules_of(inbox))) {
+                limit.check(found.unwrap_or(0), named, delay_ms, now_ms);
+            }
+        }
+    }
+}
+
+impl Limit {
+    fn check(&mut self, found: u64, named: Option<u64>, delay_ms: u64, now_ms: u64) {
+        let is_right = match named.filter(|_| delay_ms == 0) {
+            Some(at_once) => found == at_once,
+            None if found == self.present => found == self.wanted || now_ms < self.latest_ms,
+            None => found == self.wanted && now_ms >= self.earliest_ms,
+        };
+        assert!(is_right, "a limit is {found} at {now_ms}: {self:?}");
+        self.present = found;
+        self.latest_ms = self.latest_ms.max(now_ms + delay_ms);
+        if let Some(wanted) = named.filter(|&named| named != self.wanted) {
+            self.wanted = wanted;
+            self.earliest_ms = now_ms + delay_ms;
+        }
+    }
+}
+
+fn values(rules: Rules) -> [Option<u64>; 4] {
+    [rules.max_images, rules.max_bytes, rules.keep_ms, rules.drops_oldest.map(u64::from)]
+}
