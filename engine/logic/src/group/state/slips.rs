@@ -137,7 +137,14 @@ impl State {
     }
 
     fn slip_within(&self, key: u128, age_ms: u64) -> Option<&SlipItem> {
-        self.slips.items.get(&key).filter(|item| self.log_time_ms.saturating_sub(item.log_ms) < age_ms)
+        self.slips.items.get(&key).filter(|item| self.age_of_slip(item) < age_ms)
+    }
+
+    /// Log time stands still while the cluster does, and wall clocks may be wrong, so the greater age counts. A slip that ends
+    /// early costs a duplicate, while one that ends late takes a new picture for a repetition.
+    fn age_of_slip(&self, item: &SlipItem) -> u64 {
+        let wall_ms = if self.enabled >= Version::EVIDENCE { self.wall_ms } else { 0 };
+        self.log_time_ms.saturating_sub(item.log_ms).max(wall_ms.saturating_sub(item.slip.accepted_ms))
     }
 }
 

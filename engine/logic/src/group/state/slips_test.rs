@@ -15,6 +15,7 @@ use super::*;
 struct Feed {
     state: State,
     now_ms: u64,
+    behind_s: i32,
 }
 
 impl Feed {
@@ -45,7 +46,10 @@ impl Feed {
     }
 
     fn apply(&mut self, body: RecordBody) -> Outcome {
-        self.state.apply(LogIndex(self.state.applied().0 + 1), &Record { time_ms: self.now_ms, behind_s: 0, body })
+        self.state.apply(
+            LogIndex(self.state.applied().0 + 1),
+            &Record { time_ms: self.now_ms, behind_s: self.behind_s, body },
+        )
     }
 
     /// Whether it is accepted. Each has a session of its own, as at another gateway.
@@ -109,6 +113,21 @@ fn slip_outlasts_the_time_for_repetitions_and_then_leaves_nothing() {
 }
 
 #[test]
+fn restart_does_not_stretch_the_time_for_repetitions() {
+    let mut feed = Feed::new();
+    assert!(feed.put("camera", "a", 1) && feed.put("camera", "b", 1));
+    feed.behind_s = 3600;
+    assert!(!feed.put("camera", "a", 1), "nodes of version 8 judge by log time alone");
+    feed.apply(RecordBody::Enable { version: Version::EVIDENCE });
+    assert_eq!(feed.place("b"), None);
+    assert!(feed.put("camera", "a", 1) && !feed.put("camera", "a", 1));
+    // A clock that is set back stretches nothing either.
+    feed.behind_s = 0;
+    feed.now_ms = REPEAT_MS;
+    assert!(feed.put("camera", "a", 1));
+}
+
+#[test]
 fn snapshot_has_the_slips_as_they_were_when_it_began() {
     let mut feed = Feed::new();
     assert!(feed.put("camera", "a", 1) && feed.put("camera", "b", 1));
@@ -117,7 +136,7 @@ fn snapshot_has_the_slips_as_they_were_when_it_began() {
     feed.now_ms = SLIP_MS;
     assert!(feed.put("camera", "a", 2) && feed.put("camera", "c", 1));
     std::iter::from_fn(|| feed.state.take_piece()).for_each(|piece| rebuild.add(piece).unwrap());
-    let mut restored = Feed { state: rebuild.finish().unwrap(), now_ms: 1 };
+    let mut restored = Feed { state: rebuild.finish().unwrap(), now_ms: 1, behind_s: 0 };
     assert_eq!(restored.state.digest(), digest);
     assert!(!restored.put("camera", "a", 1) && !restored.put("camera", "b", 1) && restored.put("camera", "c", 1));
 }
