@@ -255,7 +255,7 @@ impl Checks {
         let was_holder = |lost: &Copies| lost.records.iter().any(|&index| is_whole(index, &lost.holder));
         let gives_up = matches!(&record.body, RecordBody::Lost(lost) if was_holder(lost));
         let outcome = self.state.apply(LogIndex(index), &record);
-        self.pools.after(&record.body, &outcome, &self.state);
+        self.pools.after(&record, &outcome, &self.state);
         assert!(record.body.needs() <= self.state.enabled(), "record {index} needs a version that is not enabled");
         if matches!(record.body, RecordBody::Enable { .. } | RecordBody::RingChange { rejoin: Some(_), .. }) {
             self.check_floors(index, disks);

@@ -13,6 +13,7 @@ use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolPlace, Stage};
 use proto::postponing::{ALL_INBOXES, Postponement, Tally};
 use proto::rules::Rules;
+use proto::slips::WITHDRAWAL;
 use proto::versions::Version;
 
 use crate::disk::Facts;
@@ -110,6 +111,9 @@ impl Crew {
         self.feeder.outcomes.clear();
         if !common.is_ending && common.pools[0].0 > 0 && world.now_us >= self.feed_us {
             self.feed_us = world.now_us + common.random.within(1_000, 700_000);
+            if self.feeder.is_idle() && common.random.chance(60) {
+                self.feeder.upload(world, CONTENT_FIRST, POOLS[0], common.random.within(1, 5) * 1000);
+            }
             let (content, length) = common.next_image();
             let count = if common.pools[1].0 > 0 && common.random.chance(20) { 2 } else { 1 };
             self.feeder.submit(world, content, &POOLS.map(str::to_owned)[..count], length);
@@ -254,6 +258,9 @@ impl Worker {
             3 | 4 => (lease(self.former, InboxSeq(0)), Doing::Telling),
             5 | 6 => {
                 (InboxAction::GiveBack { lease: self.former, how: Back::Retry, reason: String::new() }, Doing::Telling)
+            }
+            8 | 9 => {
+                (InboxAction::Discard { places: vec![some], is_received: true, lease: WITHDRAWAL }, Doing::Telling)
             }
             7 => (lease(self.lease, some), Doing::Leasing),
             _ => (lease(self.lease, InboxSeq(0)), Doing::Leasing),

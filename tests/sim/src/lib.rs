@@ -34,6 +34,7 @@ pub mod scenario;
 mod setup;
 pub mod shrink;
 pub mod size;
+mod slip_checks;
 mod slow;
 mod snapshots;
 mod trace;

@@ -47,7 +47,7 @@ pub fn focus(mutant: Mutant) -> Mask {
             &[Fault::Emptied]
         }
         Mutant::RejoinBeforeCommit => &[Fault::Emptied, Fault::Isolate],
-        Mutant::AgeByWallClock | Mutant::GraceByWallClock => &[Fault::ClockJump],
+        Mutant::AgeByWallClock | Mutant::GraceByWallClock | Mutant::SlipByLogTime => &[Fault::ClockJump],
         Mutant::SnapshotForgetsAttempts => &[Fault::Kill, Fault::Overload],
         Mutant::AdmitOlder => &[Fault::Join],
         Mutant::DropIdleCopy => &[Fault::Clog],
@@ -85,6 +85,7 @@ pub fn is_of_pools(mutant: Mutant) -> bool {
             | Mutant::AgeByWallClock
             | Mutant::GraceByWallClock
             | Mutant::CorrectionIgnored
+            | Mutant::SlipByLogTime
     )
 }
 

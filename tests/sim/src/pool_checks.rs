@@ -11,10 +11,12 @@ use std::collections::BTreeMap;
 use logic::group::state::{Outcome, State};
 use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{InboxAction, InboxChange, Stage, Work};
-use proto::record::RecordBody;
+use proto::record::{Record, RecordBody};
+use proto::slips::WITHDRAWAL;
 use proto::versions::Version;
 
 use crate::limit_checks::LimitChecks;
+use crate::slip_checks::SlipChecks;
 
 type Place = (InboxId, InboxSeq);
 
@@ -30,6 +32,7 @@ struct Image {
 pub struct PoolChecks {
     pools: Vec<InboxId>,
     limits: LimitChecks,
+    slips: SlipChecks,
     images: BTreeMap<Place, Image>,
     leases: BTreeMap<u64, (Place, u64)>, // its image, and when it is over
     /// Leases that got an image.
@@ -50,7 +53,9 @@ impl PoolChecks {
     }
 
     /// `state` has just applied the record.
-    pub fn after(&mut self, record: &RecordBody, outcome: &Outcome, state: &State) {
+    pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
+        self.slips.after(record, outcome, state);
+        let record = &record.body;
         self.limits.after(record, outcome, state);
         if let Outcome::Inbox(Ok(changed), _) = outcome
             && state.is_pool(changed.inbox)
@@ -129,7 +134,9 @@ impl PoolChecks {
         match action {
             InboxAction::Done { places } => places.contains(&place.1) && was_seen,
             InboxAction::Lease { done, .. } => *done == place.1 && was_seen,
-            InboxAction::Discard { places, lease: 0, .. } => places.contains(&place.1) && !self.is_held(image, now_ms),
+            InboxAction::Discard { places, lease: 0 | WITHDRAWAL, .. } => {
+                places.contains(&place.1) && !self.is_held(image, now_ms)
+            }
             InboxAction::Discard { places, lease, .. } => {
                 let is_leased = image.work.as_ref().is_some_and(|work| work.stage == Stage::Leased);
                 places.contains(&place.1) && is_leased && *lease == image.lease

@@ -265,6 +265,26 @@ impl SenderUser {
         self.step(world, input);
     }
 
+    /// Sends a file as the S3 API does, once slips are enabled. Each length makes other bytes under the same path.
+    pub fn upload(&mut self, world: &mut World, content: u64, receiver: &str, length: u64) {
+        let key = Key(content);
+        self.step(world, SenderInput::Enabled(world.checks.enabled()));
+        if self.session.enabled() < Version::SLIPS {
+            return;
+        }
+        self.images.insert(key, length);
+        let name = format!("0{content}.img");
+        let details = details_of(&name).with_etag(&format!("{length:x}")).expect("hex digits are an ETag");
+        let job = ImageJob {
+            key,
+            receivers: vec![receiver.to_owned()],
+            fingerprint: fingerprint(content, length),
+            name,
+            seals: 0,
+        };
+        self.step(world, SenderInput::SubmitWith(job, details));
+    }
+
     /// Whether no image is under way.
     pub fn is_idle(&self) -> bool {
         self.images.is_empty()

@@ -142,6 +142,8 @@ mutants! {
     GraceByWallClock = "grace-by-wall-clock",
     /// A postponed limit begins although it was set again meanwhile.
     CorrectionIgnored = "correction-ignored",
+    /// Slips age only by log time, which stands still while the cluster does.
+    SlipByLogTime = "slip-by-log-time",
     /// Raft messages that arrive over a replaced link are accepted.
     OldLink = "old-link",
     /// A request is answered with the outcome of any record applied at its index, even one of another leader (P1).

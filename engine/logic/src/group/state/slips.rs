@@ -16,6 +16,7 @@ use proto::versions::Version;
 use super::State;
 use super::items::Slips;
 use super::sessions::content_of;
+use crate::seam::mutant::Mutant;
 
 /// Old slips that one record removes at most.
 const SWEEP_MAX: usize = 256;
@@ -143,7 +144,8 @@ impl State {
     /// Log time stands still while the cluster does, and wall clocks may be wrong, so the greater age counts. A slip that ends
     /// early costs a duplicate, while one that ends late takes a new picture for a repetition.
     fn age_of_slip(&self, item: &SlipItem) -> u64 {
-        let wall_ms = if self.enabled >= Version::EVIDENCE { self.wall_ms } else { 0 };
+        let has_clock = self.enabled >= Version::EVIDENCE && !Mutant::SlipByLogTime.is_planted();
+        let wall_ms = if has_clock { self.wall_ms } else { 0 };
         self.log_time_ms.saturating_sub(item.log_ms).max(wall_ms.saturating_sub(item.slip.accepted_ms))
     }
 }

@@ -1,0 +1,52 @@
+//! Uploads with an ETag, as from the S3 API. One is refused as a repetition only if the same bytes were accepted under its path
+//! within the last ten minutes, by log time and by the leader's clock, and were not withdrawn since.
+
+use logic::group::state::{Outcome, State};
+use proto::ids::{Fingerprint, InboxId, InboxSeq};
+use proto::pools::{InboxAction, InboxChange};
+use proto::record::{Record, RecordBody};
+use proto::slips::{REPEAT_MS, WITHDRAWAL};
+use proto::versions::Version;
+
+/// See the top of this file. All uploads have one sender and one path.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SlipChecks {
+    accepted: Vec<Upload>,
+}
+
+#[derive(Clone, Debug)]
+struct Upload {
+    inbox: InboxId,
+    place: InboxSeq,
+    fingerprint: Fingerprint,
+    log_ms: u64,
+    wall_ms: u64,
+}
+
+impl SlipChecks {
+    /// `state` has just applied the record.
+    pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
+        if let RecordBody::ChangeInbox(InboxChange { inbox, body, .. }) = &record.body
+            && let InboxAction::Discard { places, lease: WITHDRAWAL, .. } = body
+            && matches!(outcome, Outcome::Inbox(Ok(changed), _) if changed.images > 0)
+        {
+            self.accepted.retain(|upload| upload.inbox != *inbox || !places.contains(&upload.place));
+        }
+        let RecordBody::Ready(ready) = &record.body else { return };
+        if ready.description.details().etag().is_none() {
+            return;
+        }
+        let log_ms = state.log_time_ms();
+        let wall_ms = record.wall_ms();
+        if let Some(&[inbox]) = outcome.accepted() {
+            let place = state.last_of(inbox).expect("it has just got an image");
+            self.accepted.push(Upload { inbox, place, fingerprint: ready.fingerprint, log_ms, wall_ms });
+        } else if *outcome == Outcome::Refused {
+            let is_first = |upload: &Upload| {
+                let is_recent = wall_ms < upload.wall_ms + REPEAT_MS || state.enabled() < Version::EVIDENCE;
+                upload.fingerprint == ready.fingerprint && log_ms < upload.log_ms + REPEAT_MS && is_recent
+            };
+            assert!(self.accepted.iter().any(is_first), "a new upload counts as a repetition at {wall_ms}: {self:?}");
+        }
+    }
+}
