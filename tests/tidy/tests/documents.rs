@@ -214,3 +214,19 @@ fn what_is_missing_is_found() {
     assert_eq!(missing_documents(&tree), ["src/b.rs: docs/a.md#end", "src/b.rs: GUIDE.md"]);
     assert_eq!(missing_sources(&tree), ["docs/a.md: rc/b.rs"]);
 }
+
+#[test]
+fn every_action_that_needs_proof_names_a_test_that_exists() {
+    let tree = tree();
+    let rows = tree["docs/design/deleting.md"]
+        .lines()
+        .filter(|line| line.starts_with("| ") && !line.starts_with("| action |"));
+    let names: Vec<&str> =
+        rows.filter_map(|row| row.rsplit('|').nth(1)).map(|cell| cell.trim_matches([' ', '`'])).collect();
+    let exists = |name: &str| {
+        let heads = ["fn", "def", "function"].map(|word| format!("{word} {name}("));
+        tree.values().any(|text| heads.iter().any(|head| text.contains(head)))
+    };
+    let missing: Vec<_> = names.iter().filter(|name| !exists(name)).collect();
+    assert!(names.len() > 100 && missing.is_empty(), "{} rows; no such tests: {missing:?}", names.len());
+}
