@@ -324,6 +324,7 @@ fn table_without_its_required_fields_is_refused() {
         Kind::RequestPing,
         Kind::RequestInboxEnd,
         Kind::RequestLinks,
+        Kind::RequestPostponed,
         Kind::ReplyCredit,
         Kind::ReplyProbeDone,
         Kind::ReplyPong,
