@@ -33,6 +33,7 @@ class Handler:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread = ThreadPoolExecutor(1, "heliograph-handler")  # starts only if the caller's thread has a running loop
         self._on_yield: Callable[[object], None] | None = None
+        self._unseen: BaseException | None = None  # of a task or future that nobody awaited
 
     def __enter__(self) -> Handler:
         return self
@@ -46,14 +47,28 @@ class Handler:
     def run(self, image: object, on_yield: Callable[[object], None] | None = None) -> object:
         """The function's final value. `on_yield` gets what it yields, except None."""
         self._on_yield = on_yield
+        self._unseen = None
         try:
-            return self._finish(self._handle(image))
+            value = self._finish(self._handle(image))
+            if self._unseen:
+                raise RuntimeError(f"a task that the function did not await has failed: {self._unseen!r}") from self._unseen
+            return value
         except asyncio.CancelledError as error:
             raise RuntimeError("the function was cancelled before its end") from error
         finally:
             # What a failed attempt leaves must not fail the next image.
             if self._loop and asyncio.all_tasks(self._loop):
                 self._run_on(self._loop, _cancel_other_tasks())
+
+    def _new_loop(self) -> asyncio.AbstractEventLoop:
+        def on_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+            if "future" in context:
+                self._unseen = context.get("exception")
+            loop.default_exception_handler(context)
+
+        loop = asyncio.new_event_loop()
+        loop.set_exception_handler(on_error)
+        return loop
 
     def _finish(self, value: object) -> object:
         value = self._finish_one(value)
@@ -69,7 +84,7 @@ class Handler:
             elif callable(getattr(type(value), "done", None)) and callable(getattr(type(value), "result", None)):
                 value = value.result()
             elif inspect.isawaitable(value):
-                self._loop = self._loop or asyncio.new_event_loop()
+                self._loop = self._loop or self._new_loop()
                 value = self._run_on(self._loop, self._with_tasks(value))
             elif isinstance(value, AsyncGenerator):
                 value = self._drain_async(value)
@@ -82,6 +97,9 @@ class Handler:
             elif isinstance(value, (threading.Thread, BaseProcess, subprocess.Popen)):
                 _join(value)
                 return None
+            elif isinstance(value, subprocess.CompletedProcess):
+                value.check_returncode()
+                break
             else:
                 break
         return value

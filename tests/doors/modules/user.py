@@ -248,11 +248,20 @@ def receive_undone():
     async def cancelled(_image):
         raise asyncio.CancelledError
 
+    async def fail():
+        raise OSError("no space")
+
+    async def forgetful(_image):
+        asyncio.create_task(fail())
+        await asyncio.sleep(0.05)
+
     for handle, part in [
         (lambda image: image.read, "without running"),
         (contextlib.contextmanager(lambda image: (yield image.read())), "without running"),
         (lambda image: [].append(image.pieces()), "nothing has iterated"),
         (lambda _image: subprocess.Popen(["sh", "-c", "sleep 0.1; exit 3"]), "code 3"),
+        (lambda _image: subprocess.run(["false"], check=False), "exit status 1"),
+        (forgetful, "no space"),
         (endless, "left tasks running"),
         (cancelled, "cancelled"),
     ]:
