@@ -1,5 +1,5 @@
 //! Uploads with an ETag, as from the S3 API. One is refused as a repetition only if the same bytes were accepted under its path
-//! within the last ten minutes, by log time and by the leader's clock, and were not withdrawn since.
+//! within the last ten minutes, by log time and by the leader's clock, and were not withdrawn or deleted since.
 
 use logic::group::state::{Outcome, State};
 use proto::ids::{Fingerprint, InboxId, InboxSeq};
@@ -21,17 +21,19 @@ struct Upload {
     fingerprint: Fingerprint,
     log_ms: u64,
     wall_ms: u64,
+    is_waiting: bool,
 }
 
 impl SlipChecks {
     /// `state` has just applied the record.
     pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
-        if let RecordBody::ChangeInbox(InboxChange { inbox, body, .. }) = &record.body
-            && let InboxAction::Discard { places, lease: WITHDRAWAL, .. } = body
-            && matches!(outcome, Outcome::Inbox(Ok(changed), _) if changed.images > 0)
-        {
-            self.accepted.retain(|upload| upload.inbox != *inbox || !places.contains(&upload.place));
-        }
+        let is_deletion = state.enabled() >= Version::EVIDENCE
+            && matches!(&record.body, RecordBody::ChangeInbox(change) if deletes(change));
+        self.accepted.retain_mut(|upload| {
+            let has_left = upload.is_waiting && !state.is_waiting(upload.inbox, upload.place);
+            upload.is_waiting &= !has_left;
+            !(has_left && is_deletion)
+        });
         let RecordBody::Ready(ready) = &record.body else { return };
         if ready.description.details().etag().is_none() {
             return;
@@ -40,7 +42,14 @@ impl SlipChecks {
         let wall_ms = record.wall_ms();
         if let Some(&[inbox]) = outcome.accepted() {
             let place = state.last_of(inbox).expect("it has just got an image");
-            self.accepted.push(Upload { inbox, place, fingerprint: ready.fingerprint, log_ms, wall_ms });
+            self.accepted.push(Upload {
+                inbox,
+                place,
+                fingerprint: ready.fingerprint,
+                log_ms,
+                wall_ms,
+                is_waiting: true,
+            });
         } else if *outcome == Outcome::Refused {
             let is_first = |upload: &Upload| {
                 let is_recent = wall_ms < upload.wall_ms + REPEAT_MS || state.enabled() < Version::EVIDENCE;
@@ -49,4 +58,14 @@ impl SlipChecks {
             assert!(self.accepted.iter().any(is_first), "a new upload counts as a repetition at {wall_ms}: {self:?}");
         }
     }
+}
+
+/// Whether the images that it removes were not received.
+fn deletes(change: &InboxChange) -> bool {
+    matches!(
+        change.body,
+        InboxAction::Tidy { .. }
+            | InboxAction::Discard { is_received: false, .. }
+            | InboxAction::Discard { lease: WITHDRAWAL, .. }
+    )
 }

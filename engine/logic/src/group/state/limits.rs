@@ -202,6 +202,9 @@ impl State {
             true => self.set_out(place, None).expect("it is there").record,
             false => self.take_first(inbox),
         };
+        if self.enabled >= Version::EVIDENCE {
+            self.withdraw_slips(inbox, place.1, record);
+        }
         self.leave_inbox(inbox, record, freed);
         let extra = self.inbox_to_change(inbox).extra.as_mut().expect("only rules and pools delete");
         *if why == Deletion::Expired { &mut extra.expired } else { &mut extra.dropped } += 1;

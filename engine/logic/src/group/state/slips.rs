@@ -20,7 +20,7 @@ use crate::seam::mutant::Mutant;
 
 /// Old slips that one record removes at most.
 const SWEEP_MAX: usize = 256;
-/// The `content` of a slip whose image its sender took back.
+/// The `content` of a slip whose image left without being received.
 const WITHDRAWN: u64 = 0;
 
 /// The slip that an image is to get, and whose it is.
@@ -106,9 +106,11 @@ impl State {
         self.set_slip(key, Some(item));
     }
 
-    /// The sender takes back the image of `record`, which still waits. Its slips stay, but no upload equals them any more.
+    /// The image of `record` is about to leave without being received. Its slips stay, but no upload equals them any more.
     pub(super) fn withdraw_slips(&mut self, inbox: InboxId, place: InboxSeq, record: LogIndex) {
-        let Some(ready) = self.readies.get(&record) else { return };
+        let Some(ready) = self.readies.get(&record).filter(|ready| ready.description.details().etag().is_some()) else {
+            return;
+        };
         let path = ready.description.shown();
         let keys = [path, &earlier_under(path, ready.fingerprint)].map(|path| key_of(&ready.sender, inbox, path));
         for key in keys {

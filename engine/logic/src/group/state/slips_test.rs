@@ -190,3 +190,17 @@ fn slips_keep_the_rules_of_version_8_until_the_next_is_enabled() {
     feed.state.enabled = Version::EVIDENCE;
     assert!(!feed.put_file(1, "mtime=1"), "a slip of the older version still counts");
 }
+
+#[test]
+fn image_that_was_deleted_unreceived_is_accepted_again() {
+    for version in [Version::SLIPS, Version::EVIDENCE] {
+        let mut feed = Feed::pool_at(version);
+        let rules = Rules { keep_ms: Some(1000), ..Rules::default() };
+        feed.change(InboxId(0), InboxAction::Configure { is_pool: true, rules, seal: String::new() });
+        assert!(feed.put("camera", "dropped", 1) && feed.put("camera", "expired", 1));
+        feed.change(InboxId(2), InboxAction::Discard { places: vec![InboxSeq(1)], is_received: false, lease: 0 });
+        feed.now_ms = 1000;
+        feed.change(InboxId(2), InboxAction::Tidy { may_drop: true });
+        assert_eq!(["dropped", "expired"].map(|path| feed.put("camera", path, 1)), [version == Version::EVIDENCE; 2]);
+    }
+}
