@@ -39,7 +39,9 @@ impl Claims {
     /// Claims something in a folder, unless another watcher has.
     pub fn take(&self, folder: &Path, what: &[u8]) -> io::Result<Option<Claim>> {
         let metadata = folder.metadata()?;
-        let key = [&metadata.dev().to_le_bytes(), &metadata.ino().to_le_bytes(), what].concat();
+        // A claim may outlast its folder, whose numbers then go to another one.
+        let created = format!("{:?}", metadata.created().ok());
+        let key = [&metadata.dev().to_le_bytes(), &metadata.ino().to_le_bytes(), created.as_bytes(), what].concat();
         Ok(Claim::take(self.0.clone(), &key))
     }
 }
