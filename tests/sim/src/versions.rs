@@ -96,10 +96,10 @@ impl Run {
     }
 
     /// One node after the other is upgraded, and one goes back meanwhile. The last one is down for long. `false` if the seed did
-    /// not draw a cluster whose third node is older.
+    /// not draw a cluster whose third node runs the first release.
     pub fn upgrade_with_second_thoughts(&mut self) -> bool {
         let [first, second, third] = [1, 2, 3].map(NodeId);
-        if self.world.nodes[&third].version == Version::OWN {
+        if self.world.nodes[&third].version != Version::FIRST {
             return false;
         }
         self.run_as(first, Version::OWN);

@@ -224,7 +224,9 @@ fn every_action_that_needs_proof_names_a_test_that_exists() {
     let names: Vec<&str> =
         rows.filter_map(|row| row.rsplit('|').nth(1)).map(|cell| cell.trim_matches([' ', '`'])).collect();
     let exists = |name: &str| {
-        let heads = ["fn", "def", "function"].map(|word| format!("{word} {name}("));
+        // Tests with a harness of their own have their names in a table.
+        let heads =
+            [format!("fn {name}("), format!("def {name}("), format!("function {name}("), format!("    (\"{name}\", ")];
         tree.values().any(|text| heads.iter().any(|head| text.contains(head)))
     };
     let missing: Vec<_> = names.iter().filter(|name| !exists(name)).collect();
