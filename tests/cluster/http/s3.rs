@@ -230,7 +230,8 @@ fn sender_finds_and_deletes_only_its_own_image() {
         ("received", "c GET cat 200; c DELETE - 204; b PUT bird 200; a HEAD cat 200; a DELETE - 204", "bird"),
         ("twice", "a PUT bird 200; a DELETE - 409", "bird cat"),
         ("shared", "c DELETE - 204; a PUT bird 200; restart; a DELETE - 409 user-agent:rclone/v1", "bird"),
-        ("in-turn", "a DELETE - 204; a PUT bird 200; a DELETE - 204 user-agent:rclone/v1", ""),
+        ("in-turn", "a DELETE - 204; a PUT bird 200; a DELETE - 204", ""),
+        ("two-runs", "a PUT cat 200; a HEAD cat 200; a DELETE - 409 user-agent:rclone/v1", "cat"),
         ("withdrawn", "a DELETE - 204; a HEAD - 404; restart; a PUT cat 200", "cat"),
     ] {
         assert_eq!(pool.left_after(key, &format!("a PUT cat 200; {steps}")), left, "{key}");
