@@ -37,7 +37,7 @@ pub struct Slip {
     pub accepted_ms: u64,
 }
 
-/// The path to ask for to get the slip that other bytes last replaced under `path`. No image has a path that begins with `/`.
+/// The path to ask for to get the slip that another upload last replaced under `path`. No image's path begins with `/`.
 pub fn replaced_under(path: &str) -> String {
     format!("/{:x}", session_key("", path))
 }

@@ -225,13 +225,15 @@ fn consumer_deletes_nothing_but_the_image_that_it_downloaded() {
 #[test]
 fn sender_finds_and_deletes_only_its_own_image() {
     let mut pool = Pool::new();
+    let copy = "x-amz-copy-source:pool/compared x-amz-metadata-directive:REPLACE";
     for (key, steps, left) in [
         ("own", "b PUT bird 200; restart; a HEAD cat 200; a DELETE - 204; restart; a DELETE - 204", "bird"),
         ("received", "c GET cat 200; c DELETE - 204; b PUT bird 200; a HEAD cat 200; a DELETE - 204", "bird"),
         ("twice", "a PUT bird 200; a DELETE - 409", "bird cat"),
         ("shared", "c DELETE - 204; a PUT bird 200; restart; a DELETE - 409 user-agent:rclone/v1", "bird"),
-        ("in-turn", "a DELETE - 204; a PUT bird 200; a DELETE - 204", ""),
-        ("two-runs", "a PUT cat 200; a HEAD cat 200; a DELETE - 409 user-agent:rclone/v1", "cat"),
+        ("in-turn", "a DELETE - 204; a PUT bird 200; a DELETE - 204 user-agent:rclone/v1", ""),
+        ("two-runs", "a PUT cat 200; restart; a DELETE - 409 user-agent:rclone/v1", "cat"),
+        ("compared", &format!("a PUT - 200 {copy}; restart; a DELETE - 409 user-agent:rclone/v1"), "cat"),
         ("withdrawn", "a DELETE - 204; a HEAD - 404; restart; a PUT cat 200", "cat"),
     ] {
         assert_eq!(pool.left_after(key, &format!("a PUT cat 200; {steps}")), left, "{key}");

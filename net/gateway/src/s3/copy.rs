@@ -3,7 +3,7 @@
 use axum::response::Response;
 use percent_encoding::percent_decode_str;
 use proto::inboxes::WaitingImage;
-use proto::slips::stable_details;
+use proto::slips::{REPEAT_MS, stable_details};
 
 use super::call::Call;
 use super::fault::Fault;
@@ -26,7 +26,9 @@ pub async fn copy(mut call: Call) -> Result<Response, Fault> {
     let (mut viewer, place) = viewer.zip(object.place).ok_or_else(|| call.no_such_key())?;
     let image = viewer.find(place.0).await?.ok_or_else(|| call.no_such_key())?;
     let mut accepted_ms = image.accepted_ms;
-    if image.sender != call.sender() || stable_details(&image.details) != stable_details(&details) {
+    // The run that uploaded it may still delete it as failed. It cannot once the cluster has seen a repetition.
+    let is_fresh = now_ms().saturating_sub(accepted_ms) < REPEAT_MS / 2;
+    if is_fresh || image.sender != call.sender() || stable_details(&image.details) != stable_details(&details) {
         put::send(&call, details, read(&call, viewer, image).await?, &object.etag).await?;
         accepted_ms = now_ms();
     }

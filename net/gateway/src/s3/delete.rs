@@ -211,8 +211,8 @@ impl<'a> Deletion<'a> {
                 Choice::Doubt => {
                     history.on_delete(Outcome::Refused, newest);
                     Err(aborted(
-                        "this key names several images, or one that rclone uploaded within a minute, so none was deleted: \
-                         download the image from this server first, or send its ETag in If-Match",
+                        "this key was uploaded more than once, so nothing was deleted: download the image from this \
+                         server first, or send its ETag in If-Match",
                     ))
                 }
             }
@@ -264,8 +264,7 @@ async fn last_upload(call: Arc<Call>, key: String) -> Result<(String, Upload), F
         slip => slip?,
     };
     let Some(slip) = slip else { return Ok((key, Upload::None)) };
-    let is_contested = rclone::is_asking(&call)
-        && (rclone::may_be_cleaning_up(&slip) || call.slip_under(&replaced_under(&key)).await?.is_some());
+    let is_contested = rclone::is_asking(&call) && call.slip_under(&replaced_under(&key)).await?.is_some();
     Ok((key, Upload::At { place: slip.place, is_contested }))
 }
 

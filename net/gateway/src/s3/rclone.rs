@@ -1,26 +1,16 @@
 //! rclone deletes by itself, on what HeadObject says: its source file if the object seems to equal it, and the object if that
 //! differs from what it has just uploaded. Where keys repeat, either may be another picture. See docs/design/s3.md.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use axum::http::{HeaderMap, HeaderValue, header};
-use proto::slips::Slip;
 
 use super::call::Call;
 use super::object::{Object, seconds_of};
 
 /// More than the precision with which rclone compares times on Linux, macOS and Windows.
 const OFFSET_NS: i64 = 1000;
-/// rclone has checked an upload by then.
-const CHECK_TIME: Duration = Duration::from_secs(60);
 
 pub fn is_asking(call: &Call) -> bool {
     call.head.headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"rclone/"))
-}
-
-/// Of two runs that move one file, the slower finds its source gone, and deletes the only copy as a failed one.
-pub fn may_be_cleaning_up(upload: &Slip) -> bool {
-    UNIX_EPOCH.elapsed().unwrap_or_default() < Duration::from_millis(upload.accepted_ms) + CHECK_TIME
 }
 
 /// Changes the answer to a HEAD so that rclone takes no file for delivered by its size and time alone.

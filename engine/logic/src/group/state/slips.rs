@@ -1,7 +1,7 @@
 //! Slips of the images that have an ETag: see `proto::slips`. Only records add and remove them, so all nodes have the same.
 //!
-//! Several devices may send under one name and path. So from `Version::EVIDENCE` on, a slip that other bytes replace is kept under
-//! two derived paths: `replaced_under` tells that this happened, and `earlier_under` recognises a repetition of its file.
+//! Several devices may send under one name and path. So from `Version::EVIDENCE` on, a slip that another upload replaces is kept
+//! under derived paths: `replaced_under` tells that this happened, and `earlier_under` recognises its file after other bytes.
 
 use proto::checksum::session_key;
 use proto::description::Description;
@@ -93,11 +93,9 @@ impl State {
     pub(super) fn leave_slip(&mut self, new: &NewSlip) {
         let key = new.item.key;
         let item = SlipItem { key, ..self.first_attempt(new).unwrap_or(&new.item).clone() };
-        let is_kept = |old: &&SlipItem| {
-            self.enabled >= Version::EVIDENCE && old.content != WITHDRAWN && old.slip.etag != item.slip.etag
-        };
+        let is_kept = |old: &&SlipItem| self.enabled >= Version::EVIDENCE && old.content != WITHDRAWN;
         if let Some(old) = self.slip_within(key, SLIP_MS).filter(is_kept).cloned() {
-            if let Some(key) = new.key_of_earlier(old.slip.fingerprint) {
+            if let Some(key) = new.key_of_earlier(old.slip.fingerprint).filter(|_| old.slip.etag != item.slip.etag) {
                 self.set_slip(key, Some(SlipItem { key, ..old.clone() }));
             }
             let key = key_of(&new.sender, new.inbox, &replaced_under(new.description.shown()));

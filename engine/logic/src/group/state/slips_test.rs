@@ -161,8 +161,10 @@ fn access_time_makes_no_new_image_but_any_other_label_does() {
 #[test]
 fn file_is_recognised_after_other_devices_have_used_its_path() {
     let mut feed = Feed::pool_at(Version::EVIDENCE);
-    assert!(feed.put_file(1, "mtime=1") && !feed.put_file(1, "mtime=1"));
+    assert!(feed.put_file(1, "mtime=1"));
     assert_eq!(feed.place(&replaced_under("a")), None);
+    assert!(!feed.put_file(1, "mtime=1"));
+    assert_eq!(feed.place(&replaced_under("a")), Some(1));
     assert!(feed.put_file(2, "mtime=1") && feed.put_file(3, "mtime=1"));
     feed.now_ms = REPEAT_MS - 1;
     assert!(!feed.put_file(1, "mtime=1"));
