@@ -145,6 +145,12 @@ impl State {
         let Some(before) = self.inbox_status(inbox) else { return Outcome::Dropped(None, Vec::new()) };
         let mut freed = Vec::new();
         let most = InboxSeq(before.acked.0.saturating_add(DROP_IMAGES_MAX));
+        if unregister && before.pool.is_none() {
+            let leaving = self.places_after(inbox, InboxSeq(0)).take_while(|(place, _)| *place <= upto.min(most));
+            for (_, record) in leaving.collect::<Vec<_>>() {
+                self.remember_deleted(inbox, record);
+            }
+        }
         self.take_upto(inbox, upto.min(most), &mut freed);
         if before.pool.is_some() && unregister && upto.0 == u64::MAX {
             self.empty_pool(inbox, &mut freed);

@@ -208,6 +208,11 @@ impl State {
         self.leave_inbox(inbox, record, freed);
         let extra = self.inbox_to_change(inbox).extra.as_mut().expect("only rules and pools delete");
         *if why == Deletion::Expired { &mut extra.expired } else { &mut extra.dropped } += 1;
+        self.remember_deleted(inbox, record);
+    }
+
+    /// So that a sender who waits does not take the image for received.
+    pub(super) fn remember_deleted(&mut self, inbox: InboxId, record: LogIndex) {
         let Deleted { images, order } = &mut self.deleted;
         images.insert((record, inbox));
         order.push_back((record, inbox));

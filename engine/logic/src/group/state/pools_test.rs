@@ -319,6 +319,16 @@ fn unregistering_ends_leases_and_the_new_inbox_refuses_old_requests() {
 }
 
 #[test]
+fn images_of_an_unregistered_receiver_count_as_deleted() {
+    for is_pool in [false, true] {
+        let mut feed = Feed::of(is_pool, Rules::default()).with(2);
+        let records: Vec<_> = feed.state.places_after(feed.inbox, InboxSeq(0)).map(|(_, record)| record).collect();
+        feed.apply(RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(u64::MAX), unregister: true });
+        assert_eq!(feed.state.deleted(&records), 2);
+    }
+}
+
+#[test]
 fn clock_that_is_30_days_ahead_expires_nothing() {
     for is_pool in [false, true] {
         let mut feed = Feed::of(is_pool, Rules { keep_ms: Some(DAY_MS), ..Rules::default() }).with(1);
