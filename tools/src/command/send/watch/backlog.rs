@@ -27,8 +27,8 @@ pub struct Waiting {
 /// What one examination of a file leaves for the next.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
-    /// What was last read, and since when every reading gave that.
-    pub steady: Option<(Version, Instant)>,
+    /// What was last read, and since when every reading gave that. Boxed, since most files of a large backlog have none.
+    pub steady: Option<Box<(Version, Instant)>>,
     pub claim: Option<Arc<Claim>>,
 }
 

@@ -227,9 +227,9 @@ impl<'a> Examiner<'a> {
 
 /// How long the file has had the bytes that were just read. The time that reading takes does not count.
 fn steady_for(findings: &mut Findings, opened: &Opened, version: Version) -> Duration {
-    findings.steady.take_if(|(former, _)| !former.is(&version));
-    let (_, since) = findings.steady.get_or_insert((version, Instant::now()));
-    let observed = opened.at.saturating_duration_since(*since);
+    findings.steady.take_if(|former| !former.0.is(&version));
+    let (_, since) = **findings.steady.get_or_insert_with(|| Box::new((version, Instant::now())));
+    let observed = opened.at.saturating_duration_since(since);
     if opened.filesystem == Filesystem::Exact { observed.max(unchanged_for(&opened.metadata)) } else { observed }
 }
 
@@ -282,7 +282,7 @@ mod tests {
         let present = open().version().unwrap();
         let former = Version { checksum: !present.checksum, ..present };
         for (version, is_same) in [(present, true), (former, false)] {
-            let mut findings = Findings { steady: Some((version, Instant::now() - TICK)), claim: None };
+            let mut findings = Findings { steady: Some(Box::new((version, Instant::now() - TICK))), claim: None };
             assert_eq!(steady_for(&mut findings, &open(), present) >= TICK, is_same);
             let source = Verified::new(open(), version);
             source.read_at(0, &mut [0; 3]).unwrap();
