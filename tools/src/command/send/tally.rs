@@ -66,13 +66,16 @@ impl Tally<'_> {
                 "accepted_ms": ms });
             say!("{}", details::added_to(subject.added_to(line), "relative_path", sent));
         } else {
+            let stored = match receipt.holders.is_empty() {
+                true => "and no node has it any more".to_owned(),
+                false => format!("on {}", node_names(&receipt.holders)),
+            };
             let line = format!(
-                "{}: accepted as {}, {} in {ms:.1} ms, log index {}, on {}",
+                "{}: accepted as {}, {} in {ms:.1} ms, log index {}, {stored}",
                 subject.brief(),
                 receipt.image,
                 counted(bytes, "byte"),
                 receipt.index,
-                node_names(&receipt.holders)
             );
             self.bar.suspend(|| say!("{line}"));
         }
