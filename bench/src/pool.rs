@@ -105,7 +105,10 @@ impl Turn<'_> {
                 open += 1;
             }
             if open == 0 {
-                return Ok(times);
+                return match times.is_empty() {
+                    true => Err("no image came in time: raise --seconds".to_owned()),
+                    false => Ok(times),
+                };
             }
             let came = taken.recv_timeout(PATIENCE).map_err(|_| format!("{open} images did not come"))?;
             let (number, at) = came.ok_or("an image has wrong bytes")?;
