@@ -42,6 +42,13 @@ impl Book {
         self.wants.len() - 1
     }
 
+    /// Checks that an operator may have deleted this image.
+    pub fn check_deleted(&self, content: u64) {
+        let image = &self.images[&content];
+        let is_forgiven = |receiver| self.forgiven_us.get(receiver).is_some_and(|&us| image.submitted_us <= us);
+        assert!(self.wants[image.want].receivers.iter().any(is_forgiven), "image {content} counts as deleted");
+    }
+
     /// Adds an image that is submitted for a want. Returns the image's content.
     pub fn submit(&mut self, want: usize, now_us: u64) -> u64 {
         let content = self.images.len() as u64;

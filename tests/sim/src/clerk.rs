@@ -183,6 +183,10 @@ impl Run {
                 }
                 None
             }
+            (Task::Receipt { content: Some(content) }, Answer::Deleted(..)) => {
+                self.book.check_deleted(content);
+                None
+            }
             (task, answer) => panic!("{task:?} was answered by {answer:?}"),
         }
     }
