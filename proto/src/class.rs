@@ -86,6 +86,7 @@ impl ClientRequest {
             Self::OpenInbox { name, .. } => (None, Transfer, Right::Receive(name)),
             Self::Find { .. } => (None, Question, Right::Any),
             Self::Status { request } | Self::InboxEnd { request } => (Some(request), Question, Right::Any),
+            Self::GiveUp { request, .. } => (Some(request), Question, Right::Administer),
             // Core 0 answers these with what the key may see.
             Self::Postponed { request, .. } => (Some(request), Query(CommittedIfLed), Right::Any),
             Self::Inboxes { request, .. } | Self::Received { request, .. } => {

@@ -18,6 +18,7 @@
 
 use wire_derive::Wire;
 
+use crate::condition::Condition;
 use crate::counts::Counts;
 use crate::description::{Description, Details};
 use crate::error::Refusal;
@@ -314,6 +315,15 @@ pub enum ClientRequest {
         /// From this inbox on.
         first: InboxId,
     },
+    /// Makes a node give up the copies that it cannot read now, even the last ones. Only that node takes it, and answers with
+    /// `ProbeDone`. Needs a node of `Version::HEALTH`.
+    #[wire(kind = 0x011f)]
+    GiveUp {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// The node.
+        node: NodeId,
+    },
 }
 
 /// See `ClientRequest::Begin`.
@@ -514,6 +524,8 @@ pub enum ClientReply {
         request: RequestId,
         /// The node's state.
         status: Box<NodeStatus>,
+        /// Its faults; `None` from a node before `Version::HEALTH`.
+        condition: Option<Box<Condition>>,
     },
     /// Answers `Ping`.
     #[wire(kind = 0x020f)]

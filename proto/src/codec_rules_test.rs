@@ -151,7 +151,7 @@ fn broken_rules_of_client_replies_are_named() {
 
 pub(super) fn status(ring: Ring) -> Message {
     let status = Box::new(NodeStatus { ring, ..NodeStatus::default() });
-    Message::Reply(ClientReply::Status { request: RequestId(1), status })
+    Message::Reply(ClientReply::Status { request: RequestId(1), status, condition: None })
 }
 
 /// A ring with node 5 as `members`, and these seats. A `Ring` value is always right, so the test writes the bytes itself.

@@ -4,11 +4,13 @@
 //! turn the flatbuffers meta of a frame into a message or an error, whatever the bytes are. The body of a frame (image
 //! bytes) is never touched here: it stays where it was received.
 
+pub mod chain;
 pub mod check;
 pub mod checksum;
 pub mod class;
 pub mod client;
 pub mod codec;
+pub mod condition;
 pub mod counts;
 pub mod description;
 pub mod error;

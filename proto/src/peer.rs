@@ -10,6 +10,7 @@
 
 use wire_derive::Wire;
 
+use crate::chain::Comparison;
 use crate::description::Description;
 use crate::error::Refusal;
 use crate::ids::{
@@ -327,6 +328,21 @@ pub enum PeerMessage {
     Receiving {
         /// At most `ACKS_MAX`.
         inboxes: Vec<InboxId>,
+    },
+    /// Core 0 to core 0, once `Version::HEALTH` is enabled: have we applied the same entries?
+    #[wire(kind = 0x041c)]
+    Compare(Comparison),
+    /// Core 0 to core 0, once `Version::HEALTH` is enabled: do messages get there and back?
+    #[wire(kind = 0x041d)]
+    Ping {
+        /// From a leader: the members that do not answer it.
+        unreached: Vec<NodeId>,
+    },
+    /// Answers `Ping`.
+    #[wire(kind = 0x041e)]
+    Pong {
+        /// Those of them that answer this node, if it can lead and reaches all that the leader does.
+        reached: Vec<NodeId>,
     },
 }
 

@@ -3,6 +3,7 @@
 //! Compiled for tests and with the feature `samples`. The values keep every rule of `check`, and differ in every field,
 //! so that a codec that mixes up two fields does not survive its round trip.
 
+mod health;
 mod pools;
 
 use crate::description::{Description, Details};
@@ -345,6 +346,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
         },
         ClientRequest::Postpone { request: REQUEST, postponement: pools::postponement(INBOX) },
         ClientRequest::Postponed { request: REQUEST, first: INBOX },
+        ClientRequest::GiveUp { request: REQUEST, node: NodeId(2) },
     ])
     .collect()
 }
@@ -408,9 +410,9 @@ pub fn client_replies() -> Vec<ClientReply> {
         ClientReply::Acked { inbox: INBOX, upto: InboxSeq(15) },
         ClientReply::InboxEnd { request: REQUEST, last: InboxSeq(16) },
         ClientReply::ProbeDone { request: REQUEST, index: LogIndex(1235) },
-        ClientReply::Status { request: REQUEST, status: Box::new(node_status()) },
-        ClientReply::Status { request: REQUEST, status: Box::default() },
-        ClientReply::Status { request: REQUEST, status: Box::new(troubled_status()) },
+        ClientReply::Status { request: REQUEST, condition: None, status: Box::new(node_status()) },
+        ClientReply::Status { request: REQUEST, condition: None, status: Box::default() },
+        ClientReply::Status { request: REQUEST, condition: None, status: Box::new(troubled_status()) },
         ClientReply::Pong,
         ClientReply::Guide(ring().guide("archive")),
         ClientReply::Failure { request: Some(REQUEST), refusal: Refusal::NotHome, text: "go to n3".to_owned() },
@@ -447,6 +449,11 @@ pub fn client_replies() -> Vec<ClientReply> {
             page: WaitingPage { inbox: pools::status(inbox_status("detect")), images: Vec::new() },
         },
         ClientReply::Slip { request: REQUEST, slip: Some(slip()) },
+        ClientReply::Status {
+            request: REQUEST,
+            condition: Some(Box::new(health::condition())),
+            status: Box::default(),
+        },
         ClientReply::Previewed { request: REQUEST, tally: pools::TALLY },
         ClientReply::Postponed { request: REQUEST, page: pools::postponed(INBOX) },
         ClientReply::Found {
@@ -459,6 +466,7 @@ pub fn client_replies() -> Vec<ClientReply> {
         },
         ClientReply::Status {
             request: REQUEST,
+            condition: None,
             status: Box::new(NodeStatus { copies_down: 5, damaged: 2, grant: Some(grant()), ..node_status() }),
         },
         ClientReply::InboxChanged {
@@ -745,6 +753,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
         hops: 1,
         body,
     }));
+    all.extend(health::peer_messages());
     all.push(PeerMessage::Receiving { inboxes: vec![INBOX, InboxId(40)] });
     all.extend(leader_answers().into_iter().map(|body| PeerMessage::Answer { request: REQUEST, body }));
     all
@@ -928,6 +937,8 @@ pub fn pieces() -> Vec<Piece> {
         rejoined: vec![(NodeId(2), u128::MAX - 8)],
         links: vec![link()],
         postponed: None,
+        chain: None,
+        checkpoints: Vec::new(),
         down: vec![(NodeId(3), Down { since_ms: 1_763_803_300_000, is_gone: true })],
         gone_s: 900,
         voters: 5,
@@ -937,6 +948,7 @@ pub fn pieces() -> Vec<Piece> {
         enabled: Version(8),
         reports: vec![(NodeId(2), Reported { time_ms: 1_763_803_310_000, span: SPAN })],
     };
+    let chained = Head { chain: Some(9), checkpoints: vec![health::CHECKPOINT], ..head.clone() };
     let inbox = InboxItem {
         inbox: INBOX,
         name: "gallery".into(),
@@ -976,6 +988,7 @@ pub fn pieces() -> Vec<Piece> {
             undelivered: vec![UndeliveredItem { description: described(details().remove(0)), ..undelivered.clone() }],
             ..Piece::default()
         },
+        Piece { head: Some(chained), ..Piece::default() },
         pools::postponed_piece(inbox.clone()),
         pools::piece(inbox, undelivered.clone()),
         Piece {

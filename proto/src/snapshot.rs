@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use wire_derive::Wire;
 
+use crate::chain::Checkpoint;
 use crate::description::Description;
 use crate::error::Refusal;
 use crate::grants::Grant;
@@ -100,6 +101,12 @@ pub struct Head {
     pub reports: Vec<(NodeId, Reported)>,
     /// A change of the limits for all inboxes that has not begun.
     pub postponed: Option<Postponed>,
+    /// The chained checksum of all entries since `Version::HEALTH` was enabled.
+    #[wire(with = zero)]
+    pub chain: Option<u64>,
+    /// Some of its earlier values, ascending.
+    #[wire(with = sparse)]
+    pub checkpoints: Vec<Checkpoint>,
 }
 
 /// What a member said last about its version.

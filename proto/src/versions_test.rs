@@ -17,13 +17,14 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 14] = [
+const LATER_KINDS: [(Kind, &str); 18] = [
     (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSlip, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSearch, "nothing: a client sends it only to a node of version 8"),
     (Kind::RequestPreview, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::RequestPostpone, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::RequestPostponed, "nothing: a client sends it only once version 9 is enabled"),
+    (Kind::RequestGiveUp, "nothing: a client sends it only to a node of version 9"),
     (Kind::ReplyInboxChanged, "nothing: it answers `ChangeInbox`"),
     (Kind::ReplySlip, "nothing: it answers `Slip`"),
     (Kind::ReplyFound, "nothing: it answers `Search`"),
@@ -32,6 +33,9 @@ const LATER_KINDS: [(Kind, &str); 14] = [
     (Kind::LinkKept, "nothing: bodies are sent whole again"),
     (Kind::PeerLag, "nothing: it is sent only once version 8 is enabled"),
     (Kind::PeerReceiving, "nothing: it is sent only once version 8 is enabled"),
+    (Kind::PeerCompare, "nothing: it is sent only once version 9 is enabled"),
+    (Kind::PeerPing, "nothing: it is sent only once version 9 is enabled"),
+    (Kind::PeerPong, "nothing: it is sent only once version 9 is enabled"),
 ];
 
 #[test]

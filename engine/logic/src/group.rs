@@ -22,6 +22,7 @@ pub mod state;
 use std::sync::Arc;
 
 use proto::client::NodeStatus;
+use proto::condition::Condition;
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Incarnation, NodeId};
 use proto::limits::SECTOR_BYTES;
@@ -326,8 +327,13 @@ impl Group {
             (phase, CoreNote::Report(report, relays, counts, store)) => {
                 let (node, now) = (self.config.address.node, cx.now);
                 let status = || match &phase {
-                    Phase::Running(running) => with_own_addresses(running.status(now), &self.config),
-                    _ => NodeStatus { node, version: self.config.version, ..NodeStatus::default() },
+                    Phase::Running(running) => {
+                        (with_own_addresses(running.status(now), &self.config), running.condition())
+                    }
+                    _ => (
+                        NodeStatus { node, version: self.config.version, ..NodeStatus::default() },
+                        Condition::default(),
+                    ),
                 };
                 self.reports.on_report(cx, (from, (report, relays, counts, store)), status);
             }

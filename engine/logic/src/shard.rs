@@ -350,6 +350,9 @@ impl Stages {
                 self.clients.ask(cx, conn, request, LeaderRequest::Probe { payload });
             }
             ClientRequest::Status { request } => cx.tell(CoreId(0), CoreNote::StatusAsk { conn, request }),
+            ClientRequest::GiveUp { request, .. } => {
+                cx.fail(conn, request, Refusal::BadRequest, "this node keeps no unreadable copies");
+            }
             ClientRequest::Ping => cx.reply(conn, ClientReply::Pong),
             ClientRequest::Find { name } => self.clients.find(cx, conn, name),
             ClientRequest::Chunk(head) => {
@@ -413,6 +416,9 @@ impl Stages {
             | PeerMessage::FullThere { .. }
             | PeerMessage::Receiving { .. }
             | PeerMessage::Lag { .. }
+            | PeerMessage::Compare(_)
+            | PeerMessage::Ping { .. }
+            | PeerMessage::Pong { .. }
             | PeerMessage::HealAsk { .. }
             | PeerMessage::HealAnswer { .. }
             | PeerMessage::SnapshotOffer { .. }
@@ -520,7 +526,9 @@ impl Stages {
             }
             CoreNote::InboxSubscribed { conn, result } => self.delivery.on_subscribed(cx, conn, result),
             CoreNote::InboxEntries { conn, entries } => self.delivery.on_entries(cx, &mut self.holder, conn, entries),
-            CoreNote::StatusTold { conn, request, status } => self.clients.on_status(cx, conn, request, status),
+            CoreNote::StatusTold { conn, request, status, condition } => {
+                self.clients.on_status(cx, conn, request, status, condition)
+            }
             CoreNote::GrantsTold { round, grants } => self.clients.on_grants(cx, round, &grants),
             CoreNote::InboxDropped { conn, upto } => self.delivery.on_dropped(cx, conn, upto),
             // The client is gone.

@@ -306,7 +306,7 @@ impl RequestSession {
     fn on_reply(&mut self, now_us: u64, reply: ClientReply, actions: &mut Actions) {
         match reply {
             ClientReply::Registered { request, inbox } => self.on_answer(request, Answer::Registered(inbox), actions),
-            ClientReply::Status { request, status } => self.on_answer(request, Answer::Status(status), actions),
+            ClientReply::Status { request, status, .. } => self.on_answer(request, Answer::Status(status), actions),
             ClientReply::ProbeDone { request, index } => self.on_answer(request, Answer::Probed(index), actions),
             ClientReply::Inboxes { request, page } => self.on_answer(request, Answer::Inboxes(page), actions),
             ClientReply::Waiting { request, page } => self.on_answer(request, Answer::Waiting(page), actions),

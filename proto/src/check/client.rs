@@ -38,6 +38,7 @@ impl ClientRequest {
             ClientRequest::Preview { name, change, .. } => client_name("name", name).and(change.check()),
             ClientRequest::Postpone { request: _, postponement } => postponement.check(),
             ClientRequest::Postponed { .. } => Ok(()),
+            ClientRequest::GiveUp { request: _, node: id } => node("node", *id),
             ClientRequest::Seals { request: _, names } => receiver_names(names, false),
             ClientRequest::OpenSession { request: _, sender, key: _ } => inner_name("sender", sender),
             ClientRequest::Find { name } => inner_name("name", name),
@@ -148,7 +149,10 @@ impl ClientReply {
                 chunk_offset(*offset)
             }
             ClientReply::Acked { inbox: id, upto: _ } => inbox(*id),
-            ClientReply::Status { request: _, status } => status.check(),
+            ClientReply::Status { request: _, status, condition } => {
+                status.check()?;
+                condition.iter().try_for_each(|condition| condition.check())
+            }
             ClientReply::Guide(wanted) => guide(wanted),
             ClientReply::Inboxes { request: _, page } => {
                 length("inboxes", page.inboxes.len(), 0, INBOXES_MAX)?;
@@ -236,6 +240,14 @@ impl crate::search::Search {
         range("limit", self.limit.into(), 1, WAITING_PAGE as u64)?;
         length("sender", self.sender.len(), 0, crate::limits::INNER_NAME_BYTES_MAX)?;
         length("path", self.text.len(), 0, crate::limits::PATH_BYTES_MAX)
+    }
+}
+
+impl crate::condition::Condition {
+    fn check(&self) -> Result<(), CheckError> {
+        length("unreached", self.unreached.len(), 0, NODES_MAX)?;
+        length("contradicting", self.contradicting.len(), 0, NODES_MAX)?;
+        length("sole_copies", self.sole_copies.len(), 0, NODES_MAX)
     }
 }
 

@@ -5,6 +5,7 @@ use super::{
     fingerprint, holders, image, image_end, inbox, inner_name, length, link_change, node, origin, range, receiver_name,
     receiver_names, seal, sector_offset, shard, voters,
 };
+use crate::chain::CHECKPOINTS_MAX;
 use crate::ids::NodeId;
 use crate::limits::{
     HOLDERS_MAX, NODES_MAX, PROBE_BYTES_MAX, RAFT_CONTEXT_BYTES_MAX, RAFT_ENTRIES_MAX, RAFT_MESSAGE_BYTES_MAX,
@@ -83,6 +84,9 @@ impl PeerMessage {
             PeerMessage::SnapshotAsk { offset, .. } => sector_offset(*offset),
             PeerMessage::SnapshotOffer { .. } | PeerMessage::SnapshotGone { .. } => Ok(()),
             PeerMessage::FetchFailed { image: id, .. } => image(*id),
+            PeerMessage::Compare(told) => length("checkpoints", told.checkpoints.len(), 0, CHECKPOINTS_MAX),
+            PeerMessage::Ping { unreached } => length("unreached", unreached.len(), 0, NODES_MAX),
+            PeerMessage::Pong { reached } => length("reached", reached.len(), 0, NODES_MAX),
             PeerMessage::Receiving { inboxes } => length("inboxes", inboxes.len(), 1, crate::limits::ACKS_MAX),
             PeerMessage::FullThere { receivers } => receiver_names(receivers, false),
             PeerMessage::Relay { outbox } => inner_name("outbox", outbox),

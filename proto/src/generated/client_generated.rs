@@ -3896,6 +3896,119 @@ impl ::core::fmt::Debug for Postponed<'_> {
       ds.finish()
   }
 }
+pub enum GiveUpOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct GiveUp<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for GiveUp<'a> {
+  type Inner = GiveUp<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> GiveUp<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_NODE: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    GiveUp { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args GiveUpArgs
+  ) -> ::flatbuffers::WIPOffset<GiveUp<'bldr>> {
+    let mut builder = GiveUpBuilder::new(_fbb);
+    builder.add_node(args.node);
+    builder.add_request(args.request);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(GiveUp::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn node(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(GiveUp::VT_NODE, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for GiveUp<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<u64>("node", Self::VT_NODE, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct GiveUpArgs {
+    pub request: u64,
+    pub node: u64,
+}
+impl<'a> Default for GiveUpArgs {
+  #[inline]
+  fn default() -> Self {
+    GiveUpArgs {
+      request: 0,
+      node: 0,
+    }
+  }
+}
+
+pub struct GiveUpBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> GiveUpBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(GiveUp::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_node(&mut self, node: u64) {
+    self.fbb_.push_slot::<u64>(GiveUp::VT_NODE, node, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> GiveUpBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    GiveUpBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<GiveUp<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for GiveUp<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("GiveUp");
+      ds.field("request", &self.request());
+      ds.field("node", &self.node());
+      ds.finish()
+  }
+}
 }  // pub mod request
 
 #[allow(unused_imports, dead_code)]
@@ -7818,6 +7931,374 @@ impl ::core::fmt::Debug for NodeStatus<'_> {
       ds.finish()
   }
 }
+pub enum FailedDriveOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct FailedDrive<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for FailedDrive<'a> {
+  type Inner = FailedDrive<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> FailedDrive<'a> {
+  pub const VT_PATH: ::flatbuffers::VOffsetT = 4;
+  pub const VT_ID: ::flatbuffers::VOffsetT = 6;
+  pub const VT_RETIRED: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    FailedDrive { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args FailedDriveArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<FailedDrive<'bldr>> {
+    let mut builder = FailedDriveBuilder::new(_fbb);
+    if let Some(x) = args.id { builder.add_id(x); }
+    if let Some(x) = args.path { builder.add_path(x); }
+    builder.add_retired(args.retired);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn path(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(FailedDrive::VT_PATH, None).unwrap()}
+  }
+  #[inline]
+  pub fn id(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(FailedDrive::VT_ID, None).unwrap()}
+  }
+  #[inline]
+  pub fn retired(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(FailedDrive::VT_RETIRED, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for FailedDrive<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("path", Self::VT_PATH, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("id", Self::VT_ID, true)?
+     .visit_field::<bool>("retired", Self::VT_RETIRED, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct FailedDriveArgs<'a> {
+    pub path: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub id: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub retired: bool,
+}
+impl<'a> Default for FailedDriveArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    FailedDriveArgs {
+      path: None, // required field
+      id: None, // required field
+      retired: false,
+    }
+  }
+}
+
+pub struct FailedDriveBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FailedDriveBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_path(&mut self, path: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(FailedDrive::VT_PATH, path);
+  }
+  #[inline]
+  pub fn add_id(&mut self, id: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(FailedDrive::VT_ID, id);
+  }
+  #[inline]
+  pub fn add_retired(&mut self, retired: bool) {
+    self.fbb_.push_slot::<bool>(FailedDrive::VT_RETIRED, retired, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FailedDriveBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    FailedDriveBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<FailedDrive<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, FailedDrive::VT_PATH,"path");
+    self.fbb_.required(o, FailedDrive::VT_ID,"id");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for FailedDrive<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("FailedDrive");
+      ds.field("path", &self.path());
+      ds.field("id", &self.id());
+      ds.field("retired", &self.retired());
+      ds.finish()
+  }
+}
+pub enum ConditionOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Condition<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Condition<'a> {
+  type Inner = Condition<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Condition<'a> {
+  pub const VT_FAILED_DRIVES: ::flatbuffers::VOffsetT = 4;
+  pub const VT_UNREADABLE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_STRANDED: ::flatbuffers::VOffsetT = 8;
+  pub const VT_LOG_UNREADABLE: ::flatbuffers::VOffsetT = 10;
+  pub const VT_UNREACHED: ::flatbuffers::VOffsetT = 12;
+  pub const VT_CONTRADICTING: ::flatbuffers::VOffsetT = 14;
+  pub const VT_COPIES_MIN: ::flatbuffers::VOffsetT = 16;
+  pub const VT_SOLE_COPIES: ::flatbuffers::VOffsetT = 18;
+  pub const VT_IN_ONE_ZONE: ::flatbuffers::VOffsetT = 20;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Condition { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ConditionArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Condition<'bldr>> {
+    let mut builder = ConditionBuilder::new(_fbb);
+    builder.add_in_one_zone(args.in_one_zone);
+    builder.add_stranded(args.stranded);
+    builder.add_unreadable(args.unreadable);
+    if let Some(x) = args.sole_copies { builder.add_sole_copies(x); }
+    if let Some(x) = args.contradicting { builder.add_contradicting(x); }
+    if let Some(x) = args.unreached { builder.add_unreached(x); }
+    if let Some(x) = args.failed_drives { builder.add_failed_drives(x); }
+    builder.add_copies_min(args.copies_min);
+    builder.add_log_unreadable(args.log_unreadable);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn failed_drives(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<FailedDrive<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<FailedDrive>>>>(Condition::VT_FAILED_DRIVES, None).unwrap()}
+  }
+  #[inline]
+  pub fn unreadable(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Condition::VT_UNREADABLE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn stranded(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Condition::VT_STRANDED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn log_unreadable(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Condition::VT_LOG_UNREADABLE, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn unreached(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Condition::VT_UNREACHED, None).unwrap()}
+  }
+  #[inline]
+  pub fn contradicting(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Condition::VT_CONTRADICTING, None).unwrap()}
+  }
+  #[inline]
+  pub fn copies_min(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(Condition::VT_COPIES_MIN, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn sole_copies(&self) -> ::flatbuffers::Vector<'a, Stored> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, Stored>>>(Condition::VT_SOLE_COPIES, None).unwrap()}
+  }
+  #[inline]
+  pub fn in_one_zone(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Condition::VT_IN_ONE_ZONE, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Condition<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<FailedDrive>>>>("failed_drives", Self::VT_FAILED_DRIVES, true)?
+     .visit_field::<u64>("unreadable", Self::VT_UNREADABLE, false)?
+     .visit_field::<u64>("stranded", Self::VT_STRANDED, false)?
+     .visit_field::<bool>("log_unreadable", Self::VT_LOG_UNREADABLE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("unreached", Self::VT_UNREACHED, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("contradicting", Self::VT_CONTRADICTING, true)?
+     .visit_field::<u8>("copies_min", Self::VT_COPIES_MIN, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Stored>>>("sole_copies", Self::VT_SOLE_COPIES, true)?
+     .visit_field::<u64>("in_one_zone", Self::VT_IN_ONE_ZONE, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ConditionArgs<'a> {
+    pub failed_drives: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<FailedDrive<'a>>>>>,
+    pub unreadable: u64,
+    pub stranded: u64,
+    pub log_unreadable: bool,
+    pub unreached: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub contradicting: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub copies_min: u8,
+    pub sole_copies: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Stored>>>,
+    pub in_one_zone: u64,
+}
+impl<'a> Default for ConditionArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ConditionArgs {
+      failed_drives: None, // required field
+      unreadable: 0,
+      stranded: 0,
+      log_unreadable: false,
+      unreached: None, // required field
+      contradicting: None, // required field
+      copies_min: 0,
+      sole_copies: None, // required field
+      in_one_zone: 0,
+    }
+  }
+}
+
+pub struct ConditionBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_failed_drives(&mut self, failed_drives: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<FailedDrive<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_FAILED_DRIVES, failed_drives);
+  }
+  #[inline]
+  pub fn add_unreadable(&mut self, unreadable: u64) {
+    self.fbb_.push_slot::<u64>(Condition::VT_UNREADABLE, unreadable, 0);
+  }
+  #[inline]
+  pub fn add_stranded(&mut self, stranded: u64) {
+    self.fbb_.push_slot::<u64>(Condition::VT_STRANDED, stranded, 0);
+  }
+  #[inline]
+  pub fn add_log_unreadable(&mut self, log_unreadable: bool) {
+    self.fbb_.push_slot::<bool>(Condition::VT_LOG_UNREADABLE, log_unreadable, false);
+  }
+  #[inline]
+  pub fn add_unreached(&mut self, unreached: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_UNREACHED, unreached);
+  }
+  #[inline]
+  pub fn add_contradicting(&mut self, contradicting: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_CONTRADICTING, contradicting);
+  }
+  #[inline]
+  pub fn add_copies_min(&mut self, copies_min: u8) {
+    self.fbb_.push_slot::<u8>(Condition::VT_COPIES_MIN, copies_min, 0);
+  }
+  #[inline]
+  pub fn add_sole_copies(&mut self, sole_copies: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , Stored>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_SOLE_COPIES, sole_copies);
+  }
+  #[inline]
+  pub fn add_in_one_zone(&mut self, in_one_zone: u64) {
+    self.fbb_.push_slot::<u64>(Condition::VT_IN_ONE_ZONE, in_one_zone, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ConditionBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Condition<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Condition::VT_FAILED_DRIVES,"failed_drives");
+    self.fbb_.required(o, Condition::VT_UNREACHED,"unreached");
+    self.fbb_.required(o, Condition::VT_CONTRADICTING,"contradicting");
+    self.fbb_.required(o, Condition::VT_SOLE_COPIES,"sole_copies");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Condition<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Condition");
+      ds.field("failed_drives", &self.failed_drives());
+      ds.field("unreadable", &self.unreadable());
+      ds.field("stranded", &self.stranded());
+      ds.field("log_unreadable", &self.log_unreadable());
+      ds.field("unreached", &self.unreached());
+      ds.field("contradicting", &self.contradicting());
+      ds.field("copies_min", &self.copies_min());
+      ds.field("sole_copies", &self.sole_copies());
+      ds.field("in_one_zone", &self.in_one_zone());
+      ds.finish()
+  }
+}
 pub enum StatusOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -7836,6 +8317,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Status<'a> {
 impl<'a> Status<'a> {
   pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
   pub const VT_STATUS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_CONDITION: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -7848,6 +8330,7 @@ impl<'a> Status<'a> {
   ) -> ::flatbuffers::WIPOffset<Status<'bldr>> {
     let mut builder = StatusBuilder::new(_fbb);
     builder.add_request(args.request);
+    if let Some(x) = args.condition { builder.add_condition(x); }
     if let Some(x) = args.status { builder.add_status(x); }
     builder.finish()
   }
@@ -7867,6 +8350,13 @@ impl<'a> Status<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<NodeStatus>>(Status::VT_STATUS, None).unwrap()}
   }
+  #[inline]
+  pub fn condition(&self) -> Option<Condition<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Condition>>(Status::VT_CONDITION, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Status<'_> {
@@ -7877,6 +8367,7 @@ impl ::flatbuffers::Verifiable for Status<'_> {
     v.visit_table(pos)?
      .visit_field::<u64>("request", Self::VT_REQUEST, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<NodeStatus>>("status", Self::VT_STATUS, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Condition>>("condition", Self::VT_CONDITION, false)?
      .finish();
     Ok(())
   }
@@ -7884,6 +8375,7 @@ impl ::flatbuffers::Verifiable for Status<'_> {
 pub struct StatusArgs<'a> {
     pub request: u64,
     pub status: Option<::flatbuffers::WIPOffset<NodeStatus<'a>>>,
+    pub condition: Option<::flatbuffers::WIPOffset<Condition<'a>>>,
 }
 impl<'a> Default for StatusArgs<'a> {
   #[inline]
@@ -7891,6 +8383,7 @@ impl<'a> Default for StatusArgs<'a> {
     StatusArgs {
       request: 0,
       status: None, // required field
+      condition: None,
     }
   }
 }
@@ -7907,6 +8400,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> StatusBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_status(&mut self, status: ::flatbuffers::WIPOffset<NodeStatus<'b >>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<NodeStatus>>(Status::VT_STATUS, status);
+  }
+  #[inline]
+  pub fn add_condition(&mut self, condition: ::flatbuffers::WIPOffset<Condition<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Condition>>(Status::VT_CONDITION, condition);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> StatusBuilder<'a, 'b, A> {
@@ -7929,6 +8426,7 @@ impl ::core::fmt::Debug for Status<'_> {
     let mut ds = f.debug_struct("Status");
       ds.field("request", &self.request());
       ds.field("status", &self.status());
+      ds.field("condition", &self.condition());
       ds.finish()
   }
 }

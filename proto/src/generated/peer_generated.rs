@@ -8868,5 +8868,364 @@ impl ::core::fmt::Debug for Receiving<'_> {
       ds.finish()
   }
 }
+pub enum CompareOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Compare<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Compare<'a> {
+  type Inner = Compare<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Compare<'a> {
+  pub const VT_INDEX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CHECKSUM: ::flatbuffers::VOffsetT = 6;
+  pub const VT_CHECKPOINTS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_QUESTION: ::flatbuffers::VOffsetT = 10;
+  pub const VT_HAS_ENTRY: ::flatbuffers::VOffsetT = 12;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Compare { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args CompareArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Compare<'bldr>> {
+    let mut builder = CompareBuilder::new(_fbb);
+    builder.add_checksum(args.checksum);
+    builder.add_index(args.index);
+    if let Some(x) = args.checkpoints { builder.add_checkpoints(x); }
+    builder.add_has_entry(args.has_entry);
+    builder.add_question(args.question);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn index(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Compare::VT_INDEX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn checksum(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Compare::VT_CHECKSUM, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn checkpoints(&self) -> ::flatbuffers::Vector<'a, super::ids::Checkpoint> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Checkpoint>>>(Compare::VT_CHECKPOINTS, None).unwrap()}
+  }
+  #[inline]
+  pub fn question(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Compare::VT_QUESTION, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn has_entry(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Compare::VT_HAS_ENTRY, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Compare<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("index", Self::VT_INDEX, false)?
+     .visit_field::<u64>("checksum", Self::VT_CHECKSUM, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Checkpoint>>>("checkpoints", Self::VT_CHECKPOINTS, true)?
+     .visit_field::<bool>("question", Self::VT_QUESTION, false)?
+     .visit_field::<bool>("has_entry", Self::VT_HAS_ENTRY, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct CompareArgs<'a> {
+    pub index: u64,
+    pub checksum: u64,
+    pub checkpoints: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Checkpoint>>>,
+    pub question: bool,
+    pub has_entry: bool,
+}
+impl<'a> Default for CompareArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    CompareArgs {
+      index: 0,
+      checksum: 0,
+      checkpoints: None, // required field
+      question: false,
+      has_entry: false,
+    }
+  }
+}
+
+pub struct CompareBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CompareBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_index(&mut self, index: u64) {
+    self.fbb_.push_slot::<u64>(Compare::VT_INDEX, index, 0);
+  }
+  #[inline]
+  pub fn add_checksum(&mut self, checksum: u64) {
+    self.fbb_.push_slot::<u64>(Compare::VT_CHECKSUM, checksum, 0);
+  }
+  #[inline]
+  pub fn add_checkpoints(&mut self, checkpoints: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Checkpoint>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Compare::VT_CHECKPOINTS, checkpoints);
+  }
+  #[inline]
+  pub fn add_question(&mut self, question: bool) {
+    self.fbb_.push_slot::<bool>(Compare::VT_QUESTION, question, false);
+  }
+  #[inline]
+  pub fn add_has_entry(&mut self, has_entry: bool) {
+    self.fbb_.push_slot::<bool>(Compare::VT_HAS_ENTRY, has_entry, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> CompareBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    CompareBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Compare<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Compare::VT_CHECKPOINTS,"checkpoints");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Compare<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Compare");
+      ds.field("index", &self.index());
+      ds.field("checksum", &self.checksum());
+      ds.field("checkpoints", &self.checkpoints());
+      ds.field("question", &self.question());
+      ds.field("has_entry", &self.has_entry());
+      ds.finish()
+  }
+}
+pub enum PingOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Ping<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Ping<'a> {
+  type Inner = Ping<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Ping<'a> {
+  pub const VT_UNREACHED: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Ping { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PingArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Ping<'bldr>> {
+    let mut builder = PingBuilder::new(_fbb);
+    if let Some(x) = args.unreached { builder.add_unreached(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn unreached(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Ping::VT_UNREACHED, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Ping<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("unreached", Self::VT_UNREACHED, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PingArgs<'a> {
+    pub unreached: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+}
+impl<'a> Default for PingArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PingArgs {
+      unreached: None, // required field
+    }
+  }
+}
+
+pub struct PingBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PingBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_unreached(&mut self, unreached: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Ping::VT_UNREACHED, unreached);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PingBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PingBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Ping<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Ping::VT_UNREACHED,"unreached");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Ping<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Ping");
+      ds.field("unreached", &self.unreached());
+      ds.finish()
+  }
+}
+pub enum PongOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Pong<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Pong<'a> {
+  type Inner = Pong<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Pong<'a> {
+  pub const VT_REACHED: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Pong { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PongArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Pong<'bldr>> {
+    let mut builder = PongBuilder::new(_fbb);
+    if let Some(x) = args.reached { builder.add_reached(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn reached(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Pong::VT_REACHED, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Pong<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("reached", Self::VT_REACHED, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PongArgs<'a> {
+    pub reached: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+}
+impl<'a> Default for PongArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PongArgs {
+      reached: None, // required field
+    }
+  }
+}
+
+pub struct PongBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PongBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_reached(&mut self, reached: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Pong::VT_REACHED, reached);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PongBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PongBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Pong<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Pong::VT_REACHED,"reached");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Pong<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Pong");
+      ds.field("reached", &self.reached());
+      ds.finish()
+  }
+}
 }  // pub mod peer
 

@@ -632,6 +632,8 @@ impl<'a> Head<'a> {
   pub const VT_ENABLED: ::flatbuffers::VOffsetT = 30;
   pub const VT_REPORTS: ::flatbuffers::VOffsetT = 32;
   pub const VT_POSTPONED: ::flatbuffers::VOffsetT = 34;
+  pub const VT_CHAIN: ::flatbuffers::VOffsetT = 36;
+  pub const VT_CHECKPOINTS: ::flatbuffers::VOffsetT = 38;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -643,10 +645,12 @@ impl<'a> Head<'a> {
     args: &'args HeadArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Head<'bldr>> {
     let mut builder = HeadBuilder::new(_fbb);
+    builder.add_chain(args.chain);
     builder.add_inbox_bytes_max(args.inbox_bytes_max);
     builder.add_inbox_images_max(args.inbox_images_max);
     builder.add_log_time_ms(args.log_time_ms);
     builder.add_image_bytes_max(args.image_bytes_max);
+    if let Some(x) = args.checkpoints { builder.add_checkpoints(x); }
     if let Some(x) = args.postponed { builder.add_postponed(x); }
     if let Some(x) = args.reports { builder.add_reports(x); }
     if let Some(x) = args.removed { builder.add_removed(x); }
@@ -775,6 +779,20 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Postponed>>(Head::VT_POSTPONED, None)}
   }
+  #[inline]
+  pub fn chain(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Head::VT_CHAIN, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn checkpoints(&self) -> Option<::flatbuffers::Vector<'a, super::ids::Checkpoint>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Checkpoint>>>(Head::VT_CHECKPOINTS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -799,6 +817,8 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<u16>("enabled", Self::VT_ENABLED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Reported>>>("reports", Self::VT_REPORTS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Postponed>>("postponed", Self::VT_POSTPONED, false)?
+     .visit_field::<u64>("chain", Self::VT_CHAIN, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Checkpoint>>>("checkpoints", Self::VT_CHECKPOINTS, false)?
      .finish();
     Ok(())
   }
@@ -820,6 +840,8 @@ pub struct HeadArgs<'a> {
     pub enabled: u16,
     pub reports: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Reported>>>,
     pub postponed: Option<::flatbuffers::WIPOffset<super::ids::Postponed<'a>>>,
+    pub chain: u64,
+    pub checkpoints: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Checkpoint>>>,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -841,6 +863,8 @@ impl<'a> Default for HeadArgs<'a> {
       enabled: 0,
       reports: None,
       postponed: None,
+      chain: 0,
+      checkpoints: None,
     }
   }
 }
@@ -915,6 +939,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Postponed>>(Head::VT_POSTPONED, postponed);
   }
   #[inline]
+  pub fn add_chain(&mut self, chain: u64) {
+    self.fbb_.push_slot::<u64>(Head::VT_CHAIN, chain, 0);
+  }
+  #[inline]
+  pub fn add_checkpoints(&mut self, checkpoints: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Checkpoint>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Head::VT_CHECKPOINTS, checkpoints);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -950,6 +982,8 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("enabled", &self.enabled());
       ds.field("reports", &self.reports());
       ds.field("postponed", &self.postponed());
+      ds.field("chain", &self.chain());
+      ds.field("checkpoints", &self.checkpoints());
       ds.finish()
   }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use flatbuffers::{Follow, Push, Vector};
 
 use super::{Arg, DecodeError, Encoder, Item, Offset, Put, Take, with};
+use crate::chain::Checkpoint;
 use crate::client::{CoreStatus, RoleKind};
 use crate::error::Refusal;
 use crate::generated::{answer, ask, ids, peer, record, reply, snapshot};
@@ -86,6 +87,7 @@ macro_rules! structs {
 structs! {
     ids::ImageId(session, sequence) = ImageId: (ImageId { session, sequence });
     ids::Fingerprint(length, checksum) = Fingerprint: (Fingerprint { length, checksum });
+    ids::Checkpoint(index, checksum) = Checkpoint: (Checkpoint { index, checksum });
     ids::Address(node, core) = Address: (Address { node, core });
     ids::Holder(node, incarnation, core) = Holder: (Holder { address: Address { node, core }, incarnation });
     ids::InboxPlace(inbox, seq) = (InboxId, InboxSeq): (inbox, seq);

@@ -246,7 +246,11 @@ impl Checks {
             "{node} applies {index} of term {term}, which is not on a majority of the disks of {voters:?}"
         );
         self.chosen.push(found);
-        let Ok(record) = decode_record(payload) else { return self.state.apply_empty(LogIndex(index)) };
+        let enabled = self.state.enabled();
+        let Ok(record) = decode_record(payload) else {
+            self.state.apply_empty(LogIndex(index));
+            return self.state.extend_chain(enabled, payload);
+        };
         if let RecordBody::Copied(copies) = &record.body {
             self.check_copied(index, copies, disks);
         }
@@ -255,6 +259,7 @@ impl Checks {
         let was_holder = |lost: &Copies| lost.records.iter().any(|&index| is_whole(index, &lost.holder));
         let gives_up = matches!(&record.body, RecordBody::Lost(lost) if was_holder(lost));
         let outcome = self.state.apply(LogIndex(index), &record);
+        self.state.extend_chain(enabled, payload);
         self.pools.after(&record, &outcome, &self.state);
         assert!(record.body.needs() <= self.state.enabled(), "record {index} needs a version that is not enabled");
         if matches!(record.body, RecordBody::Enable { .. } | RecordBody::RingChange { rejoin: Some(_), .. }) {

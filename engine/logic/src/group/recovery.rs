@@ -112,8 +112,10 @@ fn replay(input: RecoverInput<'_>, state: &mut State) -> Result<Log, StartError>
 
 /// Applies one entry. Returns `None` if it has no record.
 pub(super) fn apply(state: &mut State, index: LogIndex, data: &[u8]) -> Result<Option<(Outcome, Record)>, StartError> {
+    let enabled = state.enabled();
     if data.is_empty() {
         state.apply_empty(index);
+        state.extend_chain(enabled, data);
         return Ok(None);
     }
     let record = decode_record(data).map_err(|error| {
@@ -122,6 +124,7 @@ pub(super) fn apply(state: &mut State, index: LogIndex, data: &[u8]) -> Result<O
         ))
     })?;
     let outcome = state.apply(index, &record);
+    state.extend_chain(enabled, data);
     Ok(Some((outcome, record)))
 }
 

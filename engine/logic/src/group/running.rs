@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto::client::{NodeStatus, RoleKind};
+use proto::condition::Condition;
 use proto::ids::{Address, Holder, Incarnation, LogIndex, NodeId};
 use proto::peer::{self, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::record::RecordBody;
@@ -138,6 +139,7 @@ impl Running {
             PeerMessage::FullThere { receivers } => duties.admission.on_full_there(receivers, cx.now),
             PeerMessage::Receiving { inboxes } => duties.admission.on_receiving(state, &inboxes, cx.now),
             PeerMessage::Lag { lag_us } => duties.on_lag(state, from.node, lag_us, cx.now),
+            PeerMessage::Compare(_) | PeerMessage::Ping { .. } | PeerMessage::Pong { .. } => {}
             other => snapshots.on_peer(cx, state, manager, from, other),
         }
     }
@@ -444,6 +446,13 @@ impl Running {
             revoking: Arc::clone(self.revoking.keys()),
             shut_out: known.shut_out.clone(),
         })
+    }
+
+    /// The faults that core 0 knows of. The cores add those of their drives.
+    pub fn condition(&self) -> Condition {
+        let mut condition = Condition::default();
+        self.state.count_copies(&mut condition);
+        condition
     }
 
     /// The status, for clients that ask.

@@ -8,6 +8,7 @@
 //! holders are shared. A finished one costs only its place in the sender's window (`SESSION_WINDOW`) until the sender's
 //! low-water mark passes it. A client costs its name and an `Inbox`.
 
+mod chain;
 mod changes;
 mod copies;
 mod frozen;
@@ -46,6 +47,7 @@ use proto::ring::{Member, Ring};
 use proto::snapshot::{Down, Reported};
 use proto::versions::Version;
 
+pub use self::chain::{Chain, Likeness};
 pub use self::copies::Wanting;
 use self::frozen::Frozen;
 use self::holders::{HolderSets, Holders};
@@ -172,6 +174,7 @@ pub struct State {
     log_time_ms: u64, // never falls
     wall_ms: u64,     // of the record that is being applied, or was last; 0 after a snapshot
     applied: LogIndex,
+    chain: Chain,
     frozen: Option<Box<Frozen>>, // while a snapshot is made
 }
 
@@ -234,6 +237,19 @@ impl State {
         self.applied = index;
         if Mutant::ForgetAtLeaderChange.is_planted() {
             self.forget_images();
+        }
+    }
+
+    /// The checksum over the applied entries.
+    pub fn chain(&self) -> &Chain {
+        &self.chain
+    }
+
+    /// Adds the bytes of the entry that was applied last to the chain. `before` was enabled until then.
+    pub fn extend_chain(&mut self, before: Version, data: &[u8]) {
+        let begins = before < Version::HEALTH && self.enabled >= Version::HEALTH;
+        if begins || self.chain.last().is_some() {
+            self.chain.extend(self.applied, data);
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use proto::class::Class;
 use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
+use proto::condition::Condition;
 use proto::error::Refusal;
 use proto::grants::Grant;
 use proto::ids::{ClusterId, CoreId, RequestId, RingEpoch, SessionId};
@@ -245,13 +246,20 @@ impl Clients {
     }
 
     /// The status that a client asked for.
-    pub fn on_status(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId, mut status: Box<NodeStatus>) {
+    pub fn on_status(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnId,
+        request: RequestId,
+        mut status: Box<NodeStatus>,
+        condition: Box<Condition>,
+    ) {
         let Some(guest) = self.conns.get(&conn) else { return };
         if guest.grant.is_some() && !matches!(guest.caller, Caller::Node(_)) {
             trim_status(&mut status);
             status.grant = guest.grant.as_deref().cloned();
         }
-        cx.reply(conn, ClientReply::Status { request, status });
+        cx.reply(conn, ClientReply::Status { request, status, condition: Some(condition) });
     }
 
     /// The leader's answer.

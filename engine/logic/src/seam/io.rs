@@ -696,6 +696,8 @@ pub enum CoreNote {
         request: proto::ids::RequestId,
         /// The node's state.
         status: Box<proto::client::NodeStatus>,
+        /// Its faults.
+        condition: Box<proto::condition::Condition>,
     },
 }
 

@@ -34,9 +34,11 @@ fn input(links: &Links, words: &[&str]) -> RequestInput {
         ["ask", key, "status"] => return ask(key, Question::Status),
         ["ask", key, "probe", length] => return ask(key, Question::Probe(vec![0; number(length) as usize])),
         ["registered", request] => ClientReply::Registered { request: RequestId(number(request)), inbox: InboxId(5) },
-        ["status", request] => {
-            ClientReply::Status { request: RequestId(number(request)), status: Box::new(NodeStatus::default()) }
-        }
+        ["status", request] => ClientReply::Status {
+            request: RequestId(number(request)),
+            status: Box::new(NodeStatus::default()),
+            condition: None,
+        },
         ["done", request] => ClientReply::ProbeDone { request: RequestId(number(request)), index: LogIndex(8) },
         ["no", request, reason] => ClientReply::Failure {
             request: Some(RequestId(number(request))),

@@ -375,7 +375,7 @@ impl Connection {
             }
             ClientRequest::Status { request } => {
                 let status = NodeStatus { node: NodeId(self.node), cluster: CLUSTER, ..NodeStatus::default() };
-                self.say(&ClientReply::Status { request, status: Box::new(status) })
+                self.say(&ClientReply::Status { request, status: Box::new(status), condition: None })
             }
             ClientRequest::Ping => self.say(&ClientReply::Pong),
             ClientRequest::Find { name } => {
@@ -410,6 +410,7 @@ impl Connection {
             | ClientRequest::Preview { .. }
             | ClientRequest::Postpone { .. }
             | ClientRequest::Postponed { .. }
+            | ClientRequest::GiveUp { .. }
             | ClientRequest::ChangeCluster { .. }
             | ClientRequest::Links { .. }
             | ClientRequest::Peek { .. }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::client::{CoreStatus, DriveStatus, NodeStatus, RelayStatus};
+use proto::condition::Condition;
 use proto::counts::Counts;
 use proto::ids::{CoreId, RequestId};
 
@@ -46,7 +47,7 @@ impl Reports {
         &mut self,
         cx: &mut Context<'_>,
         (from, report): (CoreId, Report),
-        status: impl Fn() -> NodeStatus,
+        status: impl Fn() -> (NodeStatus, Condition),
     ) {
         self.last.insert(from, report);
         for asked in &mut self.asked {
@@ -60,8 +61,9 @@ impl Reports {
             let stores = self.last.values().map(|(.., store)| store);
             let scrub_seconds = stores.clone().map(|store| store.scrub_seconds).max().unwrap_or(0);
             let drives = stores.map(|store| store.drives.clone()).reduce(add_drives).unwrap_or_default();
-            let status = Box::new(NodeStatus { cores, relays, counts, drives, scrub_seconds, ..status() });
-            cx.tell(core, CoreNote::StatusTold { conn, request, status });
+            let (status, condition) = status();
+            let status = Box::new(NodeStatus { cores, relays, counts, drives, scrub_seconds, ..status });
+            cx.tell(core, CoreNote::StatusTold { conn, request, status, condition: Box::new(condition) });
         }
     }
 

@@ -33,6 +33,11 @@ pub struct Wanting {
 }
 
 impl State {
+    /// Fills in what a node's condition says about copies.
+    pub fn count_copies(&self, condition: &mut proto::condition::Condition) {
+        condition.copies_min = u8::MAX;
+    }
+
     /// Whether this core counts as one that has, or gets, the bytes of an image: its node lives with the same data directory and is
     /// expected back.
     pub fn is_living(&self, holder: &Holder) -> bool {

@@ -36,6 +36,8 @@ impl State {
             removed: self.removed.iter().map(|(&node, &life)| (node, life)).collect(),
             enabled: self.enabled,
             postponed: self.postponed.of_cluster,
+            chain: self.chain.last(),
+            checkpoints: self.chain.checkpoints().to_vec(),
             reports: self.reports.iter().map(|(&node, &reported)| (node, reported)).collect(),
         };
         self.frozen = Some(Box::new(Frozen {

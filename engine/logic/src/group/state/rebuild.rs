@@ -112,6 +112,8 @@ impl Rebuild {
             enabled,
             reports,
             postponed,
+            chain,
+            checkpoints,
         } = head;
         let (voters, removed) = (voters.max(VOTERS_MIN), removed.into_iter().collect());
         let (rejoined, links) = (rejoined.into_iter().collect(), Arc::new(links));
@@ -138,6 +140,7 @@ impl Rebuild {
             inbox_images_max,
             inbox_bytes_max,
             enabled,
+            chain: super::Chain::resume(self.upto, chain, checkpoints),
             reports: reports.into_iter().collect(),
             ..before
         };

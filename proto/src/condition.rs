@@ -1,0 +1,45 @@
+//! What a node reports about faults and copies, beside `NodeStatus`, whose shape is frozen. Nodes before `Version::HEALTH` report none.
+
+use wire_derive::Wire;
+
+use crate::ids::NodeId;
+
+/// See the top of this file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = reply::Condition)]
+#[non_exhaustive]
+pub struct Condition {
+    /// The drives of this node on which reads or writes fail.
+    pub failed_drives: Vec<FailedDrive>,
+    /// Images that this node cannot read, and has not fetched from another node yet.
+    pub unreadable: u64,
+    /// Those of them that no other node can supply. They wait for the drive, or for `ClientRequest::GiveUp`.
+    pub stranded: u64,
+    /// Whether reading its log or a snapshot fails.
+    pub is_log_unreadable: bool,
+    /// Members that do not answer this node.
+    pub unreached: Vec<NodeId>,
+    /// Members that have applied other log entries than this node.
+    pub contradicting: Vec<NodeId>,
+    /// Of all undelivered images that are not damaged, the fewest copies on nodes that are up; 255 if there is no image.
+    pub copies_min: u8,
+    /// Undelivered images that only one node that is up stores, by that node.
+    pub sole_copies: Vec<(NodeId, u64)>,
+    /// Undelivered images whose copies are all in one zone, if several zones are named.
+    pub in_one_zone: u64,
+}
+
+/// A directory for images on which reads or writes fail.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = reply::FailedDrive)]
+#[non_exhaustive]
+pub struct FailedDrive {
+    /// As in `DriveStatus`.
+    #[wire(with = text)]
+    pub path: String,
+    /// What `--forget-drive` calls it; empty for the data directory.
+    #[wire(with = text)]
+    pub id: String,
+    /// Whether it stores nothing more until the node restarts. Otherwise only reads fail, and they are tried again.
+    pub is_retired: bool,
+}

@@ -1,0 +1,36 @@
+//! Samples of what `Version::HEALTH` adds.
+
+use crate::chain::{Checkpoint, Comparison};
+use crate::condition::{Condition, FailedDrive};
+use crate::ids::{LogIndex, NodeId};
+use crate::peer::PeerMessage;
+
+pub(super) const CHECKPOINT: Checkpoint = Checkpoint { index: LogIndex(12), checksum: u64::MAX - 3 };
+
+pub(super) fn condition() -> Condition {
+    Condition {
+        failed_drives: vec![FailedDrive { path: "/mnt/b".into(), id: "5c1e0a77".into(), is_retired: true }],
+        unreadable: 7,
+        stranded: 2,
+        is_log_unreadable: true,
+        unreached: vec![NodeId(2)],
+        contradicting: vec![NodeId(3)],
+        copies_min: 1,
+        sole_copies: vec![(NodeId(1), 5)],
+        in_one_zone: 4,
+    }
+}
+
+pub(super) fn peer_messages() -> [PeerMessage; 4] {
+    let index = LogIndex(40);
+    let question =
+        Comparison { index, checksum: Some(9), checkpoints: Vec::new(), is_question: true, has_entry: false };
+    let answer =
+        Comparison { index, checksum: None, checkpoints: vec![CHECKPOINT], is_question: false, has_entry: true };
+    [
+        PeerMessage::Compare(question),
+        PeerMessage::Compare(answer),
+        PeerMessage::Ping { unreached: vec![NodeId(2), NodeId(3)] },
+        PeerMessage::Pong { reached: vec![NodeId(3)] },
+    ]
+}
