@@ -169,7 +169,7 @@ fn ring_of(members: usize, seats: Option<&[u64]>) -> Result<Message, DecodeError
     let cluster = Some(&ids::U128::new(0, 0));
     let args = reply::NodeStatusArgs { ring, cores, cluster, ..Default::default() };
     let status = Some(reply::NodeStatus::create(&mut builder, &args));
-    let root = reply::Status::create(&mut builder, &reply::StatusArgs { request: 1, status });
+    let root = reply::Status::create(&mut builder, &reply::StatusArgs { request: 1, status, condition: None });
     builder.finish_minimal(root);
     let meta = builder.finished_data();
     Message::decode_meta(&header_for(Kind::ReplyStatus, meta), meta)

@@ -414,7 +414,7 @@ fn unknown_codes_are_refused() {
     let cores = Some(b.create_vector_from_iter(std::iter::empty::<reply::CoreStatus>()));
     let args = reply::NodeStatusArgs { cluster: Some(&cluster), role: 3, ring, cores, ..Default::default() };
     let status = Some(reply::NodeStatus::create(b, &args));
-    let root = reply::Status::create(b, &reply::StatusArgs { request: 1, status });
+    let root = reply::Status::create(b, &reply::StatusArgs { request: 1, status, condition: None });
     check(b, root, Kind::ReplyStatus, "role has the unknown code 3");
 }
 

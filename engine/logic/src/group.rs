@@ -9,6 +9,7 @@
 mod claims;
 pub mod consensus;
 pub mod forecast;
+mod histories;
 pub(crate) mod leader;
 pub mod log;
 pub mod membership;
@@ -30,6 +31,7 @@ use proto::peer::{self, LeaderAnswer, PeerMessage};
 use proto::ring::Member;
 use proto::versions::{Span, Version};
 
+use self::histories::{Source, TEXT_OF_CONTRADICTED};
 use self::membership::gate::text_of_outdated;
 use self::membership::heard::Heard;
 use self::membership::rejoin::{Rejoining, TEXT_OF_REMOVED, text_of_replaced};
@@ -85,6 +87,8 @@ enum Phase {
     Joining(Ticket, Box<(Membership, Option<VoteSector>)>),
     /// A member of the cluster.
     Running(Box<Running>),
+    /// A majority has another history. The node does nothing more, and ends when its identity says so durably.
+    Contradicted(Ticket),
 }
 
 impl Group {
@@ -161,6 +165,7 @@ impl Group {
         link: u64,
         message: PeerMessage,
     ) {
+        let source = Source { address: from, incarnation, link };
         // A greeting does not show that a node is up: a node that lost its directory sends them for ever, and must not
         // stay a home.
         if from.node != cx.me.node && !matches!(message, PeerMessage::Bootstrap(_)) {
@@ -173,11 +178,18 @@ impl Group {
             if self.view.shut_out.is_some() && matches!(message, PeerMessage::Raft(_)) {
                 return; // For the directory that replaced this one.
             }
-            self.heard.on_message(from.node, cx.now);
+            let is_comparison = matches!(message, PeerMessage::Compare(_));
+            if !is_comparison && self.running().is_some_and(|running| running.histories.is_ignored(source)) {
+                return;
+            }
+            // These come from a node that neither leads nor follows, too.
+            if !is_comparison && !matches!(message, PeerMessage::Ping { .. } | PeerMessage::Pong { .. }) {
+                self.heard.on_message(from.node, cx.now);
+            }
         }
         match (&mut self.phase, message) {
             (_, PeerMessage::Bootstrap(message)) => self.on_bootstrap(cx, from, message),
-            (Phase::Running(running), message) => running.on_peer(cx, from, link, message),
+            (Phase::Running(running), message) => running.on_peer(cx, source, message),
             (_, PeerMessage::Request { origin, request, .. }) => {
                 let text = "the cluster is being formed".to_owned();
                 let body = LeaderAnswer::Refused { refusal: Refusal::NotReady, text };
@@ -231,7 +243,7 @@ impl Group {
             // Late answers to what this node asked before it was a member.
             (Phase::Running(_), peer::Bootstrap::Minted { .. } | peer::Bootstrap::Admitted { .. }) => {}
             // This node waits for its disk. All these messages are repeated.
-            (Phase::Naming(..) | Phase::Voting(..) | Phase::Joining(..), _) => {}
+            (Phase::Naming(..) | Phase::Voting(..) | Phase::Joining(..) | Phase::Contradicted(_), _) => {}
         }
     }
 
@@ -242,6 +254,20 @@ impl Group {
             cx.out.push(Effect::IdentityWrite { ticket, bytes: Identity { floor, ..self.identity.clone() }.encode() });
             self.raising = Some((ticket, floor));
         }
+    }
+
+    /// Stops for good if a majority has another history. After many more terms nobody could tell any more, so the directory
+    /// remembers it.
+    fn end_if_contradicted(&mut self, cx: &mut Context<'_>) {
+        let is_outvoted = self.running().is_some_and(|running| running.histories.is_outvoted(running.manager.voters()));
+        if !is_outvoted || self.raising.is_some() {
+            return;
+        }
+        self.identity.is_contradicted = true;
+        let ticket = cx.tickets.next();
+        cx.out.push(Effect::IdentityWrite { ticket, bytes: self.identity.encode() });
+        self.phase = Phase::Contradicted(ticket);
+        self.tell(cx, View { contact: false, shut_out: Some(TEXT_OF_CONTRADICTED.into()), ..(*self.view).clone() });
     }
 
     /// From now on this node refuses clients and tells them why. The process continues: no message of another node may
@@ -316,6 +342,10 @@ impl Group {
                 let (membership, vote) = (**begun).clone();
                 self.start_running(cx, &membership, vote);
             }
+            (Phase::Contradicted(waits), Input::IdentityWritten { ticket }) if *waits == ticket => {
+                cx.out.push(Effect::Fatal { text: TEXT_OF_CONTRADICTED.to_owned() });
+            }
+            (Phase::Contradicted(_), _) => {} // Of the log or a snapshot.
             (Phase::Running(running), input) => running.on_completion(cx, input),
             (_, other) => panic!("a completion that nobody waits for: {other:?}"),
         }
@@ -341,6 +371,9 @@ impl Group {
                 self.reports.ask(cx, self.config.cores, (from, conn, request));
             }
             (Phase::Running(running), CoreNote::Lag(lag_us)) => running.lags.on_core(cx, from, lag_us),
+            (Phase::Running(running), CoreNote::Awaited(nodes)) => {
+                nodes.into_iter().for_each(|node| running.reach.doubt(node));
+            }
             (Phase::Running(running), note) => running.queries.on_note(cx, &running.state, from, note),
             (_, CoreNote::InboxSubscribe { conn, .. }) => {
                 cx.tell(from, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });
@@ -398,8 +431,10 @@ impl Group {
             | Phase::Bootstrapping(_)
             | Phase::Rejoining(_)
             | Phase::Voting(..)
-            | Phase::Joining(..) => {}
+            | Phase::Joining(..)
+            | Phase::Contradicted(_) => {}
         }
+        self.end_if_contradicted(cx);
         self.tell_news(cx);
     }
 
@@ -467,6 +502,7 @@ fn identity_of(config: &ShardConfig, start: &GroupStart<'_>) -> Result<Identity,
             nonce: u128::from(config.entropy[0]) << 64 | u128::from(config.entropy[1]),
             state: IdentityState::Empty,
             floor: Version::FIRST,
+            is_contradicted: false,
         },
     };
     if identity.floor > config.version {
@@ -478,6 +514,9 @@ fn identity_of(config: &ShardConfig, start: &GroupStart<'_>) -> Result<Identity,
             identity.node.0, identity.cores, config.address.node.0, config.cores
         );
         return Err(StartError::new(text));
+    }
+    if identity.is_contradicted {
+        return Err(StartError::amnesia(TEXT_OF_CONTRADICTED));
     }
     // The ring of round identifiers is created before a process writes its identity. If it is missing together with all
     // segments, the log was emptied. If only one of the two is missing, the log can heal.

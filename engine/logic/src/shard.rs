@@ -319,8 +319,8 @@ impl Stages {
         let (kind, fault) = (class.kind, self.clients.fault(cx, conn, class));
         let must_wait = fault.as_ref().is_some_and(|(refusal, _)| refusal.is_transient());
         match message {
-            ClientRequest::Begin(_) if self.clients.is_better_off_elsewhere(cx, conn) => {
-                cx.dismiss(conn, Refusal::Busy, "this node has become slow; continue at another one");
+            _ if let Some((refusal, why)) = self.clients.why_elsewhere(cx, conn, &message, kind) => {
+                cx.dismiss(conn, refusal, why);
             }
             ClientRequest::Begin(begin) if !must_wait => {
                 let payer = self.clients.payer(conn);
@@ -556,6 +556,7 @@ impl Stages {
             | CoreNote::InboxEndAsk { .. }
             | CoreNote::Report(..)
             | CoreNote::Lag(_)
+            | CoreNote::Awaited(_)
             | CoreNote::ClientAsk { .. }
             | CoreNote::GrantsAsk { .. }
             | CoreNote::StatusAsk { .. } => {
@@ -604,7 +605,19 @@ impl Stages {
             self.clients.look(cx);
             self.clients.shares.on_tick(cx.now.mono_us, REPORT_US, &self.ingest.under_way());
             cx.tell(CoreId(0), CoreNote::Lag(self.lag.take_us(cx.now)));
+            self.tell_awaited(cx);
             self.report(cx);
+        }
+    }
+
+    /// Tells core 0 for which nodes this core waits, so that it tests the connections to them.
+    fn tell_awaited(&self, cx: &mut Context<'_>) {
+        let mut nodes = cx.suspects.all(cx.now);
+        nodes.extend(self.ingest.awaited(cx.now).chain(self.delivery.awaited()));
+        nodes.sort_unstable();
+        nodes.dedup();
+        if !nodes.is_empty() {
+            cx.tell(CoreId(0), CoreNote::Awaited(nodes));
         }
     }
 

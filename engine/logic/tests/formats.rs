@@ -142,6 +142,7 @@ fn identity() -> Identity {
         voters: (1..=3).map(NodeId).collect(),
     };
     Identity {
+        is_contradicted: false,
         node: NodeId(1),
         cores: 2,
         nonce: NONCE,

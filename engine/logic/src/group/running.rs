@@ -11,12 +11,14 @@ use std::sync::Arc;
 
 use proto::client::{NodeStatus, RoleKind};
 use proto::condition::Condition;
-use proto::ids::{Address, Holder, Incarnation, LogIndex, NodeId};
+use proto::ids::{Holder, Incarnation, LogIndex, NodeId};
 use proto::peer::{self, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::record::RecordBody;
 use proto::versions::{Span, Version};
 
+use super::histories::{Histories, Source};
 use crate::group::claims::Claims;
+use crate::group::consensus::is_from_follower;
 use crate::group::consensus::{Audience, Committed, HealAnswer, ManagerConfig, RaftManager, Request, group_address};
 use crate::group::leader::Duties;
 use crate::group::leader::admission::LeaderDesk;
@@ -24,6 +26,7 @@ use crate::group::membership::gate::{Gate, text_of_outdated};
 use crate::group::membership::heard::Heard;
 use crate::group::membership::identity::{Identity, Membership};
 use crate::group::membership::lags::Lags;
+use crate::group::membership::reach::Reach;
 use crate::group::membership::rejoin::{TEXT_OF_REMOVED, lives_in, text_of_replaced};
 use crate::group::membership::revoking::Revoking;
 use crate::group::queries::Queries;
@@ -32,7 +35,7 @@ use crate::group::snapshot::{Preloaded, Snapshots};
 use crate::group::state::{Outcome, State};
 use crate::seam::context::Context;
 use crate::seam::io::{DiskError, Effect, Input, Now};
-use crate::seam::limits::{DOWN_US, GREETING_US, REQUEST_HOPS};
+use crate::seam::limits::{CUT_OFF_US, DOWN_US, GREETING_US, REQUEST_HOPS};
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::Purpose;
@@ -54,6 +57,9 @@ pub(super) struct Running {
     pub gate: Gate,
     pub accepted_us: Option<u64>, // when the record of a new image was applied last
     pub lags: Lags,
+    pub reach: Reach,
+    pub histories: Histories,
+    led_us: Option<u64>, // when it last had contact with a leader, or began to run
     claims: Claims,
     revoking: Revoking,
     is_removed: bool, // this node: its process ends
@@ -90,6 +96,9 @@ impl Running {
             snapshots,
             gate: Gate::new(Span { floor: identity.floor, runs: config.version }),
             lags: Lags::default(),
+            reach: Reach::default(),
+            histories: Histories::default(),
+            led_us: None,
             claims: Claims { node: identity.node, incarnation: membership.incarnation },
             accepted_us: None,
             is_removed: false,
@@ -112,12 +121,31 @@ impl Running {
     }
 
     /// A message of another node's group, or of a core of this node.
-    pub fn on_peer(&mut self, cx: &mut Context<'_>, from: Address, link: u64, message: PeerMessage) {
-        let Running { manager, state, duties, snapshots, .. } = self;
+    pub fn on_peer(&mut self, cx: &mut Context<'_>, source: Source, message: PeerMessage) {
+        if let PeerMessage::Compare(told) = &message {
+            let own = (&self.state, self.manager.state().last);
+            for (source, held) in self.histories.on_comparison(cx, own, source, told) {
+                self.on_admitted(cx, source, held);
+            }
+        } else if let Some(message) = self.histories.admit(cx, &self.state, source, message) {
+            self.on_admitted(cx, source, message);
+        }
+    }
+
+    fn on_admitted(&mut self, cx: &mut Context<'_>, source: Source, message: PeerMessage) {
+        let Source { address: from, link, .. } = source;
+        let Running { manager, state, duties, snapshots, reach, .. } = self;
         match message {
-            PeerMessage::Raft(message) => manager.on_message(cx.now, from.node, link, message),
+            PeerMessage::Raft(message) => {
+                if is_from_follower(&message) {
+                    reach.on_answer(from.node);
+                }
+                manager.on_message(cx.now, from.node, link, message);
+            }
             PeerMessage::Beat { term, committed, parent } => {
+                let parent = if reach.unreached().contains(&parent) { from.node } else { parent };
                 manager.on_beat(cx.now, (from.node, link), (term, committed, parent), cx.out);
+                manager.late_parent().into_iter().for_each(|parent| reach.doubt(parent));
             }
             PeerMessage::Follow { after, anew } => manager.on_follow(from.node, after, anew),
             PeerMessage::Passed { entries } => manager.on_passed(from.node, entries, cx.out),
@@ -139,7 +167,12 @@ impl Running {
             PeerMessage::FullThere { receivers } => duties.admission.on_full_there(receivers, cx.now),
             PeerMessage::Receiving { inboxes } => duties.admission.on_receiving(state, &inboxes, cx.now),
             PeerMessage::Lag { lag_us } => duties.on_lag(state, from.node, lag_us, cx.now),
-            PeerMessage::Compare(_) | PeerMessage::Ping { .. } | PeerMessage::Pong { .. } => {}
+            PeerMessage::Ping { unreached } => reach.on_ping(cx, from.node, unreached, manager.can_lead()),
+            PeerMessage::Pong { reached } => {
+                if reach.on_pong(from.node, &reached) && !Mutant::CutLeaderStays.is_planted() {
+                    manager.yield_to(from.node);
+                }
+            }
             other => snapshots.on_peer(cx, state, manager, from, other),
         }
     }
@@ -172,6 +205,9 @@ impl Running {
             self.state.forget_reports();
         }
         self.gate.on_tick(cx, &self.state);
+        self.reach.on_tick(cx, &self.state);
+        self.histories.on_tick(cx, &self.state, self.manager.voters());
+        self.led_us = self.led_us.filter(|_| !cx.view.contact).or(Some(cx.now.mono_us));
         // First: corruption that a snapshot covers is no reason to hand leadership over.
         self.snapshots.scrub(cx, self.manager.log_mut());
         self.manager.set_slow(self.state.ring().slow().collect());
@@ -192,6 +228,11 @@ impl Running {
     }
 
     fn on_request(&mut self, cx: &mut Context<'_>, request: Request) {
+        if let LeaderRequest::Return { node, .. } = request.body
+            && self.manager.is_serving()
+        {
+            self.reach.doubt(node);
+        }
         // Before it is passed on: an older node could not read it, or would drop a part of it.
         if let Some((refusal, text)) = self.gate.refusal_of(&self.state, &request.body, cx.now) {
             let body = LeaderAnswer::Refused { refusal, text };
@@ -338,6 +379,8 @@ impl Running {
             return;
         }
         let InitialMember { client_address, peer_address, .. } = me.clone();
+        let is_led = cx.view.contact && !self.reach.unreached().contains(&cx.view.leader);
+        let is_deaf = !is_led && !Mutant::DeafReturns.is_planted();
         let body = LeaderRequest::Return {
             node: cx.me.node,
             incarnation: cx.view.incarnation,
@@ -345,7 +388,7 @@ impl Running {
             client_address,
             peer_address,
             applied: self.state.applied(),
-            heals: self.manager.state().healing && !self.manager.voters().contains(&cx.me.node),
+            heals: is_deaf || self.manager.state().healing && !self.manager.voters().contains(&cx.me.node),
         };
         if cx.view.contact {
             cx.requests.ask(cx.me, cx.now, Purpose::Return, body, cx.out);
@@ -421,11 +464,15 @@ impl Running {
         let until_us = heard.last_us(leader) + DOWN_US + self.manager.slack_us(leader);
         let is_heard = standing.leader.is_some() && cx.now.mono_us < until_us;
         let contact = standing.role == RoleKind::Leader || is_heard;
+        let unreached = self.reach.unreached();
+        let is_leaderless = !contact && self.led_us.is_some_and(|led_us| cx.now.mono_us >= led_us + CUT_OFF_US);
+        let is_cut_off = is_leaderless && !unreached.is_empty() || unreached.contains(&leader);
         let log_growth_bytes = self.snapshots.growth_bytes(self.manager.log(), config);
         let is_known = known.ring.epoch() == self.state.ring().epoch()
             && (known.leader, known.contact, known.log_growth_bytes) == (leader, contact, log_growth_bytes)
             && (known.copies, known.image_bytes_max) == (self.state.copies(), self.state.image_bytes_max())
             && known.enabled == self.state.enabled()
+            && (&known.unreached, known.is_cut_off) == (unreached, is_cut_off)
             && Arc::ptr_eq(&known.links, self.state.links())
             && Arc::ptr_eq(&known.grants, self.state.grants())
             && Arc::ptr_eq(&known.pools, self.state.pools())
@@ -439,6 +486,8 @@ impl Running {
             enabled: self.state.enabled(),
             leader,
             contact,
+            unreached: Arc::clone(unreached),
+            is_cut_off,
             log_growth_bytes,
             links: Arc::clone(self.state.links()),
             grants: Arc::clone(self.state.grants()),
@@ -451,6 +500,8 @@ impl Running {
     /// The faults that core 0 knows of. The cores add those of their drives.
     pub fn condition(&self) -> Condition {
         let mut condition = Condition::default();
+        condition.unreached = self.reach.unreached().iter().copied().collect();
+        condition.contradicting = self.histories.contradicting();
         self.state.count_copies(&mut condition);
         condition
     }

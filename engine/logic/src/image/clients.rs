@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto::class::Class;
+use proto::class::{Class, Freshness, RequestKind};
 use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
 use proto::condition::Condition;
 use proto::error::Refusal;
@@ -13,12 +13,14 @@ use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BY
 use proto::peer::{LeaderAnswer, LeaderRequest};
 use proto::versions::Report;
 
+use crate::image::ingest::NO_LEADER;
 use crate::image::rights::{fault, grant_of, key_of, shown_inbox, trim_status};
 use crate::image::shares::{Payer, Shares};
 use crate::image::strangers::Strangers;
 use crate::seam::context::Context;
 use crate::seam::io::{Caller, ConnId, CoreNote};
 use crate::seam::limits::CONNECTIONS_MAX;
+use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
 use crate::seam::view::Grants;
 
@@ -84,7 +86,7 @@ impl Clients {
         if self.conns.len() >= CONNECTIONS_MAX {
             return cx.dismiss(conn, Refusal::Busy, "this core has too many connections; try again");
         }
-        let guide = cx.view.ring.guide(if let Target::Client(name) = target { name } else { "" });
+        let guide = cx.view.guide(if let Target::Client(name) = target { name } else { "" });
         self.conns.insert(
             conn,
             Guest { caller, grant, chose_slow: is_slow_here(cx), epoch: guide.epoch, name: guide.name.clone() },
@@ -137,7 +139,7 @@ impl Clients {
         };
         if guest.epoch != cx.view.ring.epoch() {
             guest.epoch = cx.view.ring.epoch();
-            cx.reply(conn, ClientReply::Guide(cx.view.ring.guide(&guest.name)));
+            cx.reply(conn, ClientReply::Guide(cx.view.guide(&guest.name)));
         }
         true
     }
@@ -158,8 +160,30 @@ impl Clients {
         self.shares.take(payer, cx.now.mono_us, class.kind).map(|why| (Refusal::Busy, why))
     }
 
+    /// Why a client should take this request to another node; `None` if this one serves it.
+    pub fn why_elsewhere(
+        &self,
+        cx: &Context<'_>,
+        conn: ConnId,
+        message: &ClientRequest,
+        kind: RequestKind,
+    ) -> Option<(Refusal, &'static str)> {
+        let is_image = matches!(message, ClientRequest::Begin(_));
+        let needs_leader =
+            matches!(kind, RequestKind::Leader | RequestKind::Work | RequestKind::Query(Freshness::Committed));
+        if cx.view.is_cut_off && (is_image || needs_leader) && !Mutant::CutOffKeepsClients.is_planted() {
+            Some((Refusal::NoLeader, NO_LEADER))
+        } else if is_image && cx.view.contact && cx.view.reaches_too_few() {
+            Some((Refusal::Busy, "this node reaches too few others to store an image; continue at another one"))
+        } else if is_image && self.is_better_off_elsewhere(cx, conn) {
+            Some((Refusal::Busy, "this node has become slow; continue at another one"))
+        } else {
+            None
+        }
+    }
+
     /// Whether a sender should connect anew, since this node has become slow. One that comes back may know no other way.
-    pub fn is_better_off_elsewhere(&self, cx: &Context<'_>, conn: ConnId) -> bool {
+    fn is_better_off_elsewhere(&self, cx: &Context<'_>, conn: ConnId) -> bool {
         is_slow_here(cx)
             && self.conns.get(&conn).is_some_and(|guest| !guest.chose_slow)
             && cx.view.ring.members().iter().any(|member| member.up && !member.slow)
@@ -216,7 +240,7 @@ impl Clients {
 
     /// A client asks for the nodes of another name.
     pub fn find(&mut self, cx: &mut Context<'_>, conn: ConnId, name: String) {
-        let guide = cx.view.ring.guide(&name);
+        let guide = cx.view.guide(&name);
         if let Some(guest) = self.conns.get_mut(&conn) {
             (guest.epoch, guest.name) = (guide.epoch, name);
         }

@@ -338,6 +338,11 @@ impl Delivery {
         }
     }
 
+    /// The nodes that owe a chunk.
+    pub fn awaited(&self) -> impl Iterator<Item = NodeId> {
+        self.wanted.chunks.values().filter_map(|wanted| Some(wanted.holders.get(wanted.tried.checked_sub(1)?)?.node))
+    }
+
     /// Another home asks for a chunk of an image held here.
     pub fn on_fetch(
         &mut self,
@@ -617,14 +622,15 @@ fn begin_again(cx: &mut Context<'_>, conn: ConnId) {
 }
 
 /// The other holders of an image that are up, in the order in which this core asks them: each core begins with another one,
-/// and slow nodes come last.
+/// and slow or unreached nodes come last.
 fn other_holders(cx: &Context<'_>, holders: &[Holds]) -> Vec<Address> {
     let is_up = |address: &Address| cx.view.ring.member(address.node).is_some_and(|member| member.up);
     let others = holders.iter().map(|holder| holder.address).filter(|address| *address != cx.me);
     let mut others: Vec<Address> = others.filter(is_up).collect();
     let first = cx.me.node.0 as usize % others.len().max(1);
     others.rotate_left(first);
-    others.sort_by_key(|address| cx.view.ring.member(address.node).is_some_and(|member| member.slow));
+    let is_slow = |node| cx.view.ring.member(node).is_some_and(|member| member.slow);
+    others.sort_by_key(|address| (cx.view.unreached.contains(&address.node), is_slow(address.node)));
     others
 }
 

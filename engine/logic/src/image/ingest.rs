@@ -321,6 +321,15 @@ impl Ingest {
         }
     }
 
+    /// The nodes that owe an answer about an upload, or got a rival for that.
+    pub fn awaited(&self, now: Now) -> impl Iterator<Item = NodeId> {
+        let targets = self.uploads.values().flat_map(|passing| &passing.targets);
+        targets
+            .filter(|target| target.asked_us.is_some())
+            .map(|target| target.address.node)
+            .chain(self.rivals.rivalled(now))
+    }
+
     /// Asks holders that are silent, replaces those that are gone, and ends what cannot go on here.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, idle_us: u64) {
         let now_us = cx.now.mono_us;
@@ -450,7 +459,7 @@ impl Passing {
     }
 
     fn is_free(&self, cx: &Context<'_>, member: &Member) -> bool {
-        !self.full.contains(&member.node) && !cx.suspects.contains(member.node, cx.now)
+        !self.full.contains(&member.node) && !cx.is_suspect(member.node)
     }
 
     fn nodes(&self) -> Vec<NodeId> {
@@ -595,7 +604,7 @@ fn ask_leader(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
     cx.requests.ask(cx.me, cx.now, Purpose::Image(ObjectId { image, fingerprint }), intent, cx.out)
 }
 
-const NO_LEADER: &str = "no leader: fewer than a majority of the voters can be reached";
+pub(super) const NO_LEADER: &str = "no leader: fewer than a majority of the voters can be reached";
 
 fn check(cx: &Context<'_>, begin: &Begin) -> Option<(Refusal, String)> {
     let view = cx.view;

@@ -66,6 +66,11 @@ impl Rivals {
         }
     }
 
+    /// The holders that got a rival a moment ago.
+    pub fn rivalled(&self, now: Now) -> impl Iterator<Item = NodeId> {
+        self.holders.keys().copied().filter(move |node| self.is_rivalled(*node, now))
+    }
+
     /// Whether a holder got a rival a moment ago.
     pub fn is_rivalled(&self, node: NodeId, now: Now) -> bool {
         self.holders.get(&node).is_some_and(|habit| now.mono_us < habit.rivalled_until_us)

@@ -14,6 +14,7 @@ use proto::ring::Member;
 use crate::seam::backlogs::Backlogs;
 use crate::seam::io::{Body, BufId, ConnId, CoreNote, Effect, Now, Ticket, View};
 use crate::seam::limits::SUSPECT_US;
+use crate::seam::mutant::Mutant;
 use crate::seam::requests::Requests;
 
 /// The context of one step.
@@ -64,10 +65,16 @@ impl Context<'_> {
         self.out.push(Effect::Release { buf });
     }
 
+    /// Whether a node could not be reached lately.
+    pub fn is_suspect(&self, node: NodeId) -> bool {
+        self.suspects.contains(node, self.now)
+            || self.view.unreached.contains(&node) && !Mutant::StoreAcrossCut.is_planted()
+    }
+
     /// The shards that should store images for `client` now, in the order of the ring, the home first. Nodes that are
     /// down are skipped. Nodes that could not be reached lately come last.
     pub fn placement(&self, client: &str) -> impl Iterator<Item = Address> {
-        let is_suspect = |member: &&Member| self.suspects.contains(member.node, self.now);
+        let is_suspect = |member: &&Member| self.is_suspect(member.node);
         let good = self.view.ring.successors(client).filter(move |member| !is_suspect(member));
         let bad = self.view.ring.successors(client).filter(is_suspect);
         good.chain(bad).map(move |member| member.core_for(client))
@@ -95,6 +102,10 @@ impl Suspects {
 
     pub fn remove(&mut self, node: NodeId) {
         self.until.remove(&node);
+    }
+
+    pub fn all(&self, now: Now) -> Vec<NodeId> {
+        self.until.keys().copied().filter(|node| self.contains(*node, now)).collect()
     }
 
     pub fn contains(&self, node: NodeId, now: Now) -> bool {

@@ -681,6 +681,8 @@ pub enum CoreNote {
     Pace(Pace),
     /// To core 0: for how many microseconds disks or pauses held this core up (`lag`). Sent every `REPORT_US`.
     Lag(u64),
+    /// To core 0: this core waits for these nodes. Sent every `REPORT_US`, if there are any.
+    Awaited(Vec<NodeId>),
     /// To core 0: a client asks for the node's status.
     StatusAsk {
         /// Who asks.

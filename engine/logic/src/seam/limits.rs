@@ -17,6 +17,8 @@ pub const TERM_JUMP_MAX: u64 = 1 << 32;
 pub const TICK_US: u64 = 50_000;
 /// Silence after which a node is marked down, and after which a node without leader stops serving as home. Distant nodes get more.
 pub const DOWN_US: u64 = 600_000;
+/// A node that has had no leader for this long sends its clients elsewhere at once. An election takes less.
+pub const CUT_OFF_US: u64 = 2_500_000;
 /// A node pauses when its disk has finished no write for this long, so that others take its place.
 pub const DISK_HANGS_US: u64 = 2_000_000;
 /// A node can be slow if its disks or pauses typically hold it up for this long (`seam::lag`).

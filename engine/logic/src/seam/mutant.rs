@@ -41,6 +41,22 @@ mutants! {
     /// A notice is answered "ready" when its record is proposed: the sender hears `Accepted` before anything is
     /// committed (P1).
     AcceptBeforeCommit = "accept-before-commit",
+    /// A node takes entries from one whose history it has not compared with its own (P10).
+    FollowUncompared = "follow-uncompared",
+    /// The state keeps no checkpoints, so a snapshot of another history goes unnoticed (P10).
+    NoCheckpoints = "no-checkpoints",
+    /// A checksum that a node no longer knows counts as a different one.
+    UnknownContradicts = "unknown-contradicts",
+    /// A node ends although only one voter contradicts it.
+    OneContradicts = "one-contradicts",
+    /// A leader that is cut off from a node keeps leading, although another voter reaches all (P9).
+    CutLeaderStays = "cut-leader-stays",
+    /// Images go to nodes that do not answer this one (P9).
+    StoreAcrossCut = "store-across-cut",
+    /// A node that hears no leader is marked as up when it asks for it (P9).
+    DeafReturns = "deaf-returns",
+    /// A node that is cut off lets its clients wait for a leader (P9).
+    CutOffKeepsClients = "cut-off-keeps-clients",
     /// Home and leader accept one holder fewer than `copies` (P1).
     CopyTooFew = "copy-too-few",
     /// A new copy counts when its last chunk has arrived, not when all are on disk (P1).

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::grants::{Grant, KeyId};
+use proto::guide::{Contact, Guide};
 use proto::ids::{ClusterId, Incarnation, NodeId};
 use proto::links::Link;
 use proto::ring::Ring;
@@ -32,6 +33,10 @@ pub struct View {
     /// Whether this node heard from a leader within `DOWN_US`. If not, it serves no receivers and takes no uploads as
     /// home.
     pub contact: bool,
+    /// The members that do not answer this node, whether or not they are up.
+    pub unreached: Arc<BTreeSet<NodeId>>,
+    /// Whether its leader does not answer, or it has had none for `CUT_OFF_US`. Then its clients are better off at any other node.
+    pub is_cut_off: bool,
     /// About how many more bytes the log and the snapshots of this node may need.
     pub log_growth_bytes: u64,
     /// The clusters to which this one sends images.
@@ -50,6 +55,24 @@ impl View {
     /// The keys that are revoked or may be, ascending.
     pub fn revoked(&self) -> Vec<KeyId> {
         revoked(&self.grants, &self.revoking)
+    }
+
+    /// The guide for a name, without the addresses of nodes that are up and do not answer this one: a client on this machine
+    /// would wait for them, too. Any other node tells them.
+    pub fn guide(&self, name: &str) -> Guide {
+        let mut guide = self.ring.guide(name);
+        let is_hidden = |contact: &&mut Contact| self.contact && contact.up && self.unreached.contains(&contact.node);
+        guide.contacts.iter_mut().filter(is_hidden).for_each(|contact| contact.address.clear());
+        guide
+    }
+
+    /// Whether enough nodes are up for all copies of an image, but this node does not reach enough of them.
+    pub fn reaches_too_few(&self) -> bool {
+        let up = || self.ring.members().iter().filter(|member| member.up);
+        let last = usize::from(self.copies).saturating_sub(1);
+        !self.unreached.is_empty()
+            && up().nth(last).is_some()
+            && up().filter(|member| !self.unreached.contains(&member.node)).nth(last).is_none()
     }
 
     /// Why this node serves no clients; `None` if it does.

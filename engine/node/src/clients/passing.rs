@@ -154,7 +154,7 @@ async fn next_request(reader: &mut FrameReader) -> Result<ClientRequest, ReadErr
 /// The home of `name`, if it is another node. Without a leader, the ring may be out of date.
 fn home_elsewhere(view: &View, own: NodeId, name: &str) -> Option<NodeId> {
     let home = view.ring.home(name).filter(|_| view.contact && !is_outbox(name))?;
-    (home.node != own).then_some(home.node)
+    (home.node != own && !view.unreached.contains(&home.node)).then_some(home.node)
 }
 
 /// A machine that loses power closes no connection.

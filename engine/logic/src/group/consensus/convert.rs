@@ -95,6 +95,16 @@ pub fn entry_from_wire(entry: RaftEntry) -> Entry {
     Entry { term: entry.term.0, index: entry.index.0, data: entry.data.into(), ..Entry::default() }
 }
 
+/// Whether it makes its receiver follow the sender.
+pub(crate) fn is_from_leader(message: &RaftMessage) -> bool {
+    matches!(kind_of(message.kind), Some(MessageType::MsgAppend | MessageType::MsgHeartbeat))
+}
+
+/// Whether it answers such a message.
+pub(crate) fn is_from_follower(message: &RaftMessage) -> bool {
+    matches!(kind_of(message.kind), Some(MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse))
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {

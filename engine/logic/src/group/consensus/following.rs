@@ -92,10 +92,11 @@ impl Children {
 #[derive(Debug, Default)]
 pub(super) struct Following {
     parent: Option<NodeId>,
-    beats: u32,   // since it asked
-    bytes: usize, // that came since then
-    named: u64,   // what the leader said last that is committed
-    had: u64,     // what this node had then
+    beats: u32,         // since it asked
+    bytes: usize,       // that came since then
+    named: u64,         // what the leader said last that is committed
+    had: u64,           // what this node had then
+    pub is_stuck: bool, // nothing came between the last two beats, although something was due
 }
 
 impl Following {
@@ -107,8 +108,8 @@ impl Following {
     /// The leader says what is committed, and whom to follow. `own`: what is committed here. Returns whether to ask the parent, and if so,
     /// whether anew.
     pub fn on_beat(&mut self, parent: NodeId, named: LogIndex, own: LogIndex) -> Option<bool> {
-        let is_stuck = own.0 < self.named && own.0 == self.had;
-        let anew = is_stuck || self.parent != Some(parent);
+        self.is_stuck = own.0 < self.named && own.0 == self.had;
+        let anew = self.is_stuck || self.parent != Some(parent);
         (self.parent, self.named, self.had) = (Some(parent), named.0, own.0);
         self.beats += 1;
         self.ask_if(anew || self.beats >= FOLLOW_BEATS, anew)

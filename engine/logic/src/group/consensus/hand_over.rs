@@ -31,7 +31,7 @@ pub enum LogRoom {
 #[derive(Debug, Default)]
 pub(super) struct HandOver {
     wait_ticks: u32,      // until the next attempt
-    slow_wait_ticks: u32, // the same, if this node is only slow
+    slow_wait_ticks: u32, // the same, if this node is only slow, or cut off from some
     attempts: usize,      // since this node leads
     unfit_ticks: u32,     // since when this node leads without room for its log
     // Whether the disk refused the last requested segment, and whether a batch of records has lacked room since.
@@ -91,6 +91,17 @@ impl HandOver {
         }
     }
 
+    /// Whether to hand over now to a voter that more nodes hear. If that fails, the attempts get rarer.
+    pub fn yields_to(&mut self, raft: &Raft<Log>, heir: NodeId) -> bool {
+        let is_in_step =
+            other_voters(raft).any(|(node, progress)| node == heir.0 && progress.state == ProgressState::Replicate);
+        if !is_in_step || self.slow_wait_ticks > 0 || !can_elect_another(raft, true) {
+            return false;
+        }
+        self.on_attempt(raft, heir.0, "it does not reach all nodes");
+        true
+    }
+
     /// A tick has passed. If this leader is unfit or slow, returns the voter that should lead now: first the one whose log goes
     /// furthest; if that fails, another one some time later. During an attempt, nothing can be proposed.
     pub fn on_tick(&mut self, raft: &Raft<Log>, slow: &BTreeSet<NodeId>) -> Option<u64> {
@@ -119,11 +130,15 @@ impl HandOver {
             .collect();
         heirs.sort_unstable();
         let (_, heir) = *heirs.get(self.attempts % heirs.len().max(1))?;
+        self.on_attempt(raft, heir, reason);
+        Some(heir)
+    }
+
+    fn on_attempt(&mut self, raft: &Raft<Log>, heir: u64, reason: &str) {
         // If nobody takes over, a slow leader serves better than one that keeps trying.
         self.slow_wait_ticks = HAND_OVER_TICKS << self.attempts.min(DOUBLINGS_MAX);
         (self.wait_ticks, self.attempts) = (HAND_OVER_TICKS, self.attempts + 1);
         tracing::info!(node = %NodeId(raft.id), heir, reason, "handing leadership over");
-        Some(heir)
     }
 }
 

@@ -145,6 +145,7 @@ pub struct RaftManager {
     role: Box<dyn Role>,
     told: Option<NodeId>, // the leader the role was last told of
     dropped: Dropped,
+    taken: u64,
     is_paused: bool, // a snapshot of another node is about to replace the log
 }
 
@@ -199,6 +200,7 @@ impl RaftManager {
             role: Box::new(Follower::default()),
             told: None,
             dropped: Dropped::default(),
+            taken: 0,
             is_paused: false,
             config,
         };
@@ -328,6 +330,7 @@ impl RaftManager {
                 return;
             }
         }
+        self.taken += 1;
         if self.links.len() < 2 * NODES_MAX || self.links.contains_key(&from) {
             self.links.insert(from, link);
         }
@@ -846,6 +849,19 @@ impl RaftManager {
         self.raw.raft.state == StateRole::Leader && self.voters.len() > 1
     }
 
+    /// Whether this node would take leadership if it were offered, and keep it.
+    pub fn can_lead(&self) -> bool {
+        let node = &self.config.node;
+        self.voters.contains(node) && !self.slow.contains(node) && self.healing.is_none() && self.unfit().is_none()
+    }
+
+    /// As leader: lets a voter lead that more nodes hear.
+    pub fn yield_to(&mut self, heir: NodeId) {
+        if self.is_serving() && self.takes_part() && self.hand_over.yields_to(&self.raw.raft, heir) {
+            self.raw.transfer_leader(heir.0);
+        }
+    }
+
     /// These nodes are slow, and no others.
     pub fn set_slow(&mut self, slow: BTreeSet<NodeId>) {
         self.slow = slow;
@@ -880,6 +896,11 @@ impl RaftManager {
     /// The node from which this one gets the log, if it does not vote.
     pub fn parent(&self) -> Option<NodeId> {
         self.following.parent()
+    }
+
+    /// The parent, if entries that the leader named have not come from it.
+    pub fn late_parent(&self) -> Option<NodeId> {
+        self.parent().filter(|_| self.following.is_stuck)
     }
 
     /// A node asks for the log.
@@ -949,6 +970,11 @@ impl RaftManager {
     pub fn entry(&self, index: LogIndex) -> Option<(Term, &[u8])> {
         let entry = self.log().in_memory(index.0)?;
         Some((Term(entry.term), &entry.data))
+    }
+
+    /// Number of messages from peers that raft has received since it began. For the simulator.
+    pub fn taken(&self) -> u64 {
+        self.taken
     }
 
     /// Numbers of messages from peers that raft never received.

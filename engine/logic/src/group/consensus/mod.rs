@@ -32,6 +32,7 @@ mod standing;
 mod succession;
 mod validate;
 
+pub(crate) use self::convert::{is_from_follower, is_from_leader};
 pub use hand_over::LogRoom;
 pub use healing::HealAnswer;
 pub use manager::{Committed, ProposeError, Proposed, RaftManager, TICKET_SPACE};

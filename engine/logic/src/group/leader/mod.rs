@@ -129,7 +129,9 @@ impl Duties {
         if let Some(leading) = self.leading.as_mut().filter(|_| manager.is_serving()) {
             let admission = &mut self.admission;
             for member in state.ring().members().iter().filter(|member| member.up && member.node != cx.me.node) {
-                if now.mono_us > leading.silent_after_us(heard, member.node) + manager.slack_us(member.node) {
+                let is_silent =
+                    now.mono_us > leading.silent_after_us(heard, member.node) + manager.slack_us(member.node);
+                if is_silent || cx.view.unreached.contains(&member.node) {
                     admission.mark_down(state, member.node, now);
                 }
             }

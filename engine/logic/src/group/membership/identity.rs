@@ -8,7 +8,7 @@
 //! 16   8   node
 //! 24   16  nonce of the data directory, drawn once
 //! 40   1   state: 0 empty, 1 member
-//! 41   1   zero
+//! 41   1   1 if a majority has contradicted the history of this member, else zero
 //! 42   2   floor: the oldest version of the program that may use the directory; zero for the first release
 //! state member:
 //! 44   4   incarnation
@@ -50,6 +50,8 @@ pub struct Identity {
     pub state: IdentityState,
     /// The oldest version of the program that may use the directory.
     pub floor: Version,
+    /// Whether a majority has applied other entries than its log has. Then the node does not start.
+    pub is_contradicted: bool,
 }
 
 /// Whether a node belongs to a cluster.
@@ -152,7 +154,7 @@ impl Identity {
         match &self.state {
             IdentityState::Empty => bytes.extend_from_slice(&[STATE_EMPTY, 0, 0, 0]),
             IdentityState::Member(membership) => {
-                bytes.extend_from_slice(&[STATE_MEMBER, 0, 0, 0]);
+                bytes.extend_from_slice(&[STATE_MEMBER, self.is_contradicted.into(), 0, 0]);
                 membership.encode(&mut bytes);
             }
         }
@@ -198,15 +200,16 @@ impl Identity {
         if node.0 == 0 || cores == 0 || usize::from(cores) > CORES_MAX {
             return Err(IdentityError::Value { at: 10 });
         }
-        let state = match state {
-            0 => IdentityState::Empty,
-            1 => IdentityState::Member(Membership::decode(&mut fields)?),
+        let is_contradicted = state.to_le_bytes() == [STATE_MEMBER, 1];
+        let state = match state.to_le_bytes() {
+            [STATE_EMPTY, 0] => IdentityState::Empty,
+            [STATE_MEMBER, 0 | 1] => IdentityState::Member(Membership::decode(&mut fields)?),
             _ => return Err(IdentityError::Value { at: 40 }),
         };
         if fields.at != content.len() {
             return Err(fields.wrong());
         }
-        Ok(Identity { node, cores, nonce, state, floor })
+        Ok(Identity { node, cores, nonce, state, floor, is_contradicted })
     }
 }
 
@@ -296,7 +299,14 @@ mod tests {
     use super::*;
 
     fn empty() -> Identity {
-        Identity { node: NodeId(2), cores: 4, nonce: 0xfeed_beef, state: IdentityState::Empty, floor: Version::FIRST }
+        Identity {
+            is_contradicted: false,
+            node: NodeId(2),
+            cores: 4,
+            nonce: 0xfeed_beef,
+            state: IdentityState::Empty,
+            floor: Version::FIRST,
+        }
     }
 
     fn member() -> Identity {

@@ -5,5 +5,6 @@ pub(crate) mod gate;
 pub(crate) mod heard;
 pub mod identity;
 pub(crate) mod lags;
+pub(crate) mod reach;
 pub(crate) mod rejoin;
 pub(crate) mod revoking;

@@ -9,6 +9,8 @@ use proto::chain::{CHECKPOINTS_MAX, Checkpoint, Comparison};
 use proto::checksum::crc64;
 use proto::ids::LogIndex;
 
+use crate::seam::mutant::Mutant;
+
 /// Entries for which a node remembers the checksum.
 const RECENT_MAX: usize = 1 << 16;
 /// A checkpoint follows the last one after this many entries at the latest.
@@ -44,7 +46,7 @@ impl Chain {
         self.recent.back().copied()
     }
 
-    pub(super) fn checkpoints(&self) -> &[Checkpoint] {
+    pub(crate) fn checkpoints(&self) -> &[Checkpoint] {
         &self.checkpoints
     }
 
@@ -57,7 +59,7 @@ impl Chain {
         }
         self.recent.push_back(checksum);
         self.upto = index;
-        if data.is_empty() || self.is_checkpoint_due() {
+        if (data.is_empty() || self.is_checkpoint_due()) && !Mutant::NoCheckpoints.is_planted() {
             if self.checkpoints.len() == CHECKPOINTS_MAX {
                 self.checkpoints.remove(0);
             }

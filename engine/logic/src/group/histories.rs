@@ -1,0 +1,163 @@
+//! Notices when two nodes have applied different entries, as after a data directory was rolled back.
+//!
+//! Raft takes equal indices and terms for equal entries, so it would append one history to the other, and acknowledgements of the one
+//! would free images of the other. Therefore a node follows nobody with whom it has not lately compared its `Chain`: such messages
+//! wait here for one round trip. See `docs/design/log.md#two-histories`.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use proto::chain::Comparison;
+use proto::ids::{Address, Incarnation, LogIndex, NodeId};
+use proto::peer::PeerMessage;
+
+use crate::group::consensus::{group_address, is_from_leader};
+use crate::group::state::{Likeness, State};
+use crate::seam::context::Context;
+use crate::seam::mutant::Mutant;
+
+/// A comparison is repeated after this long, while the other node sends entries.
+const RENEW_US: u64 = 2_000_000;
+/// It counts for this long.
+const VALID_US: u64 = 8_000_000;
+/// An unanswered question is repeated after this long.
+const ASK_AGAIN_US: u64 = 50_000;
+/// Messages that wait for a comparison. Older ones are dropped, and Raft repeats them.
+const HELD_MAX: usize = 64;
+
+/// Why a contradicted node does not run.
+pub(super) const TEXT_OF_CONTRADICTED: &str = "most voters have applied other log entries than this node: somebody has \
+    restored a node from a backup or a snapshot. This node may have the only copies of accepted images, and has kept them. Get \
+    them with `helio salvage`, and then start it with --rejoin";
+
+/// Where a message came from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Source {
+    pub address: Address,
+    pub incarnation: Incarnation,
+    pub link: u64,
+}
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(super) struct Histories {
+    peers: BTreeMap<NodeId, Peer>,
+    contradicting: BTreeMap<NodeId, Incarnation>,
+    held: VecDeque<(Source, PeerMessage)>,
+    poll_us: u64, // when to ask all voters again, while somebody contradicts
+}
+
+/// A node that was asked.
+#[derive(Debug, Default)]
+struct Peer {
+    ask_us: u64,   // no question before this time
+    until_us: u64, // it may be followed until then,
+    link: u64,     // on connections up to this one. A later one may lead to another process
+}
+
+impl Histories {
+    /// Returns the message, unless it has to wait for a comparison.
+    pub fn admit(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &State,
+        from: Source,
+        message: PeerMessage,
+    ) -> Option<PeerMessage> {
+        let leads = match &message {
+            // A candidate is asked, too, so that its first entries need not wait.
+            PeerMessage::Raft(message) => is_from_leader(message),
+            PeerMessage::Beat { .. } | PeerMessage::Passed { .. } | PeerMessage::SnapshotOffer { .. } => true,
+            _ => return Some(message),
+        };
+        if state.chain().last().is_none() || !leads && cx.view.leader == cx.me.node {
+            return Some(message);
+        }
+        let now_us = cx.now.mono_us;
+        let peer = self.peers.entry(from.address.node).or_default();
+        let left_us = if from.link <= peer.link { peer.until_us.saturating_sub(now_us) } else { 0 };
+        if left_us <= VALID_US - RENEW_US && now_us >= peer.ask_us {
+            peer.ask_us = now_us + ASK_AGAIN_US;
+            ask(cx, state, from.address.node);
+        }
+        if left_us > 0 || !leads || Mutant::FollowUncompared.is_planted() {
+            return Some(message);
+        }
+        if self.held.len() == HELD_MAX {
+            self.held.pop_front();
+        }
+        self.held.push_back((from, message));
+        None
+    }
+
+    /// Another node tells its history. This node's log ends at `last`. Returns the messages that need not wait any more.
+    pub fn on_comparison(
+        &mut self,
+        cx: &mut Context<'_>,
+        (state, last): (&State, LogIndex),
+        from: Source,
+        told: &Comparison,
+    ) -> Vec<(Source, PeerMessage)> {
+        let node = from.address.node;
+        let mut own = state.chain().tell(told.index.min(state.applied()));
+        let likeness = match state.chain().compare(told) {
+            Likeness::Unknown if Mutant::UnknownContradicts.is_planted() => Likeness::Different,
+            likeness => likeness,
+        };
+        let is_news = likeness == Likeness::Different
+            && self.contradicting.insert(node, from.incarnation) != Some(from.incarnation);
+        if is_news {
+            tracing::error!(%node, upto = %own.index, "that node has applied other log entries than this one; ignoring it");
+            // It may know the checksum at no entry that both have.
+            own.checkpoints = state.chain().checkpoints().to_vec();
+        }
+        if told.is_question || is_news {
+            cx.send(from.address, PeerMessage::Compare(Comparison { has_entry: last >= told.index, ..own }));
+        }
+        // Whoever lacks a committed entry is an outdated leader, or about to write another one in its place.
+        if told.is_question || !told.has_entry || self.is_ignored(from) {
+            return Vec::new();
+        }
+        let Some(peer) = self.peers.get_mut(&node).filter(|peer| peer.link <= from.link) else { return Vec::new() };
+        peer.until_us = cx.now.mono_us + VALID_US;
+        peer.link = from.link;
+        let (mut released, others): (Vec<_>, Vec<_>) =
+            self.held.drain(..).partition(|(source, _)| source.address.node == node);
+        self.held = others.into();
+        released.retain(|(source, _)| source.link == from.link);
+        released
+    }
+
+    /// Time passes. While somebody contradicts this node, it asks the voters who is right.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, voters: &BTreeSet<NodeId>) {
+        let now_us = cx.now.mono_us;
+        self.peers.retain(|_, peer| now_us < peer.until_us.max(peer.ask_us + VALID_US));
+        self.held.retain(|(source, _)| self.peers.contains_key(&source.address.node));
+        self.contradicting.retain(|node, incarnation| state.life_of(*node) <= *incarnation && !state.is_removed(*node));
+        if !self.contradicting.is_empty() && now_us >= self.poll_us {
+            self.poll_us = now_us + RENEW_US;
+            let me = cx.me.node;
+            voters.iter().filter(|node| **node != me).for_each(|node| ask(cx, state, *node));
+        }
+    }
+
+    /// Whether the sender has another history. Its votes, acknowledgements and requests mean other entries and images.
+    pub fn is_ignored(&self, from: Source) -> bool {
+        self.contradicting.get(&from.address.node) == Some(&from.incarnation)
+    }
+
+    /// Whether a majority of the voters has another history.
+    pub fn is_outvoted(&self, voters: &BTreeSet<NodeId>) -> bool {
+        let against = voters.iter().filter(|node| self.contradicting.contains_key(node)).count();
+        2 * against > voters.len() || against > 0 && Mutant::OneContradicts.is_planted()
+    }
+
+    /// The nodes that have another history.
+    pub fn contradicting(&self) -> Vec<NodeId> {
+        self.contradicting.keys().copied().collect()
+    }
+}
+
+fn ask(cx: &mut Context<'_>, state: &State, node: NodeId) {
+    let question = Comparison { is_question: true, ..state.chain().tell(state.applied()) };
+    cx.send(group_address(node), PeerMessage::Compare(question));
+}

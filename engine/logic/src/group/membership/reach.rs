@@ -1,0 +1,134 @@
+//! Which other nodes answer this one. A node that is heard may not hear, and two followers exchange nothing while the cluster is idle,
+//! so only a round trip tells. See `docs/design/network.md#partial-partitions`.
+//!
+//! In a small cluster each node pings all others. In a large one it pings only those that it has reason to doubt.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto::ids::NodeId;
+use proto::peer::PeerMessage;
+use proto::versions::Version;
+
+use crate::group::consensus::group_address;
+use crate::group::state::State;
+use crate::seam::context::Context;
+
+/// Time between two rounds of pings. Everything else counts in rounds, so that a pause of this process proves nothing.
+const ROUND_US: u64 = 500_000;
+/// A node that has answered none of this many pings is unreached.
+const MISSED_MIN: u8 = 3;
+/// Rounds for which a doubt lasts.
+const DOUBT_ROUNDS: u8 = 2 * MISSED_MIN;
+/// A node that has been better connected in this many answers in a row should lead. One that returns reaches somebody first.
+const BETTER_MIN: u8 = 2;
+/// Up to this many members, all are pinged.
+const ALL_PAIRS_MAX: usize = 16;
+/// Nodes that one node pings.
+const PROBES_MAX: usize = 64;
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(crate) struct Reach {
+    probes: BTreeMap<NodeId, Probe>,
+    unreached: Arc<BTreeSet<NodeId>>,
+    round_us: u64,
+}
+
+#[derive(Debug, Default)]
+struct Probe {
+    missed: u8, // pings since its last answer
+    has_answered: bool,
+    doubt_rounds: u8,
+    better: u8,
+}
+
+impl Reach {
+    /// The members that do not answer.
+    pub fn unreached(&self) -> &Arc<BTreeSet<NodeId>> {
+        &self.unreached
+    }
+
+    /// Something from or for this node is late.
+    pub fn doubt(&mut self, node: NodeId) {
+        if self.probes.len() < PROBES_MAX || self.probes.contains_key(&node) {
+            self.probes.entry(node).or_default().doubt_rounds = DOUBT_ROUNDS;
+        }
+    }
+
+    /// Time passes.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
+        if cx.now.mono_us < self.round_us || state.enabled() < Version::HEALTH {
+            return;
+        }
+        self.round_us = cx.now.mono_us + ROUND_US;
+        let ring = state.ring();
+        if ring.members().len() <= ALL_PAIRS_MAX {
+            ring.members().iter().for_each(|member| self.doubt(member.node));
+        } else if leads(cx) {
+            state.down().filter(|(_, down)| !down.is_gone).take(PROBES_MAX / 2).for_each(|(node, _)| self.doubt(node));
+        } else if !cx.view.contact {
+            ring.members().iter().filter(|member| member.voter).for_each(|member| self.doubt(member.node));
+        }
+        self.probes.retain(|node, probe| {
+            let member = ring.member(*node).filter(|_| *node != cx.me.node);
+            member.is_some_and(|member| probe.doubt_rounds > 0 || member.up && probe.missed > 0)
+        });
+        let silent = self.probes.iter().filter(|(_, probe)| probe.missed >= MISSED_MIN);
+        let unreached: BTreeSet<NodeId> = silent.map(|(node, _)| *node).collect();
+        if unreached != *self.unreached {
+            self.unreached = Arc::new(unreached);
+        }
+        for probe in self.probes.values_mut() {
+            probe.missed = probe.missed.saturating_add(1);
+            probe.doubt_rounds = probe.doubt_rounds.saturating_sub(1);
+        }
+        if leads(cx) && !self.unreached.is_empty() {
+            ring.members().iter().filter(|member| member.voter).for_each(|member| self.doubt(member.node));
+        }
+        let me = cx.me.node;
+        self.probes.keys().filter(|node| **node != me).for_each(|node| self.ping(cx, *node));
+    }
+
+    /// Answers a ping. `missing`: whom the sender does not reach, if it leads.
+    pub fn on_ping(&mut self, cx: &mut Context<'_>, from: NodeId, mut missing: Vec<NodeId>, can_lead: bool) {
+        missing.iter().for_each(|node| self.doubt(*node));
+        // Each new leader reaches more nodes than the last, so leadership never goes round in a circle.
+        let is_no_worse = can_lead && self.unreached.iter().all(|node| missing.contains(node));
+        let answers =
+            |node: &NodeId| self.probes.get(node).is_some_and(|probe| probe.has_answered && probe.missed <= 1);
+        missing.retain(|node| is_no_worse && answers(node));
+        cx.send(group_address(from), PeerMessage::Pong { reached: missing });
+        if self.unreached.contains(&from) {
+            self.ping(cx, from); // It may be back.
+        }
+    }
+
+    /// Returns whether the sender would be a leader that more nodes hear.
+    pub fn on_pong(&mut self, from: NodeId, reached: &[NodeId]) -> bool {
+        self.on_answer(from);
+        let Some(probe) = self.probes.get_mut(&from) else { return false };
+        let is_better = reached.iter().any(|node| self.unreached.contains(node));
+        probe.better = if is_better { probe.better.saturating_add(1) } else { 0 };
+        probe.better >= BETTER_MIN
+    }
+
+    /// A node has answered a message of this one.
+    pub fn on_answer(&mut self, from: NodeId) {
+        let Some(probe) = self.probes.get_mut(&from) else { return };
+        probe.missed = 0;
+        probe.has_answered = true;
+        if self.unreached.contains(&from) {
+            Arc::make_mut(&mut self.unreached).remove(&from);
+        }
+    }
+
+    fn ping(&self, cx: &mut Context<'_>, node: NodeId) {
+        let unreached = self.unreached.iter().copied().filter(|_| leads(cx)).collect();
+        cx.send(group_address(node), PeerMessage::Ping { unreached });
+    }
+}
+
+fn leads(cx: &Context<'_>) -> bool {
+    cx.view.leader == cx.me.node
+}
