@@ -25,6 +25,14 @@ struct Kept {
     durable: BTreeMap<u64, u64>,
 }
 
+impl Backup {
+    /// Restoring it leaves this node's disks as they are.
+    pub(crate) fn without(mut self, node: NodeId) -> Backup {
+        self.nodes.remove(&node);
+        self
+    }
+}
+
 impl World {
     /// Stops all nodes, copies their disks, and starts them again.
     pub(crate) fn back_up(&mut self) -> Backup {

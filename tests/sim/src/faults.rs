@@ -33,6 +33,7 @@ faults! {
     Clog "clog" "A link is slow for a while.",
     LinkBreak "link-break" "A connection between nodes breaks; messages under way are lost or arrive late, after newer ones.",
     OneWay "one-way" "A node does not hear another.",
+    LastingCut "lasting-cut" "A node does not hear another for many seconds.",
     Isolate "isolate" "A node is cut off from all others.",
     Kill "kill" "A process is killed.",
     End "end" "A process is asked to end, as for an upgrade.",
@@ -171,7 +172,12 @@ impl Phase {
         for fault in Fault::ALL {
             let random = if matches!(
                 fault,
-                Fault::Dropped | Fault::Unregistered | Fault::Leave | Fault::Pauses | Fault::DyingDisk
+                Fault::LastingCut
+                    | Fault::Dropped
+                    | Fault::Unregistered
+                    | Fault::Leave
+                    | Fault::Pauses
+                    | Fault::DyingDisk
             ) {
                 &mut apart
             } else {
@@ -210,6 +216,7 @@ fn weight(fault: Fault) -> (u64, u64) {
         Fault::FailedSync | Fault::FullDisk | Fault::ChunkRot | Fault::IndexRot => (10, 1),
         Fault::PowerAll | Fault::GivenUp => (5, 1),
         Fault::Pauses | Fault::DyingDisk => (8, 1),
+        Fault::LastingCut => (5, 1),
         Fault::Reseat => (10, 2),
         Fault::Join | Fault::Leave => (5, 1),
         Fault::VoteRot => (5, 1),

@@ -2,6 +2,7 @@
 
 pub use logic::seam::mutant::Mutant;
 
+use crate::cuts::Cut;
 use crate::faults::{Fault, Mask};
 use crate::scenario::Limits;
 use crate::shrink::{Failure, try_run, try_with};
@@ -102,6 +103,16 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
         // A schedule expects that every node which joins is admitted.
         let scheduled = Limits { versions: false, ..limits };
         let failure = match mutant {
+            Mutant::FollowUncompared | Mutant::OneContradicts => {
+                try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(30, 0)).err()?
+            }
+            Mutant::NoCheckpoints => try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(3, 300)).err()?,
+            Mutant::CutLeaderStays | Mutant::StoreAcrossCut => {
+                try_with(seed, scheduled, |run| run.cut_lasts(Cut::FromLeader)).err()?
+            }
+            Mutant::DeafReturns | Mutant::CutOffKeepsClients => {
+                try_with(seed, scheduled, |run| run.cut_lasts(Cut::DeafFollower)).err()?
+            }
             Mutant::ScrubForgetsRot => try_with(seed, scheduled, |run| run.log_of_leader_rots()).err()?,
             Mutant::VotersOfFoundation => {
                 try_with(61 + 64 * seed, scheduled, |run| run.founder_starts_alone()).err()?

@@ -255,7 +255,11 @@ impl World {
             let mut out = Vec::new();
             match Shard::new(config, shard_start, now, &mut out) {
                 Ok(shard) => process.push(Core { shard, buffers: BTreeMap::new(), is_turn_due: false }),
-                Err(error) if node.group.is_damaged || error.text.contains("may have lost entries") => {
+                Err(error)
+                    if node.group.is_damaged
+                        || self.astray == Some(id)
+                        || error.text.contains("may have lost entries") =>
+                {
                     self.trace.add(self.now_us, || format!("{id} refuses to start: {}", error.text));
                     node.is_lost = true;
                     return false;
@@ -272,7 +276,7 @@ impl World {
         let is_joined = upto == 0 || node.durable.get(&upto) == chosen.get(&upto);
         let before: BTreeMap<u64, u64> =
             node.durable.range(upto + 1..).filter(|_| is_joined).map(|(&index, &term)| (index, term)).collect();
-        if !node.lives.is_new && !heals {
+        if !node.lives.is_new && !heals && self.astray != Some(id) {
             self.checks.started(id, &before, &durable);
         }
         if heals {

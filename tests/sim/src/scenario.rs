@@ -321,7 +321,8 @@ impl Run {
                 self.endings.push((end_us, Ending::Clog(node, other)));
             }
             Fault::LinkBreak => self.world.break_link(node, other),
-            Fault::OneWay => {
+            Fault::OneWay | Fault::LastingCut => {
+                let end_us = if fault == Fault::OneWay { end_us } else { end_us + 12_000_000 };
                 self.world.cut(node, other, true);
                 self.endings.push((end_us, Ending::Cut(node, other)));
             }

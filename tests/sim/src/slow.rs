@@ -156,7 +156,7 @@ impl Run {
     }
 
     /// Lets the nodes learn what is usual. Returns the leader.
-    fn warm_up(&mut self) -> NodeId {
+    pub(crate) fn warm_up(&mut self) -> NodeId {
         self.wait_for_start();
         self.flow(SECOND_US);
         self.world.leader().expect("images were accepted")

@@ -219,7 +219,19 @@ impl Links {
 impl SenderUser {
     /// A sender that begins to connect.
     pub fn new(world: &mut World, name: &str, routing: Routing) -> SenderUser {
-        let session = SenderSession::new(options(world, routing), name).expect("a valid name");
+        let options = options(world, routing);
+        SenderUser::with(world, name, options)
+    }
+
+    /// One that is given only this node.
+    pub fn at(world: &mut World, name: &str, routing: Routing, node: NodeId) -> SenderUser {
+        let options = SessionOptions { nodes: vec![format!("node{}:1", node.0)], ..options(world, routing) };
+        SenderUser::with(world, name, options)
+    }
+
+    fn with(world: &mut World, name: &str, options: SessionOptions) -> SenderUser {
+        let routing = options.routing;
+        let session = SenderSession::new(options, name).expect("a valid name");
         let mut user = SenderUser {
             name: name.to_owned(),
             routing,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use logic::group::consensus::{Dropped, RaftManager};
+use logic::group::consensus::RaftManager;
 use logic::group::membership::identity::Identity;
 use logic::image::store::slot::Slot;
 use logic::seam::io::{Body, BufId, ConnId, DriveId, Effect, Input, Room};
@@ -202,6 +202,8 @@ pub struct Plan {
 
 /// Nodes, links, time.
 pub struct World {
+    /// A node with another history than the committed one. The checks of the log pass over it, and it may end for good.
+    pub(crate) astray: Option<NodeId>,
     /// The source of chance.
     pub random: Random,
     /// Microseconds.
@@ -250,6 +252,7 @@ impl World {
     /// Empty nodes, all started.
     pub fn new(plan: Plan) -> World {
         let mut world = World {
+            astray: None,
             random: Random::new(plan.seed),
             now_us: START_US,
             counts: Counts::default(),
@@ -374,10 +377,10 @@ impl World {
     pub(crate) fn take_wire(&mut self, to: Address, wire: Wire, dues: Dues) {
         let Wire { from, incarnation, link, message, facts, .. } = wire;
         let body = facts.map(|facts| self.new_body(to, facts, dues));
-        let (dropped, start) =
-            (self.dropped(to).filter(|_| matches!(message, PeerMessage::Raft(_))), self.nodes[&to.node].start);
+        let taken = self.taken(to);
+        let start = self.nodes[&to.node].start;
         self.input(to, Input::Peer { from, incarnation, link, message, body });
-        if dropped.is_some() && dropped == self.dropped(to) {
+        if taken.is_some() && taken < self.taken(to) {
             self.checks.taken((to.node, start), from.node, link);
         }
     }
@@ -389,9 +392,9 @@ impl World {
         counts.into_iter().filter(|(node, _)| node.0 != 0).max_by_key(|&(_, count)| count).map(|(node, _)| node)
     }
 
-    /// Messages that a core did not give to raft, if it takes part and runs.
-    fn dropped(&self, at: Address) -> Option<Dropped> {
-        self.nodes[&at.node].process.as_ref()?[usize::from(at.core.0)].shard.consensus().map(RaftManager::dropped)
+    /// Messages that a core has given to raft, if it takes part and runs.
+    fn taken(&self, at: Address) -> Option<u64> {
+        self.nodes[&at.node].process.as_ref()?[usize::from(at.core.0)].shard.consensus().map(RaftManager::taken)
     }
 
     /// Nodes with all of an image's bytes on disk.
@@ -502,6 +505,9 @@ impl World {
     }
 
     fn check(&mut self, id: NodeId) {
+        if self.astray == Some(id) {
+            return;
+        }
         self.note_begin(id);
         self.note_healing(id);
         let node = &self.nodes[&id];
@@ -523,6 +529,9 @@ impl World {
 
     /// Carries out effects; notes to cores of this node and messages of the core to itself go to `inputs`.
     fn sort(&mut self, at: Address, effects: Vec<Effect>, inputs: &mut VecDeque<(Address, Input)>) {
+        if self.astray == Some(at.node) && effects.iter().any(|effect| matches!(effect, Effect::Fatal { .. })) {
+            return self.crash(at.node, Fault::End);
+        }
         match effects.iter().find(|effect| matches!(effect, Effect::End { .. })) {
             Some(Effect::End { is_removed: true, .. }) => return self.retire(at.node),
             Some(_) => return self.crash(at.node, Fault::End),

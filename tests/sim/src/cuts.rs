@@ -1,0 +1,104 @@
+//! Cuts between nodes that last. The cluster must settle, stay settled, and then be about as quick as before at every node.
+
+use client::session::Routing;
+use proto::ids::NodeId;
+use proto::versions::Version;
+
+use crate::book::Want;
+use crate::scenario::{Done, Run};
+use crate::user::{Outcome, SenderUser};
+
+const SECOND_US: u64 = 1_000_000;
+const SETTLED_US: u64 = 5 * SECOND_US;
+/// Images from which the usual time at a node is taken.
+const SAMPLES: usize = 3;
+
+/// Who does not hear whom.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cut {
+    /// A follower does not hear the leader.
+    FromLeader,
+    /// The leader does not hear a follower.
+    ToLeader,
+    /// Both.
+    WithLeader,
+    /// One follower does not hear another.
+    BetweenFollowers,
+    /// A follower hears nobody, as behind a closed port.
+    DeafFollower,
+    /// The leader hears nobody.
+    DeafLeader,
+}
+
+impl Cut {
+    /// All kinds.
+    pub const ALL: [Cut; 6] =
+        [Cut::FromLeader, Cut::ToLeader, Cut::WithLeader, Cut::BetweenFollowers, Cut::DeafFollower, Cut::DeafLeader];
+}
+
+impl Run {
+    /// Cuts the network while images flow. Only a node that hears nobody may count as down.
+    pub fn cut_lasts(&mut self, cut: Cut) -> Done {
+        let leader = self.warm_up();
+        while self.world.checks.enabled() < Version::HEALTH {
+            self.pass(SECOND_US);
+        }
+        let nodes = self.world.nodes();
+        let usual_us = nodes.iter().map(|node| self.time_sends_at(*node)).sum::<u64>() / nodes.len() as u64;
+        let mut followers: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != leader).collect();
+        let follower = followers.remove(self.weather.within(0, followers.len() as u64) as usize);
+        let other = followers[self.weather.within(0, followers.len() as u64) as usize];
+        let to = |deaf: NodeId| nodes.iter().filter(|node| **node != deaf).map(|node| (*node, deaf)).collect();
+        let (pairs, deaf) = match cut {
+            Cut::FromLeader => (vec![(leader, follower)], None),
+            Cut::ToLeader => (vec![(follower, leader)], None),
+            Cut::WithLeader => (vec![(leader, follower), (follower, leader)], None),
+            Cut::BetweenFollowers => (vec![(follower, other)], None),
+            Cut::DeafFollower => (to(follower), Some(follower)),
+            Cut::DeafLeader => (to(leader), Some(leader)),
+        };
+        pairs.iter().for_each(|&(from, to)| self.world.cut(from, to, true));
+        self.submit_round(1000);
+        self.pass(SETTLED_US);
+
+        let standing = |run: &Run| (run.world.leader(), run.world.checks.marked_down);
+        let settled = standing(self);
+        for round in 0..4 {
+            let members = self.world.checks.ring().members();
+            let down: Vec<NodeId> = members.iter().filter(|member| !member.up).map(|member| member.node).collect();
+            assert_eq!(down, Vec::from_iter(deaf), "down after the cut {pairs:?}");
+            for &node in &nodes {
+                let took_us = self.time_sends_at(node);
+                assert!(
+                    took_us <= 3 * usual_us,
+                    "round {round}, cut {pairs:?}: {took_us} us at {node}, usually {usual_us}"
+                );
+            }
+            self.pass(3 * SECOND_US);
+            assert!(self.is_settled(), "not delivered across the cut {pairs:?}: {}", self.report());
+            assert_eq!(standing(self), settled, "the cluster flaps after the cut {pairs:?}");
+        }
+        self.settle()
+    }
+
+    /// The mean time in which a new sender that knows only this node has an image accepted, over all receivers.
+    fn time_sends_at(&mut self, node: NodeId) -> u64 {
+        let begun_us = self.world.now_us;
+        let count = SAMPLES * self.names.len();
+        for sample in 0..count {
+            let receiver = sample % self.names.len();
+            let mut sender = SenderUser::at(&mut self.world, "visitor", Routing::Any, node);
+            let want = self.book.want(Want { sender: 0, receivers: vec![receiver], length: 1000 });
+            let content = self.book.submit(want, self.world.now_us);
+            sender.submit(&mut self.world, content, &self.names[receiver..=receiver], 1000);
+            while sender.outcomes.is_empty() {
+                assert!(self.world.now_us < begun_us + 60 * SECOND_US, "nothing is accepted at {node}");
+                self.step().iter().for_each(|heard| sender.hear(&mut self.world, heard));
+                sender.tick(&mut self.world);
+            }
+            assert!(matches!(sender.outcomes[..], [Outcome::Accepted(_)]), "an image was not accepted at {node}");
+            self.book.note(&sender.outcomes[0], self.world.now_us, 0);
+        }
+        (self.world.now_us - begun_us) / count as u64
+    }
+}

@@ -1,0 +1,78 @@
+//! One of three nodes is rolled back, and writes a second history with the node that was away. The third has the first history.
+
+use proto::client::ClientRequest;
+use proto::ids::{NodeId, RequestId};
+use proto::versions::Version;
+
+use crate::faults::Fault;
+use crate::scenario::{Done, Run};
+use crate::user::{SenderUser, ask_once};
+
+const SECOND_US: u64 = 1_000_000;
+/// The node with the first history, and the one that was away for it.
+const WITNESS: NodeId = NodeId(2);
+const ABSENT: NodeId = NodeId(3);
+
+impl Run {
+    /// The second history has so many `images`, and then so many further `records`. The witness must end with all that it had,
+    /// and the others go on.
+    pub fn one_node_is_rolled_back(&mut self, images: u64, records: u64) -> Done {
+        self.warm_up();
+        while self.world.checks.enabled() < Version::HEALTH {
+            self.pass(SECOND_US);
+        }
+        self.settle();
+        self.send_away(true);
+        let backup = self.world.back_up();
+        self.keep_down(ABSENT);
+        self.write_first_history();
+
+        self.world.astray = Some(WITNESS);
+        self.world.restore(backup.without(WITNESS));
+        self.keep_down(WITNESS);
+        self.restarts.remove(&ABSENT);
+        self.send_away(false);
+        self.submit(images);
+        self.pass(10 * SECOND_US);
+        let probe = ClientRequest::Probe { request: RequestId(1), payload: vec![7; 1000] };
+        (0..records).for_each(|_| _ = ask_once(&mut self.world, probe.clone()));
+        // They forget the checksums before their snapshots.
+        self.world.back_up();
+
+        let kept = |run: &Run| {
+            let cores = run.world.nodes[&WITNESS].process.as_ref()?;
+            let bytes: u64 = cores.iter().map(|core| core.shard.load().image_bytes).sum();
+            Some((cores[0].shard.standing()?.applied, bytes))
+        };
+        self.pass(SECOND_US / 5);
+        let before = kept(self).expect("it has met nobody yet");
+        assert!(before.1 > 0, "the witness has no image");
+        let deadline_us = self.world.now_us + 10 * SECOND_US;
+        while self.world.is_up(WITNESS) {
+            assert!(kept(self).is_none_or(|now| now == before), "it had {before:?}, and has {:?}", kept(self));
+            assert!(self.world.now_us < deadline_us, "the witness still runs\n{}", self.world.describe());
+            self.step();
+        }
+        assert!(!self.world.start(WITNESS), "the witness starts again");
+        self.submit(4);
+        self.settle()
+    }
+
+    fn keep_down(&mut self, node: NodeId) {
+        self.world.crash(node, Fault::Kill);
+        self.restarts.insert(node, u64::MAX);
+    }
+
+    /// Images that the book does not know, since the cluster is going to lose them.
+    fn write_first_history(&mut self) {
+        let mut sender = SenderUser::new(&mut self.world, "first", client::session::Routing::Any);
+        for content in 1..=10 {
+            sender.submit(&mut self.world, 1_000_000 + content, &self.names[..1], 1000);
+            while !sender.is_idle() {
+                self.step().iter().for_each(|heard| sender.hear(&mut self.world, heard));
+                sender.tick(&mut self.world);
+            }
+        }
+        self.pass(SECOND_US);
+    }
+}

@@ -1,0 +1,41 @@
+//! Lasting cuts, and a node that is rolled back.
+
+use sim::cuts::Cut;
+use sim::scenario::{Limits, Run, plan};
+use sim::world::Plan;
+
+/// Clusters of three and five nodes; more with `HELIO_FULL`.
+fn runs(count: u64) -> impl Iterator<Item = Run> {
+    let count = if std::env::var_os("HELIO_FULL").is_some() { 56 } else { count };
+    (2..2 + count).map(|seed| {
+        println!("seed {seed}");
+        Run::new(plan(seed, Limits { versions: false, ..Limits::FULL }))
+    })
+}
+
+#[test]
+fn cluster_settles_with_any_one_connection_cut() {
+    for cut in Cut::ALL {
+        println!("{cut:?}");
+        runs(3).for_each(|mut run| _ = run.cut_lasts(cut));
+    }
+}
+
+#[test]
+fn cluster_that_is_too_large_to_ping_all_pairs_settles_too() {
+    for cut in [Cut::FromLeader, Cut::ToLeader, Cut::DeafFollower] {
+        println!("{cut:?}");
+        Run::new(Plan { nodes: 17, ..plan(1, Limits { versions: false, ..Limits::FULL }) }).cut_lasts(cut);
+    }
+}
+
+#[test]
+fn node_that_a_majority_contradicts_ends_and_frees_nothing() {
+    // The second history is shorter, longer, and so long that only a snapshot is left of its beginning.
+    for (images, records) in [(1, 0), (30, 0), (3, 300)] {
+        println!("{images} images, {records} records");
+        for mut run in runs(5).filter(|run| run.world.nodes().len() == 3) {
+            run.one_node_is_rolled_back(images, records);
+        }
+    }
+}
