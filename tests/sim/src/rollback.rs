@@ -44,7 +44,11 @@ impl Run {
             let bytes: u64 = cores.iter().map(|core| core.shard.load().image_bytes).sum();
             Some((cores[0].shard.standing()?.applied, bytes))
         };
-        self.pass(SECOND_US / 5);
+        self.world.isolate(WITNESS, true);
+        self.pass(3 * SECOND_US);
+        self.world.isolate(WITNESS, false);
+        // So entries may come before the answer to a comparison.
+        self.world.rates.loss = 200;
         let before = kept(self).expect("it has met nobody yet");
         assert!(before.1 > 0, "the witness has no image");
         let deadline_us = self.world.now_us + 10 * SECOND_US;
