@@ -1,4 +1,5 @@
 //! The leader's care for copies: it notices which nodes are gone, and gives images that lack a copy new holders, oldest first.
+//! It does the same for images whose copies are all in one zone.
 //!
 //! Everything that matters is in the records. A new leader begins its search at the oldest image.
 //!
@@ -40,7 +41,7 @@ impl Copying {
                 let incarnation = state.ring().member(node).expect("it is down").incarnation;
                 admission.propose(None, RecordBody::Gone { node, incarnation });
             }
-            if self.from.is_none() && state.few_copies() > 0 {
+            if self.from.is_none() && (state.few_copies() > 0 || state.has_copies_to_move()) {
                 self.from = Some(LogIndex(0));
             }
         }
@@ -62,13 +63,23 @@ impl Copying {
         let ring = state.ring();
         let up = ring.members().iter().filter(|member| member.up).count() as u64;
         let mut coming = if wanting.is_empty() { BTreeMap::new() } else { state.coming() };
-        for Wanting { index, length, receiver, served } in wanting {
+        let is_free = |member: &Member| member.up && member.weight > 0 && !self.avoided.contains_key(&member.node);
+        let mut outside: BTreeMap<&str, Vec<&Member>> = BTreeMap::new();
+        for Wanting { index, length, receiver, served, crowded } in wanting {
             if self.paid_us > now.mono_us + COPY_LOOK_US {
                 late = Some(*index);
                 break;
             }
-            let is_free = |member: &Member| member.weight > 0 && !self.avoided.contains_key(&member.node);
-            let Some(member) = ring.next_holder(receiver, served, is_free) else { continue };
+            let mut member = ring.next_holder(receiver, served, is_free);
+            // The ring looks at only a few nodes, and may miss a small zone.
+            if let Some(zone) = crowded.as_deref().filter(|zone| member.is_none_or(|member| member.zone == *zone)) {
+                let others = outside.entry(zone).or_insert_with(|| {
+                    let members = ring.members().iter().map(|member| &**member);
+                    members.filter(|member| member.zone != zone && is_free(member)).collect()
+                });
+                member = others.get(index.0 as usize % others.len().max(1)).copied();
+            }
+            let Some(member) = member else { continue };
             let address = member.core_for(receiver);
             orders.entry(Holder { address, incarnation: member.incarnation }).or_default().push(*index);
             let coming = coming.entry(member.node).or_default();

@@ -109,4 +109,8 @@ fn voters_are_spread_over_zones() {
     check(1, "vA vA vB vC", "1 3 4");
     check(1, "vA vA vB -B", "nothing");
     check(1, "vA vB vC -A", "nothing");
+    check(1, "vA vA vA -B -C", "1 2 3 4");
+    check(1, "vA vA vA vB -C", "1 2 3 4 5");
+    check(1, "vA vA vA vB vC", "1 3 4 5");
+    check(1, "vA -A vA vB vC", "1 4 5");
 }

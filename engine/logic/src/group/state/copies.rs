@@ -4,22 +4,27 @@
 //! Copying: a core keeps and fetches the bytes -> Copied: it has them, and counts. It takes the place of one that is gone or to be left
 //! ```
 //! Whether an image has too few copies follows from its holders and the members alone, so every node sees the same.
+//!
+//! An image whose copies are all in one zone gets one in another zone in the same way, in place of one of the former. Nodes without a
+//! zone count as one more zone, as on the ring.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto::condition::Condition;
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, NodeId};
 use proto::limits::HOLDERS_MAX;
 use proto::members::{Leaving, Settings};
 use proto::record::Copies;
 use proto::ring::Member;
 use proto::snapshot::Down;
+use proto::versions::Version;
 
 use super::holders::Holders;
 use super::{Freed, Outcome, ReadyState, State};
 use crate::seam::mutant::Mutant;
 
-/// An undelivered image with too few copies.
+/// An undelivered image with too few copies, or with all in one zone.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Wanting {
     /// Its record.
@@ -30,12 +35,43 @@ pub struct Wanting {
     pub receiver: Arc<str>,
     /// Nodes that need none.
     pub served: Vec<NodeId>,
+    /// If it has enough copies: the zone in which they all are.
+    pub crowded: Option<String>,
+}
+
+/// What every image should have.
+#[derive(Clone, Copy)]
+struct Goal {
+    copies: usize,
+    is_spread: bool, // they are in at least two zones
+}
+
+/// What an image lacks of that.
+#[derive(Clone, Copy)]
+enum Lack<'a> {
+    Copy,
+    CopyOutside(&'a str),
 }
 
 impl State {
     /// Fills in what a node's condition says about copies.
-    pub fn count_copies(&self, condition: &mut proto::condition::Condition) {
+    pub fn count_copies(&self, condition: &mut Condition) {
+        let is_zoned = name_several_zones(self.ring.members().iter().map(|member| &**member));
+        let mut sole: BTreeMap<NodeId, u64> = BTreeMap::new();
         condition.copies_min = u8::MAX;
+        condition.in_one_zone = 0;
+        for (holders, count) in self.holder_sets.in_use().filter(|(holders, _)| !holders.whole.is_empty()) {
+            let mut living = self.living(holders.whole.iter());
+            if is_zoned && self.only_zone(&living).is_some() {
+                condition.in_one_zone += count;
+            }
+            living.retain(|holder| self.is_up(holder));
+            condition.copies_min = condition.copies_min.min(living.len() as u8);
+            if let [only] = living[..] {
+                *sole.entry(only.address.node).or_default() += count;
+            }
+        }
+        condition.sole_copies = sole.into_iter().collect();
     }
 
     /// Whether this core counts as one that has, or gets, the bytes of an image: its node lives with the same data directory and is
@@ -45,8 +81,8 @@ impl State {
         self.ring.member(node).is_some_and(|member| member.incarnation == life) && !self.is_gone(node)
     }
 
-    /// A node that is down and getting bytes does not get on.
-    fn is_getting(&self, holder: &Holder) -> bool {
+    /// Only a living node that is up can supply bytes, or get them.
+    fn is_up(&self, holder: &Holder) -> bool {
         self.is_living(holder) && self.ring.member(holder.address.node).is_some_and(|member| member.up)
     }
 
@@ -62,8 +98,59 @@ impl State {
 
     /// Copies that an image should have. Fewer nodes cannot store more.
     fn copies_wanted(&self) -> usize {
-        let takes_copies = |member: &&Arc<Member>| member.weight > 0 && !self.is_gone(member.node);
-        usize::from(self.copies()).min(self.ring.members().iter().filter(takes_copies).count())
+        usize::from(self.copies()).min(self.takers().count())
+    }
+
+    /// The members that get new copies.
+    fn takers(&self) -> impl Iterator<Item = &Member> {
+        let members = self.ring.members().iter().map(|member| &**member);
+        members.filter(|member| member.weight > 0 && !self.is_gone(member.node))
+    }
+
+    fn goal(&self) -> Goal {
+        let copies = self.copies_wanted();
+        Goal { copies, is_spread: self.enabled >= Version::HEALTH && copies > 1 && name_several_zones(self.takers()) }
+    }
+
+    /// What an image with these holders lacks.
+    fn lack<'a>(&self, holders: impl Iterator<Item = &'a Holder>, goal: Goal) -> Option<Lack<'_>> {
+        let mut staying = self.living(holders);
+        staying.retain(|holder| self.is_staying(holder));
+        if staying.len() < goal.copies {
+            return Some(Lack::Copy);
+        }
+        self.only_zone(&staying).filter(|_| goal.is_spread).map(Lack::CopyOutside)
+    }
+
+    /// What it still lacks once the copies that are under way have arrived.
+    fn lack_later(&self, holders: &Holders, goal: Goal) -> Option<Lack<'_>> {
+        let getting = holders.coming.iter().filter(|holder| self.is_up(holder));
+        self.lack(holders.whole.iter().chain(getting), goal)
+    }
+
+    /// Whether a copy on this core is what the image lacks.
+    fn mends(&self, lack: Lack<'_>, holder: &Holder) -> bool {
+        match lack {
+            Lack::Copy => true,
+            Lack::CopyOutside(zone) => self.is_staying(holder) && self.only_zone(&[*holder]) != Some(zone),
+        }
+    }
+
+    /// The zone of these holders, if they all have the same.
+    fn only_zone(&self, holders: &[Holder]) -> Option<&str> {
+        let mut members = holders.iter().filter_map(|holder| self.ring.member(holder.address.node));
+        let zone = members.next()?.zone.as_str();
+        members.all(|member| member.zone == zone).then_some(zone)
+    }
+
+    /// Whether some image has all its copies in one zone, while several zones are up to take them.
+    pub fn has_copies_to_move(&self) -> bool {
+        let goal = self.goal();
+        let is_crowded =
+            |holders: &Holders| matches!(self.lack(holders.whole.iter(), goal), Some(Lack::CopyOutside(_)));
+        goal.is_spread
+            && name_several_zones(self.takers().filter(|member| member.up))
+            && self.holder_sets.in_use().any(|(holders, _)| is_crowded(holders))
     }
 
     /// Undelivered images that too few nodes store. Damaged ones do not count: nobody can copy them.
@@ -103,41 +190,47 @@ impl State {
         coming
     }
 
-    /// Looks at up to `count` undelivered images from `from` on. Returns those to which too few nodes have or get a copy, and where to
+    /// Looks at up to `count` undelivered images from `from` on. Returns those that need another holder, and where to
     /// continue, if images are left.
     pub fn wanting(&self, from: LogIndex, count: usize) -> (Vec<Wanting>, Option<LogIndex>) {
-        let wanted = self.copies_wanted();
+        let goal = self.goal();
         let mut found = Vec::new();
         for (looked, (&index, ready)) in self.readies.range(from..).enumerate() {
             if looked == count {
                 return (found, Some(index));
             }
-            if ready.holders.whole.is_empty() || !self.needs_more(&ready.holders, wanted) {
-                continue;
-            }
-            let inboxes = ready.receivers.as_slice().iter().filter_map(|inbox| self.inboxes.get(inbox));
-            let Some(receiver) = inboxes.filter(|inbox| inbox.is_queue()).map(|inbox| inbox.name.clone()).next() else {
-                continue;
+            let crowded = match self.lack_later(&ready.holders, goal).filter(|_| !ready.holders.whole.is_empty()) {
+                None => continue,
+                Some(Lack::Copy) => None,
+                Some(Lack::CopyOutside(zone)) => Some(zone.to_owned()),
             };
-            let receiver = if self.pools.contains(&receiver) { ready.image.to_string().into() } else { receiver };
+            let Some(receiver) = self.placed_by(ready) else { continue };
             let served = ready.holders.all().filter(|holder| self.is_staying(holder)).map(|holder| holder.address.node);
-            found.push(Wanting { index, length: ready.fingerprint.length, receiver, served: served.collect() });
+            found.push(Wanting {
+                index,
+                length: ready.fingerprint.length,
+                receiver,
+                served: served.collect(),
+                crowded,
+            });
         }
         (found, None)
     }
 
-    fn needs_more(&self, holders: &Holders, wanted: usize) -> bool {
-        let getting = holders.coming.iter().filter(|holder| self.is_getting(holder));
-        self.staying(holders.whole.iter().chain(getting)) < wanted
+    /// The name by which the ring places an image.
+    fn placed_by(&self, ready: &ReadyState) -> Option<Arc<str>> {
+        let mut inboxes = ready.receivers.as_slice().iter().filter_map(|inbox| self.inboxes.get(inbox));
+        let receiver = &inboxes.find(|inbox| inbox.is_queue())?.name;
+        Some(if self.pools.contains(receiver) { ready.image.to_string().into() } else { receiver.clone() })
     }
 
     /// Applies `RecordBody::Copying`. Each record is judged again: it may have enough copies by now.
     pub(super) fn begin_copies(&mut self, record: &Copies) -> Outcome {
         let (mut begun, mut freed) = (Vec::new(), Vec::new());
-        if !self.is_getting(&record.holder) {
+        if !self.is_up(&record.holder) {
             return Outcome::Copying(begun, freed);
         }
-        let wanted = self.copies_wanted();
+        let goal = self.goal();
         for &index in &record.records {
             let Some(ready) = self.readies.get(&index) else { continue };
             let Holders { whole, coming } = &*ready.holders;
@@ -147,7 +240,8 @@ impl State {
             let mut nodes = whole.iter().chain(&coming).map(|holder| holder.address.node);
             let is_new = nodes.all(|node| node != record.holder.address.node);
             let has_room = coming.len() < HOLDERS_MAX && !whole.is_empty();
-            if !is_new || !has_room || !self.needs_more(&ready.holders, wanted) {
+            let is_needed = self.lack_later(&ready.holders, goal).is_some_and(|lack| self.mends(lack, &record.holder));
+            if !is_new || !has_room || !is_needed {
                 continue;
             }
             coming.push(record.holder);
@@ -161,22 +255,21 @@ impl State {
         Outcome::Copying(begun, freed)
     }
 
-    /// Applies `RecordBody::Copied`. The new holder takes the place of one that is gone or to be left, so an image never has fewer than before, and
-    /// never more than it needs.
+    /// Applies `RecordBody::Copied`. The new holder takes the place of one that is gone, to be left, or in a crowded zone. So an image never
+    /// has fewer than before, and never more than it needs.
     pub(super) fn finish_copies(&mut self, record: &Copies) -> Outcome {
         let mut freed = Vec::new();
-        let wanted = self.copies_wanted();
+        let goal = self.goal();
         for &index in &record.records {
             let Some(ready) = self.readies.get(&index) else { continue };
             let Holders { mut whole, mut coming } = Holders::clone(&ready.holders);
             let Some(place) = coming.iter().position(|holder| *holder == record.holder) else { continue };
             let arrived = coming.remove(place);
-            let has_enough = self.staying(whole.iter()) >= wanted; // A holder came back meanwhile.
-            let gone = whole.iter().position(|holder| !self.is_living(holder));
-            let over = match gone.or_else(|| whole.iter().position(|holder| !self.is_staying(holder))) {
-                _ if has_enough => Some(arrived),
-                Some(gone) => Some(std::mem::replace(&mut whole[gone], arrived)),
-                None => {
+            let lack = self.lack(whole.iter(), goal).filter(|&lack| self.mends(lack, &arrived));
+            let over = match lack.map(|lack| self.replaced(ready, lack)) {
+                None => Some(arrived), // A holder came back meanwhile, or the zones changed.
+                Some(Some(place)) => Some(std::mem::replace(&mut whole[place], arrived)),
+                Some(None) => {
                     whole.push(arrived);
                     None
                 }
@@ -185,6 +278,18 @@ impl State {
             self.change_holders(index, Holders { whole, coming });
         }
         Outcome::Copied(freed)
+    }
+
+    /// Which of the holders makes way for a new one, if any. In a crowded zone those stay that are up, the receiver's home above all.
+    fn replaced(&self, ready: &ReadyState, lack: Lack<'_>) -> Option<usize> {
+        let whole = &ready.holders.whole;
+        let gone = whole.iter().position(|holder| !self.is_living(holder));
+        let unwanted = gone.or_else(|| whole.iter().position(|holder| !self.is_staying(holder)));
+        if unwanted.is_some() || matches!(lack, Lack::Copy) {
+            return unwanted;
+        }
+        let home = self.placed_by(ready).and_then(|name| self.ring.home(&name).map(|home| home.node));
+        (0..whole.len()).min_by_key(|&place| (self.is_up(&whole[place]), Some(whole[place].address.node) == home))
     }
 
     /// Whether a core can stop being a holder. The last one stays while others may have got the bytes from it.
@@ -279,6 +384,11 @@ impl State {
             voters: Some(self.voters),
         }
     }
+}
+
+fn name_several_zones<'a>(members: impl Iterator<Item = &'a Member>) -> bool {
+    let mut zones = members.map(|member| &member.zone).filter(|zone| !zone.is_empty());
+    zones.next().is_some_and(|first| zones.any(|zone| zone != first))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
+use proto::condition::Condition;
 use proto::description::Description;
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
@@ -8,6 +9,7 @@ use proto::ids::{
 use proto::members::{Leaving, Seat};
 use proto::record::{Copies, Ready, Record, RecordBody};
 use proto::ring::Member;
+use proto::versions::Version;
 
 use super::super::{Outcome, State};
 
@@ -190,4 +192,80 @@ fn node_that_leaves_keeps_an_image_that_no_other_node_may_take() {
     }
     assert_eq!(state.superfluous(LogIndex(0), 10), (None, None));
     check(&state, &[1, 2], &[]);
+}
+
+/// Gives the nodes these zones; `-` is none.
+fn zones(state: &mut State, zones: &str) {
+    for (node, zone) in (1..).map(NodeId).zip(zones.split(' ')) {
+        apply(state, RecordBody::Seat(Seat { node, weight: None, zone: Some(zone.replace('-', "")) }));
+    }
+}
+
+fn in_zones(names: &str) -> State {
+    let mut state = with_image();
+    state.enabled = Version::HEALTH;
+    zones(&mut state, names);
+    state
+}
+
+fn census(state: &State) -> (u8, Vec<(NodeId, u64)>, u64) {
+    let mut condition = Condition::default();
+    state.count_copies(&mut condition);
+    (condition.copies_min, condition.sole_copies, condition.in_one_zone)
+}
+
+#[test]
+fn only_whole_copies_on_present_incarnations_that_are_up_are_counted() {
+    assert_eq!(census(&State::default()), (255, vec![], 0));
+    let mut state = with_image();
+    assert_eq!(census(&state), (2, vec![], 0));
+    let rejoined = Member { incarnation: Incarnation(2), ..Member::new(NodeId(2)) };
+    state.ring = state.ring.with(state.ring.epoch(), rejoined);
+    apply(&mut state, RecordBody::Copying(copies(3)));
+    assert_eq!(census(&state), (1, vec![(NodeId(1), 1)], 0));
+    ring(&mut state, 1, false);
+    assert_eq!(census(&state), (0, vec![], 0));
+}
+
+#[test]
+fn copy_leaves_a_crowded_zone_only_when_another_zone_has_it_whole() {
+    let mut state = in_zones("a a a b");
+    assert_eq!(census(&state), (2, vec![], 1));
+    assert!(state.has_copies_to_move());
+    assert_eq!(state.wanting(LogIndex(0), 10).0[0].crowded.as_deref(), Some("a"));
+    apply(&mut state, RecordBody::Copying(copies(3)));
+    apply(&mut state, RecordBody::Copying(copies(4)));
+    check(&state, &[1, 2], &[4]);
+    assert_eq!(state.wanting(LogIndex(0), 10).0, []);
+    ring(&mut state, 2, false);
+    apply(&mut state, RecordBody::Copied(copies(4)));
+    check(&state, &[1, 4], &[]);
+    assert_eq!(census(&state), (2, vec![], 0));
+    assert!(!state.has_copies_to_move());
+}
+
+#[test]
+fn moved_copy_that_no_longer_helps_replaces_none() {
+    let changes: [fn(&mut State); 3] =
+        [|state| zones(state, "a b"), |state| zones(state, "a a b a"), |state| drop(gone(state, 4))];
+    for change in changes {
+        let mut state = in_zones("a a b b");
+        apply(&mut state, RecordBody::Copying(copies(4)));
+        change(&mut state);
+        apply(&mut state, RecordBody::Copied(copies(4)));
+        check(&state, &[1, 2], &[]);
+    }
+}
+
+#[test]
+fn copies_move_only_between_two_named_zones_that_are_up_and_from_version_9_on() {
+    let mut older = in_zones("a a b b");
+    older.enabled = Version(8);
+    let mut away = in_zones("a a a b");
+    ring(&mut away, 4, false);
+    for mut state in [older, away, in_zones("- - - b")] {
+        assert!(!state.has_copies_to_move());
+        apply(&mut state, RecordBody::Copying(copies(4)));
+        check(&state, &[1, 2], &[]);
+    }
 }
