@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
+use proto::client::{ClientReply, NodeStatus};
 use proto::error::Refusal;
 use proto::grants::Grant;
-use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex, RequestId};
+use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxRequest, InboxStatus, PlacedImage, WaitingPage};
 use proto::members::ClusterChange;
 use proto::search::{Found, Search};
@@ -15,8 +15,8 @@ use crate::credentials::KeySource;
 use crate::error::ClientError;
 use crate::limits::POLL_PAUSE;
 use crate::request::{Answer, Question, RequestEvent, RequestInput, RequestSession};
-use crate::session::{Action, ConnectFailure, Key, LinkInput};
-use crate::shell::connection::Connection;
+use crate::session::{Action, Key, LinkInput};
+use crate::shell::one_node::report_of;
 use crate::shell::options::Options;
 use crate::shell::wire::{Told, Wire};
 
@@ -56,26 +56,8 @@ pub fn look_at(
     cluster: ClusterId,
     timeout: Duration,
 ) -> Result<Look, ClientError> {
-    let failed = |text: String| ClientError::Connection { address: address.to_owned(), text };
-    let (mut connection, _) =
-        Connection::open(address, key, Target::Any, cluster, timeout).map_err(|failure| match failure {
-            ConnectFailure::Unreachable { text } => failed(text),
-            ConnectFailure::Refused { refusal, text, .. } => ClientError::Refused { refusal, text },
-        })?;
-    let asked = ClientRequest::Status { request: RequestId(1) };
-    connection.send(&asked, &[]).and_then(|()| connection.flush()).map_err(|error| failed(error.to_string()))?;
-    let until = Instant::now() + timeout;
-    loop {
-        let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-        match connection.receive(&mut Vec::new(), Some(left)).map_err(|error| failed(error.to_string()))? {
-            Some(ClientReply::Status { status, .. }) => {
-                return Ok(Look { status: *status, certificate: connection.certificate() });
-            }
-            Some(ClientReply::Failure { refusal, text, .. }) => return Err(ClientError::Refused { refusal, text }),
-            Some(_) if Instant::now() < until => {} // The members changed meanwhile.
-            Some(_) | None => return Err(failed("connected, but the node did not answer".to_owned())),
-        }
-    }
+    report_of(address, key, cluster, timeout)
+        .map(|report| Look { status: report.status, certificate: report.certificate })
 }
 
 /// Registers names, and asks nodes for their status and about inboxes. Each call repeats its question, at other nodes

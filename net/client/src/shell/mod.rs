@@ -15,6 +15,7 @@ pub mod naming;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod naming_test;
+pub(crate) mod one_node;
 pub mod options;
 pub mod pool_directory;
 mod pools;

@@ -1,0 +1,47 @@
+//! Whether a cluster keeps its promise now, what it would survive, and whether a node may be stopped.
+//!
+//! All of it follows from what the nodes say about themselves, without a clock or a socket. A copy or a vote that is in doubt does not
+//! count. Every key may read the result, so it names no inbox.
+
+mod findings;
+mod margin;
+mod trouble;
+mod verdict;
+mod words;
+
+use proto::client::NodeStatus;
+use proto::condition::Condition;
+
+pub use self::findings::Findings;
+pub use self::margin::{Obstacle, Survives};
+pub use self::trouble::{State, Trouble};
+
+/// The verdict on a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Health {
+    /// That of the worst trouble.
+    pub state: State,
+    /// The worst first.
+    pub troubles: Vec<Trouble>,
+    /// Which further losses it would survive.
+    pub survives: Survives,
+}
+
+impl Health {
+    /// Judges the answers of the nodes. All members were asked, so those that are missing count as silent.
+    pub fn of(answers: &[(NodeStatus, Option<Condition>)]) -> Health {
+        Health::judge(&Findings::new(answers.iter().map(|(status, condition)| (status, condition.as_ref()))))
+    }
+
+    /// Judges the answers together with what else the asker has found out.
+    pub fn judge(findings: &Findings<'_>) -> Health {
+        let troubles = verdict::troubles(findings);
+        let state = troubles.first().map_or(State::Healthy, Trouble::state);
+        Health { state, troubles, survives: Survives::of(findings) }
+    }
+}
+
+#[cfg(test)]
+#[path = "health/health_test.rs"]
+mod tests;

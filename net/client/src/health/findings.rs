@@ -1,0 +1,167 @@
+//! What is known about a cluster, and the plain facts that follow from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::client::NodeStatus;
+use proto::condition::Condition;
+use proto::ids::{ClusterId, NodeId};
+use proto::ring::Member;
+
+/// A node with less room counts as full.
+const ROOM_BYTES_MIN: u64 = 1 << 20;
+/// Log entries by which a node may lag. The nodes of a busy cluster do not answer at the same moment.
+const BEHIND_MAX: u64 = 20_000;
+
+/// The answers of the nodes, and what only the asker can know.
+#[derive(Debug, Default)]
+pub struct Findings<'a> {
+    /// A record was committed just now, so a majority runs even if the asker does not reach it.
+    pub commits: bool,
+    /// A node gave no status because it waits for the other initial members.
+    pub is_forming: bool,
+    /// Nodes of different clusters answered.
+    pub is_mixed: bool,
+    /// The other members were not asked. Those that are up are not reported as silent, and nothing is said to be survived.
+    pub is_partial: bool,
+    /// Whole days until the key of each node expires.
+    pub key_days: BTreeMap<NodeId, u64>,
+    answers: BTreeMap<NodeId, (&'a NodeStatus, Option<&'a Condition>)>,
+    newest: Option<&'a NodeStatus>,
+    stored: BTreeMap<NodeId, u64>,
+    contradicted: BTreeMap<NodeId, Vec<NodeId>>, // by whom
+}
+
+impl<'a> Findings<'a> {
+    /// Only the answers. Nodes before `Version::HEALTH` send no condition.
+    pub fn new(answers: impl IntoIterator<Item = (&'a NodeStatus, Option<&'a Condition>)>) -> Findings<'a> {
+        let mut found = Findings::default();
+        let mut clusters = BTreeSet::new();
+        for (status, condition) in answers {
+            clusters.insert(status.cluster);
+            found.answers.insert(status.node, (status, condition));
+            for &other in condition.iter().flat_map(|condition| &condition.contradicting) {
+                found.contradicted.entry(other).or_default().push(status.node);
+            }
+        }
+        clusters.remove(&ClusterId::UNKNOWN);
+        found.is_mixed = clusters.len() > 1;
+        // A contradiction is mutual. A node is not to blame if all that contradict it are contradicted by more.
+        let all = found.contradicted.clone();
+        let count = |node: &NodeId| all.get(node).map_or(0, Vec::len);
+        found.contradicted.retain(|_, by| by.iter().any(|other| count(other) <= by.len()));
+        found.newest = found.statuses().max_by_key(|status| {
+            let is_trusted = !found.contradicted.contains_key(&status.node);
+            (is_trusted, status.applied, found.condition(status.node).is_some())
+        });
+        found.stored = found.newest.iter().flat_map(|newest| &newest.stored).copied().collect();
+        found
+    }
+
+    /// The status with the newest replicated state.
+    pub(super) fn newest(&self) -> Option<&'a NodeStatus> {
+        self.newest
+    }
+
+    /// What that node says about the copies of all images.
+    pub(super) fn census(&self) -> Option<&'a Condition> {
+        self.condition(self.newest?.node)
+    }
+
+    pub(super) fn statuses(&self) -> impl Iterator<Item = &'a NodeStatus> {
+        self.answers.values().map(|(status, _)| *status)
+    }
+
+    pub(super) fn status(&self, node: NodeId) -> Option<&'a NodeStatus> {
+        self.answers.get(&node).map(|(status, _)| *status)
+    }
+
+    pub(super) fn condition(&self, node: NodeId) -> Option<&'a Condition> {
+        self.answers.get(&node)?.1
+    }
+
+    pub(super) fn members(&self) -> impl Iterator<Item = &'a Member> {
+        self.newest.into_iter().flat_map(|newest| newest.ring.members()).map(|member| &**member)
+    }
+
+    pub(super) fn member(&self, node: NodeId) -> Option<&'a Member> {
+        self.newest?.ring.member(node)
+    }
+
+    pub(super) fn voters(&self) -> impl Iterator<Item = &'a Member> {
+        self.members().filter(|member| member.voter)
+    }
+
+    /// Members that get the copies which images lack.
+    pub(super) fn takers(&self) -> impl Iterator<Item = &'a Member> {
+        self.members().filter(|member| member.weight > 0 && !self.is_gone(member.node))
+    }
+
+    /// The zones that have names.
+    pub(super) fn zones(&self) -> BTreeSet<&'a str> {
+        self.members().map(|member| member.zone.as_str()).filter(|zone| !zone.is_empty()).collect()
+    }
+
+    /// Copies that a new image needs.
+    pub(super) fn copies(&self) -> usize {
+        self.newest.and_then(|newest| newest.settings.copies).map_or(1, usize::from)
+    }
+
+    pub(super) fn majority(&self) -> usize {
+        self.voters().count() / 2 + 1
+    }
+
+    pub(super) fn has_majority(&self) -> bool {
+        self.commits || self.voters().filter(|voter| self.runs(voter)).count() >= self.majority()
+    }
+
+    /// Whether a node knows a leader of the newest term.
+    pub(super) fn has_leader(&self) -> bool {
+        let newest = self.statuses().map(|status| (status.term, status.leader)).max();
+        newest.is_some_and(|(_, leader)| leader.0 > 0)
+    }
+
+    pub(super) fn runs(&self, member: &Member) -> bool {
+        self.answers.contains_key(&member.node) || self.is_partial && member.up
+    }
+
+    /// Images that the log says a node stores.
+    pub(super) fn stored(&self, node: NodeId) -> u64 {
+        self.stored.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Images whose bytes a node should have, and lacks.
+    pub(super) fn repairs(&self, node: NodeId) -> u64 {
+        let cores = self.status(node).into_iter().flat_map(|status| &status.cores);
+        cores.map(|core| core.repairs).fold(0, u64::saturating_add)
+    }
+
+    pub(super) fn is_gone(&self, node: NodeId) -> bool {
+        self.newest.is_some_and(|newest| newest.gone.contains(&node))
+    }
+
+    pub(super) fn is_full(&self, node: NodeId) -> bool {
+        self.status(node).is_some_and(|status| status.cores.iter().all(|core| core.room_bytes < ROOM_BYTES_MIN))
+    }
+
+    /// Such a node may not know yet which images it lacks. After an absence, the change of the ring that marks it as up comes
+    /// after all that it has missed.
+    pub(super) fn is_behind(&self, member: &Member) -> bool {
+        self.status(member.node).zip(self.newest).is_some_and(|(status, newest)| {
+            status.incarnation != member.incarnation
+                || status.ring.epoch() < newest.ring.epoch()
+                || status.applied.0.saturating_add(BEHIND_MAX) < newest.applied.0
+                || status.leader.0 == 0 && self.has_leader()
+        })
+    }
+
+    /// The members that run, and do not answer this node.
+    pub(super) fn unreached(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
+        let unreached = self.condition(node).into_iter().flat_map(|condition| &condition.unreached).copied();
+        unreached.filter(|&other| self.member(other).is_some_and(|member| self.runs(member)))
+    }
+
+    /// The nodes that have another history than this one.
+    pub(super) fn contradicted_by(&self, node: NodeId) -> Option<&[NodeId]> {
+        self.contradicted.get(&node).map(Vec::as_slice)
+    }
+}

@@ -1,0 +1,177 @@
+use proto::client::CoreStatus;
+use proto::condition::FailedDrive;
+use proto::ids::{ClusterId, Incarnation, LogIndex, NodeId, RingEpoch};
+use proto::members::Settings;
+use proto::ring::{Member, Ring};
+
+use super::*;
+
+type Answer = (NodeStatus, Option<Condition>);
+
+/// Nodes 1, 2, ... with 7 images each. Letters describe them: `v` votes, `s` is silent, `d` is recorded as down, `g` as gone, `0` has
+/// no weight, `f` is full, `r` repairs, `h` heals, `o` is too old for a condition, and `A` to `C` are zones.
+fn cluster(copies: u8, nodes: &str) -> Vec<Answer> {
+    let described = || (1..).map(NodeId).zip(nodes.split(' '));
+    let member = |(node, text): (NodeId, &str)| Member {
+        voter: text.contains('v'),
+        up: !text.contains('d'),
+        weight: u8::from(!text.contains('0')),
+        zone: text.matches(['A', 'B', 'C']).collect(),
+        ..Member::new(node)
+    };
+    let answer = |(node, text): (NodeId, &str)| {
+        let room_bytes = if text.contains('f') { 0 } else { 1 << 30 };
+        let status = NodeStatus {
+            node,
+            cluster: ClusterId(7),
+            incarnation: Incarnation(1),
+            leader: NodeId(1),
+            applied: LogIndex(100_000),
+            ring: Ring::new(RingEpoch(9), described().map(member).collect()),
+            cores: vec![CoreStatus { room_bytes, repairs: text.contains('r').into(), ..CoreStatus::default() }],
+            healing: text.contains('h'),
+            settings: Settings { copies: Some(copies), ..Settings::default() },
+            stored: described().map(|(node, _)| (node, 7)).collect(),
+            gone: described().filter(|(_, text)| text.contains('g')).map(|(node, _)| node).collect(),
+            ..NodeStatus::default()
+        };
+        let mut condition = Condition::default();
+        condition.copies_min = copies - nodes.matches('d').count() as u8;
+        if condition.copies_min == 1 {
+            condition.sole_copies = vec![(NodeId(1), 7)];
+        }
+        (status, (!text.contains('o')).then_some(condition))
+    };
+    described().filter(|(_, text)| !text.contains('s')).map(answer).collect()
+}
+
+/// Changes the conditions of these nodes.
+fn with(mut answers: Vec<Answer>, nodes: &[u64], change: impl Fn(&mut Condition)) -> Vec<Answer> {
+    let chosen = answers.iter_mut().filter(|(status, _)| nodes.contains(&status.node.0));
+    chosen.filter_map(|(_, condition)| condition.as_mut()).for_each(change);
+    answers
+}
+
+fn findings(answers: &[Answer]) -> Findings<'_> {
+    Findings::new(answers.iter().map(|(status, condition)| (status, condition.as_ref())))
+}
+
+/// `expected` has the state and the troubles, what is survived, and the nodes that may be stopped.
+#[track_caller]
+fn check(answers: &[Answer], expected: &str) {
+    let Health { state, troubles, survives } = Health::of(answers);
+    let mut text = state.word().to_owned();
+    for trouble in troubles {
+        text += &format!(" {}{}", trouble.kind(), trouble.node().map_or(String::new(), |node| format!(":{}", node.0)));
+    }
+    text +=
+        &format!(" | {}{} |", survives.nodes, survives.zone.map_or("", |zone| if zone { " zone" } else { " no zone" }));
+    for node in (1..9).filter(|&node| Obstacle::to_stopping(&findings(answers), NodeId(node)).is_empty()) {
+        text += &format!(" {node}");
+    }
+    assert_eq!(text, expected);
+}
+
+#[test]
+fn votes_and_copies_both_limit_what_is_survived() {
+    check(&cluster(1, "v"), "healthy | 0 |");
+    check(&cluster(1, "v v v0"), "healthy | 0 | 3");
+    check(&cluster(2, "v v v"), "healthy | 1 | 1 2 3");
+    check(&cluster(3, "v v v"), "healthy | 1 |");
+    check(&cluster(2, "v v v v v"), "healthy | 1 | 1 2 3 4 5");
+    check(&cluster(3, "v v v v v"), "healthy | 2 | 1 2 3 4 5");
+}
+
+#[test]
+fn missing_nodes_degrade_and_then_stop_the_cluster() {
+    check(&cluster(2, "v v vs"), "degraded silent:3 | 0 | 3");
+    check(&cluster(2, "v v vsd"), "degraded down:3 | 0 | 3");
+    check(&cluster(2, "v v vd"), "degraded counts_as_down:3 | 0 | 3");
+    check(&cluster(2, "v v v sd"), "degraded down:4 | 0 | 2 3 4");
+    check(&cluster(2, "v v v s"), "degraded silent:4 | 0 | 4");
+    check(&cluster(3, "v v vsdg"), "stopped cannot_store gone:3 | 0 |");
+    check(&cluster(2, "v vs vs"), "stopped no_majority silent:2 silent:3 | 0 |");
+    check(&[], "stopped no_answer | 0 |");
+}
+
+#[test]
+fn full_nodes_degrade_and_then_stop_the_cluster() {
+    check(&cluster(2, "v vf v"), "degraded full:2 | 1 | 2");
+    check(&cluster(2, "v vf v0"), "degraded full:2 | 1 | 2");
+    check(&cluster(2, "v vf vf"), "stopped cannot_store full:2 full:3 | 1 |");
+}
+
+#[test]
+fn copies_and_votes_in_doubt_do_not_count() {
+    let second = |change: fn(&mut Condition)| with(cluster(2, "v v v"), &[2], change);
+    check(&cluster(2, "v vr v"), "degraded repairing:2 | 0 | 2");
+    check(&cluster(3, "v vr v -"), "degraded repairing:2 | 1 | 1 2 3 4");
+    check(&cluster(2, "v vh v -"), "degraded healing:2 | 0 | 2 4");
+    check(&second(|it| it.unreadable = 1), "degraded unreadable:2 | 0 | 2");
+    check(&second(|it| it.is_log_unreadable = true), "degraded log_unreadable:2 | 0 | 2");
+    check(&second(|it| it.failed_drives.push(FailedDrive::default())), "degraded failed_drive:2 | 0 | 2");
+    check(&with(second(|it| it.unreadable = 1), &[2], |it| it.stranded = 1), "degraded stranded:2 | 0 |");
+    check(&with(cluster(2, "v v0 v0"), &[1, 2, 3], |it| it.copies_min = 0), "degraded few_nodes | 0 |");
+}
+
+#[test]
+fn node_that_is_behind_may_not_know_what_it_lacks() {
+    let changes: [fn(&mut NodeStatus); 4] = [
+        |it| it.applied = LogIndex(10),
+        |it| it.ring = Ring::default(),
+        |it| it.leader = NodeId(0),
+        |it| it.incarnation = Incarnation(2),
+    ];
+    for change in changes {
+        let mut answers = cluster(2, "v v v");
+        change(&mut answers[1].0);
+        check(&answers, "degraded behind:2 | 0 | 2");
+    }
+}
+
+#[test]
+fn cut_counts_only_between_nodes_that_run() {
+    let cut = |nodes| with(cluster(2, nodes), &[2], |it| it.unreached = vec![NodeId(3)]);
+    check(&cut("v v v"), "degraded cut:2 | 0 | 2 3");
+    check(&cut("v v vsd"), "degraded down:3 | 0 | 3");
+}
+
+#[test]
+fn smaller_side_of_a_contradiction_is_blamed() {
+    for nodes in ["v v v", "v v vsd"] {
+        let answers = with(cluster(2, nodes), &[1, 2], |it| it.contradicting = vec![NodeId(3)]);
+        let answers = with(answers, &[3], |it| it.contradicting = vec![NodeId(1), NodeId(2)]);
+        check(&answers, "degraded contradicted:3 | 0 | 3");
+    }
+}
+
+#[test]
+fn zones_count_once_two_are_named() {
+    check(&cluster(2, "vA vA v"), "healthy | 1 | 1 2 3");
+    check(&cluster(2, "vA vB vC"), "healthy | 1 zone | 1 2 3");
+    check(&cluster(2, "vA vB v"), "degraded no_zone | 1 no zone | 1 2 3");
+    check(&cluster(2, "vA vA vB B"), "degraded voters_in_one_zone | 1 no zone | 1 2 3 4");
+    check(&cluster(2, "vA vB0 vC0 A"), "degraded one_zone_stores | 1 no zone | 1 2 3 4");
+    check(&cluster(1, "vA vB vC"), "degraded one_zone_stores | 0 no zone |");
+    check(&cluster(3, "vA vB vC Ar"), "degraded repairing:4 | 1 no zone | 1 2 3 4");
+    let together = with(cluster(2, "vA vB vC A"), &[1, 2, 3, 4], |it| it.in_one_zone = 1);
+    check(&together, "degraded copies_in_one_zone | 1 no zone | 1 2 3 4");
+}
+
+#[test]
+fn older_nodes_are_judged_by_their_status_alone() {
+    check(&cluster(2, "voA voB voC"), "healthy | 1 | 1 2 3");
+    check(&cluster(2, "vA voB voC"), "healthy | 1 zone | 1 2 3");
+    check(&cluster(2, "vo vor vo"), "degraded repairing:2 | 0 | 2");
+    check(&cluster(2, "vo vo vo sd"), "degraded down:4 | 0 | 4");
+}
+
+#[test]
+fn nodes_that_were_not_asked_are_neither_blamed_nor_relied_on() {
+    let answers = cluster(2, "vs vs vs - sd");
+    let mut found = findings(&answers);
+    found.is_partial = true;
+    let health = Health::judge(&found);
+    assert_eq!(health.troubles, [Trouble::Down { node: NodeId(5), images: 7 }]);
+    assert_eq!(health.survives, Survives::default());
+}

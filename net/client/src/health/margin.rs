@@ -1,0 +1,194 @@
+//! What a cluster can spare: any nodes, a zone, or one certain node.
+//!
+//! A node does not say which images it lacks. So if it may lack any, none of its copies counts, and all results are lower bounds.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use proto::ids::NodeId;
+use proto::ring::Member;
+
+use super::findings::Findings;
+use super::trouble::Trouble;
+use super::verdict;
+use super::words::{counted, named};
+
+/// Further losses after which every waiting image would still be delivered: it has a copy, and a majority of the voters runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Survives {
+    /// Any so many nodes at once.
+    pub nodes: usize,
+    /// Any one zone. `None` if fewer than two are named, or if the nodes are too old to say where the copies are.
+    pub zone: Option<bool>,
+}
+
+/// Why a node should not be stopped now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Obstacle {
+    /// The cluster accepts no images as it is.
+    Stopped(Trouble),
+    /// The cluster has no such node.
+    NoMember,
+    /// No majority would be left.
+    #[non_exhaustive]
+    Votes {
+        /// Other voters that can be relied on.
+        left: usize,
+        /// A majority.
+        needed: usize,
+    },
+    /// Too few nodes would be left for new images.
+    #[non_exhaustive]
+    Room {
+        /// Other nodes that can store one.
+        left: usize,
+        /// Copies that it needs.
+        needed: usize,
+    },
+    /// No other node that is up stores so many of its images.
+    SoleCopies(u64),
+    /// Images get one copy, and this node may get one at any moment.
+    OneCopy,
+    /// Some image may have no readable copy elsewhere. The copies on these nodes are in doubt.
+    Doubt(Vec<NodeId>),
+}
+
+impl Survives {
+    pub(super) fn of(found: &Findings<'_>) -> Survives {
+        let zones = found.zones();
+        if found.is_mixed || found.is_partial || !found.has_leader() {
+            return Survives { nodes: 0, zone: (zones.len() > 1).then_some(false) };
+        }
+        let rest = Rest::new(found, None);
+        let majority = found.majority();
+        let nodes = rest.voters.len().saturating_sub(majority).min(rest.copies.saturating_sub(1));
+        let can_spare = |zone: &&str| rest.voters.iter().filter(|voter| voter.zone != *zone).count() >= majority;
+        let is_spread =
+            nodes > 0 && rest.doubted.is_empty() && verdict::of_zones(found).is_empty() && zones.iter().all(can_spare);
+        let is_known = !is_spread || found.census().is_some();
+        Survives { nodes, zone: (zones.len() > 1 && is_known).then_some(is_spread) }
+    }
+}
+
+impl Obstacle {
+    /// Empty if the other nodes are sure to have a majority, room for new images, and a readable copy of every image.
+    pub fn to_stopping(found: &Findings<'_>, node: NodeId) -> Vec<Obstacle> {
+        if let Some(trouble) = verdict::stop(found) {
+            return vec![Obstacle::Stopped(trouble)];
+        }
+        let Some(member) = found.member(node) else { return vec![Obstacle::NoMember] };
+        let rest = Rest::new(found, Some(node));
+        let mut obstacles = Vec::new();
+        if rest.voters.len() < found.majority() {
+            obstacles.push(Obstacle::Votes { left: rest.voters.len(), needed: found.majority() });
+        }
+        if rest.storing < found.copies() {
+            obstacles.push(Obstacle::Room { left: rest.storing, needed: found.copies() });
+        }
+        let sole = found.census().and_then(|census| census.sole_copies.iter().find(|(other, _)| *other == node));
+        // If the census holds for all other nodes, it is known that this one has no image's last copy.
+        let is_exact = found.census().is_some() && rest.doubted.iter().all(|other| !other.up);
+        let own = usize::from(!is_exact && member.up && found.stored(node) > 0);
+        if let Some(&(_, images)) = sole {
+            obstacles.push(Obstacle::SoleCopies(images));
+        } else if found.copies() == 1 && member.up && member.weight > 0 {
+            obstacles.push(Obstacle::OneCopy);
+        } else if rest.copies <= own {
+            obstacles.push(Obstacle::Doubt(rest.doubted.iter().map(|other| other.node).collect()));
+        }
+        obstacles
+    }
+}
+
+/// What can be relied on, apart from a node that is to be stopped.
+struct Rest<'a> {
+    voters: Vec<&'a Member>,
+    storing: usize,           // nodes that can store a new image
+    doubted: Vec<&'a Member>, // they should store images, and may lack some
+    copies: usize,            // every image has so many on nodes that are up and not doubted
+}
+
+impl<'a> Rest<'a> {
+    fn new(found: &Findings<'a>, stopped: Option<NodeId>) -> Rest<'a> {
+        let others = || found.members().filter(|member| Some(member.node) != stopped);
+        let mut cut = BTreeSet::new();
+        for member in others().filter(|member| member.up) {
+            let matters =
+                |other: &NodeId| Some(*other) != stopped && found.member(*other).is_some_and(|other| other.up);
+            cut.extend(found.unreached(member.node).filter(matters).flat_map(|other| [member.node, other]));
+        }
+        let mut rest = Rest { voters: Vec::new(), storing: 0, doubted: Vec::new(), copies: recorded_copies(found) };
+        for member in others() {
+            let node = member.node;
+            let is_present = member.up && found.status(node).is_some() && !cut.contains(&node);
+            let serves = is_present && !found.is_behind(member) && found.contradicted_by(node).is_none();
+            if serves && member.voter && has_log(found, node) {
+                rest.voters.push(member);
+            }
+            rest.storing += usize::from(serves && !found.is_full(node));
+            if found.stored(node) > 0 && !(serves && has_images(found, node)) {
+                rest.doubted.push(member);
+                rest.copies = rest.copies.saturating_sub(member.up.into());
+            }
+        }
+        rest
+    }
+}
+
+fn has_log(found: &Findings<'_>, node: NodeId) -> bool {
+    found.status(node).is_some_and(|status| !status.healing && !status.log_rotten)
+        && found.condition(node).is_none_or(|condition| !condition.is_log_unreadable)
+}
+
+/// The images of a retired drive count as repairs. Of one whose reads fail, only those that were tried do.
+fn has_images(found: &Findings<'_>, node: NodeId) -> bool {
+    found.repairs(node) == 0
+        && found.condition(node).is_none_or(|condition| {
+            condition.unreadable == 0 && condition.failed_drives.iter().all(|drive| drive.is_retired)
+        })
+}
+
+/// Copies on nodes that are up which the log names for every image, also for the next one. 0 if an image is known to be unreadable.
+fn recorded_copies(found: &Findings<'_>) -> usize {
+    if found.members().filter_map(|member| found.condition(member.node)).any(|condition| condition.stranded > 0) {
+        return 0;
+    }
+    if let Some(census) = found.census() {
+        return found.copies().min(census.copies_min.into());
+    }
+    let has_few = found.newest().is_none_or(|newest| newest.few_copies > 0);
+    let copies = if has_few { 0 } else { found.copies().min(found.takers().count()) };
+    copies.saturating_sub(found.takers().filter(|member| !member.up && found.stored(member.node) > 0).count())
+}
+
+impl fmt::Display for Survives {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.nodes == 0 {
+            return write!(out, "may not survive the loss of a node");
+        }
+        let zone = match self.zone {
+            Some(true) => ", or of any one zone",
+            Some(false) => ", but not of a zone",
+            None => "",
+        };
+        write!(out, "survives the loss of any {}{zone}", counted(self.nodes as u64, "node"))
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let others = |left: &usize| counted(*left as u64, "other node");
+        match self {
+            Self::Stopped(trouble) => write!(out, "{}", trouble.reason()),
+            Self::NoMember => write!(out, "the cluster has no such node; see `helio cluster list`"),
+            Self::Votes { left, needed } => write!(out, "{} can vote, and a majority is {needed}", others(left)),
+            Self::Room { left, needed } => write!(out, "{} can store a new image, which needs {needed}", others(left)),
+            Self::SoleCopies(images) => write!(out, "it has the only available copy of {}", counted(*images, "image")),
+            Self::OneCopy => write!(out, "images get only one copy, and it is not drained"),
+            Self::Doubt(nodes) if nodes.is_empty() => write!(out, "some images may have no other copy"),
+            Self::Doubt(nodes) => write!(out, "the copies on {} cannot be relied on now", named(nodes)),
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Finds the troubles of a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::client::RelayStatus;
+use proto::links::link_of;
+use proto::ring::Member;
+
+use super::findings::Findings;
+use super::trouble::Trouble;
+
+/// A key that expires within so many days is a trouble.
+const KEY_DAYS: u64 = 30;
+
+/// All of them, the worst first. A cause comes before what follows from it.
+pub(super) fn troubles(found: &Findings<'_>) -> Vec<Trouble> {
+    let mut troubles = Vec::from_iter(stop(found));
+    // One cluster's members say nothing about the nodes of another.
+    let Some(newest) = found.newest().filter(|_| !found.is_mixed) else { return troubles };
+    troubles.extend((newest.damaged > 0).then_some(Trouble::Damaged { images: newest.damaged }));
+    troubles.extend(found.members().flat_map(|member| of_data(found, member)));
+    troubles.extend(found.members().filter_map(|member| absence(found, member)));
+    troubles.extend(found.members().flat_map(|member| of_running(found, member)));
+    let has_few = found.census().is_some_and(|census| usize::from(census.copies_min) < found.copies());
+    if newest.few_copies > 0 {
+        troubles.push(Trouble::FewCopies { images: newest.few_copies });
+    } else if has_few && found.members().all(|member| member.up) {
+        troubles.push(Trouble::FewNodes { copies: found.copies() });
+    }
+    troubles.extend(of_zones(found));
+    troubles
+        .extend(newest.slow.iter().filter(|node| found.status(**node).is_some()).map(|&node| Trouble::Slow { node }));
+    let late = found.statuses().filter(|status| status.scrub_seconds > 0);
+    troubles.extend(late.map(|status| Trouble::LateScrub { node: status.node, seconds: status.scrub_seconds }));
+    troubles.extend(failing_links(found).into_iter().map(|link| Trouble::LinkFails { link: link.to_owned() }));
+    let key = found.key_days.iter().filter(|(_, days)| **days < KEY_DAYS).min_by_key(|(_, days)| **days);
+    troubles.extend(key.map(|(&node, &days)| Trouble::KeyExpires { node, days }));
+    troubles
+}
+
+/// Why no image is accepted.
+pub(super) fn stop(found: &Findings<'_>) -> Option<Trouble> {
+    let voters = found.voters().count();
+    // A node that the asker cannot reach may still serve the others, and one without a weight stores what no other can.
+    let able = found.members().filter(|member| member.up && !found.is_full(member.node)).count();
+    let copies = found.copies();
+    if found.newest().is_none() && !found.is_forming {
+        Some(Trouble::NoAnswer)
+    } else if found.is_mixed {
+        Some(Trouble::MixedClusters)
+    } else if voters == 0 {
+        Some(Trouble::NotFormed)
+    } else if !found.has_majority() {
+        Some(Trouble::NoMajority { answered: found.voters().filter(|voter| found.runs(voter)).count(), voters })
+    } else if !found.has_leader() {
+        Some(Trouble::NoLeader)
+    } else {
+        (able < copies).then_some(Trouble::CannotStore { able, copies })
+    }
+}
+
+/// What threatens the data that a node has.
+fn of_data(found: &Findings<'_>, member: &Member) -> Vec<Trouble> {
+    let node = member.node;
+    let mut troubles = Vec::new();
+    troubles.extend(found.contradicted_by(node).map(|by| Trouble::Contradicted { node, by: by.to_vec() }));
+    if let Some(condition) = found.condition(node) {
+        troubles.extend((condition.stranded > 0).then_some(Trouble::Stranded { node, images: condition.stranded }));
+        troubles
+            .extend(condition.failed_drives.iter().map(|drive| Trouble::FailedDrive { node, drive: drive.clone() }));
+        troubles.extend(condition.is_log_unreadable.then_some(Trouble::LogUnreadable { node }));
+    }
+    troubles
+}
+
+fn absence(found: &Findings<'_>, member: &Member) -> Option<Trouble> {
+    let node = member.node;
+    let images = found.stored(node);
+    if found.contradicted_by(node).is_some() {
+        None // Starting it again would be the wrong remedy.
+    } else if found.runs(member) {
+        (!member.up).then_some(Trouble::CountsAsDown { node })
+    } else if found.is_gone(node) {
+        Some(Trouble::Gone { node })
+    } else if member.up || !found.has_majority() {
+        Some(Trouble::Silent { node, images })
+    } else {
+        Some(Trouble::Down { node, images })
+    }
+}
+
+/// What keeps a node that answers from doing its part.
+fn of_running(found: &Findings<'_>, member: &Member) -> Vec<Trouble> {
+    let node = member.node;
+    let Some(status) = found.status(node) else { return Vec::new() };
+    let condition = found.condition(node);
+    let unreadable = condition.map_or(0, |condition| condition.unreadable);
+    let fetched = unreadable.saturating_sub(condition.map_or(0, |condition| condition.stranded));
+    let repairs = found.repairs(node);
+    let unreached: Vec<_> = found.unreached(node).collect();
+    let all = [
+        (!unreached.is_empty()).then_some(Trouble::Cut { node, unreached }),
+        found.is_full(node).then_some(Trouble::Full { node }),
+        (fetched > 0).then_some(Trouble::Unreadable { node, images: fetched }),
+        (repairs > unreadable).then_some(Trouble::Repairing { node, images: repairs }),
+        status.healing.then_some(Trouble::Healing { node }),
+        status.log_rotten.then_some(Trouble::LogCorrupt { node }),
+        found.is_behind(member).then_some(Trouble::Behind { node }),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+/// Why the loss of a zone would not be survived, if several are named.
+pub(super) fn of_zones(found: &Findings<'_>) -> Vec<Trouble> {
+    let mut troubles = Vec::new();
+    let zones = found.zones();
+    if zones.len() < 2 {
+        return troubles;
+    }
+    let nodes: Vec<_> = found.members().filter(|member| member.zone.is_empty()).map(|member| member.node).collect();
+    troubles.extend((!nodes.is_empty()).then_some(Trouble::NoZone { nodes }));
+    let storing: BTreeSet<&str> = found.takers().map(|member| member.zone.as_str()).collect();
+    let copies = found.copies();
+    troubles.extend((copies < 2 || storing.len() < 2).then_some(Trouble::OneZoneStores { copies }));
+    let images = found.census().map_or(0, |census| census.in_one_zone);
+    troubles.extend((images > 0).then_some(Trouble::CopiesInOneZone { images }));
+    let voting: Vec<&str> = found.voters().map(|voter| voter.zone.as_str()).collect();
+    let voters = voting.len();
+    for zone in zones {
+        let inside = voting.iter().filter(|other| **other == zone).count();
+        troubles.extend((2 * inside >= voters).then(|| Trouble::VotersInOneZone { zone: zone.into(), inside, voters }));
+    }
+    troubles
+}
+
+/// Two nodes may send one outbox: the one that gets through counts.
+fn failing_links<'a>(found: &Findings<'a>) -> BTreeSet<&'a str> {
+    let mut relays: BTreeMap<&str, &RelayStatus> = BTreeMap::new();
+    for relay in found.statuses().flat_map(|status| &status.relays) {
+        let known = relays.entry(&relay.outbox).or_insert(relay);
+        if relay.up && !known.up {
+            *known = relay;
+        }
+    }
+    relays.into_values().filter(|relay| !relay.text.is_empty()).filter_map(|relay| link_of(&relay.outbox)).collect()
+}

@@ -1,0 +1,20 @@
+//! Numbers and lists in sentences.
+
+use proto::ids::NodeId;
+
+/// Nodes that a sentence names.
+const NAMES_MAX: usize = 8;
+
+/// "1 image", "2 images".
+pub(super) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// "n1 n2".
+pub(super) fn named(nodes: &[NodeId]) -> String {
+    let names: Vec<String> = nodes.iter().take(NAMES_MAX).map(NodeId::to_string).collect();
+    match nodes.len() - names.len() {
+        0 => names.join(" "),
+        more => format!("{} and {more} more", names.join(" ")),
+    }
+}
