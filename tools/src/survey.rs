@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, ClientError, Look, Options, Routing};
+use client::health::{Findings, Health};
+use client::{Client, ClientError, NodeReport, Options, Routing};
 use node::keys::valid_until_ms;
 use proto::client::{NodeStatus, RelayStatus};
+use proto::condition::Condition;
 use proto::counts::FIRST_TIME_US;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, NodeId};
@@ -16,12 +18,16 @@ use proto::versions::Version;
 use serde_json::{Value, json};
 
 use crate::exit::{Cause, Failure, failure};
+use crate::moment::now_ms;
 
 /// A node that has not answered after this long is shown as silent. An unreachable one is shown as silent at once.
 pub const PATIENCE_MAX: Duration = Duration::from_secs(3);
 
 /// The shorter limit of `trouble`, which explains why another command has to wait.
 const TROUBLE_PATIENCE: Duration = Duration::from_secs(1);
+
+/// In a larger cluster, `around` asks no other node: all nodes are scraped, so the work would grow with the square.
+const AROUND_MEMBERS_MAX: usize = 9;
 
 const NOT_FORMED: &str =
     "the cluster has not formed yet: it begins when every initial member runs and reaches the others";
@@ -40,6 +46,8 @@ pub struct Survey {
     clusters: BTreeMap<ClusterId, String>,
     // By the id that the node gave itself.
     pub nodes: BTreeMap<NodeId, (String, NodeStatus)>,
+    // Of the nodes that are new enough to report one.
+    pub conditions: BTreeMap<NodeId, Condition>,
     // When the keys of nodes expire, in milliseconds since the Unix epoch.
     pub keys: BTreeMap<NodeId, u64>,
     // Addresses that did not answer, with the reason.
@@ -48,6 +56,25 @@ pub struct Survey {
     pub ring: Ring,
     // Few voters answered, but a record was committed: the others are only out of this machine's reach.
     commits: bool,
+    // Only one member was asked.
+    pub is_partial: bool,
+}
+
+/// As `look`, but no node is waited for longer than `PATIENCE_MAX`.
+pub fn look_briefly(options: &Options) -> Survey {
+    look(&Options { deadline: options.deadline.map(|patience| patience.min(PATIENCE_MAX)), ..options.clone() })
+}
+
+/// A survey of bounded cost that begins with one node's answer, and writes nothing to the log.
+pub fn around(options: &Options, address: &str, report: NodeReport) -> Survey {
+    // A leader resigns when it loses its majority.
+    let mut survey = Survey { commits: report.status.leader.0 > 0, ..Survey::default() };
+    survey.add(address, report);
+    survey.is_partial = survey.ring.members().len() > AROUND_MEMBERS_MAX;
+    if !survey.is_partial {
+        survey.ask(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() }, &survey.unseen());
+    }
+    survey
 }
 
 /// As `look`, for those who cannot wait long.
@@ -87,22 +114,8 @@ pub fn look(options: &Options) -> Survey {
     // At most two rounds: those given, then the members they name.
     for _ in 0..2 {
         next.retain(|address| asked.insert(address.clone()));
-        for (address, answer) in next.iter().zip(ask_all(options, &next)) {
-            match answer {
-                Ok(Look { status, certificate }) => {
-                    let until_ms = certificate.and_then(|certificate| valid_until_ms(&certificate));
-                    survey.keys.extend(until_ms.map(|until_ms| (status.node, until_ms)));
-                    if status.ring.epoch() >= survey.ring.epoch() {
-                        survey.ring = status.ring.clone();
-                    }
-                    survey.clusters.entry(status.cluster).or_insert_with(|| address.clone());
-                    survey.nodes.entry(status.node).or_insert((address.clone(), status));
-                }
-                Err(error) => survey.silent.push(silent(address, &error)),
-            }
-        }
-        let unseen = survey.ring.members().iter().filter(|member| !survey.nodes.contains_key(&member.node));
-        next = unseen.map(|member| member.client_address.clone()).filter(|address| !address.is_empty()).collect();
+        survey.ask(options, &next);
+        next = survey.unseen();
     }
     survey.commits = !survey.has_majority() && commits(options, &survey);
     survey
@@ -116,9 +129,9 @@ fn commits(options: &Options, survey: &Survey) -> bool {
     !options.nodes.is_empty() && Client::new(options).and_then(|mut client| client.probe(&[])).is_ok()
 }
 
-fn ask_all(options: &Options, addresses: &[String]) -> Vec<Result<Look, ClientError>> {
+fn ask_all(options: &Options, addresses: &[String]) -> Vec<Result<NodeReport, ClientError>> {
     let patience = options.deadline.unwrap_or(PATIENCE_MAX);
-    let ask = |address: &String| client::look_at(address, options.key.as_ref(), options.cluster, patience);
+    let ask = |address: &String| client::report_of(address, options.key.as_ref(), options.cluster, patience);
     thread::scope(|scope| {
         let asking: Vec<_> = addresses.iter().map(|address| scope.spawn(move || ask(address))).collect();
         asking.into_iter().map(|thread| thread.join().unwrap_or(Err(ClientError::ThreadEnded))).collect()
@@ -147,6 +160,52 @@ pub fn room_bytes(status: &NodeStatus) -> u64 {
 }
 
 impl Survey {
+    fn ask(&mut self, options: &Options, addresses: &[String]) {
+        for (address, answer) in addresses.iter().zip(ask_all(options, addresses)) {
+            match answer {
+                Ok(report) => self.add(address, report),
+                Err(error) => self.silent.push(silent(address, &error)),
+            }
+        }
+    }
+
+    fn add(&mut self, address: &str, report: NodeReport) {
+        let NodeReport { status, condition, certificate, .. } = report;
+        let node = status.node;
+        self.clusters.entry(status.cluster).or_insert_with(|| address.to_owned());
+        if self.nodes.contains_key(&node) {
+            return;
+        }
+        if status.ring.epoch() >= self.ring.epoch() {
+            self.ring = status.ring.clone();
+        }
+        let until_ms = certificate.and_then(|certificate| valid_until_ms(&certificate));
+        self.keys.extend(until_ms.map(|until_ms| (node, until_ms)));
+        self.conditions.extend(condition.map(|condition| (node, condition)));
+        self.nodes.insert(node, (address.to_owned(), status));
+    }
+
+    /// The addresses of the members that have not answered.
+    fn unseen(&self) -> Vec<String> {
+        let unseen = self.ring.members().iter().filter(|member| !self.nodes.contains_key(&member.node));
+        unseen.map(|member| member.client_address.clone()).filter(|address| !address.is_empty()).collect()
+    }
+
+    pub fn findings(&self) -> Findings<'_> {
+        let mut found = Findings::new(self.nodes.iter().map(|(node, (_, status))| (status, self.conditions.get(node))));
+        found.commits = self.commits;
+        found.is_partial = self.is_partial;
+        found.is_mixed = self.clusters.len() > 1;
+        found.is_forming = self.silent.iter().any(|silent| silent.is_forming);
+        let days = |until_ms: u64| until_ms.saturating_sub(now_ms()) / 86_400_000;
+        found.key_days = self.keys.iter().map(|(&node, &until_ms)| (node, days(until_ms))).collect();
+        found
+    }
+
+    pub fn health(&self) -> Health {
+        Health::judge(&self.findings())
+    }
+
     /// The status of the node with the newest state.
     pub fn newest(&self) -> Option<&NodeStatus> {
         self.nodes.values().map(|(_, status)| status).max_by_key(|status| (status.term, status.applied))
@@ -317,11 +376,13 @@ impl Survey {
             "voter": member.is_some_and(|member| member.voter),
             "client": member.map(|member| member.client_address.clone()),
             "peer": member.map(|member| member.peer_address.clone()),
+            "zone": member.map(|member| member.zone.clone()),
             "ring_share": self.share(node),
             "version": self.version(node).map(|version| version.0),
             "answered": self.nodes.contains_key(&node),
         });
         let Some((address, status)) = self.nodes.get(&node) else { return value };
+        value["condition"] = self.conditions.get(&node).map(condition_json).into();
         let more = json!({
             "address": address,
             "key_expires_ms": self.keys.get(&node),
@@ -369,4 +430,18 @@ impl Survey {
         }
         value
     }
+}
+
+fn condition_json(condition: &Condition) -> Value {
+    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
+    let drives = condition.failed_drives.iter();
+    let drives = drives.map(|drive| json!({ "path": drive.path, "id": drive.id, "retired": drive.is_retired }));
+    json!({
+        "failed_drives": drives.collect::<Vec<_>>(),
+        "unreadable": condition.unreadable,
+        "stranded": condition.stranded,
+        "log_unreadable": condition.is_log_unreadable,
+        "unreached": ids(&condition.unreached),
+        "contradicting": ids(&condition.contradicting),
+    })
 }

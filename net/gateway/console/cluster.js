@@ -32,10 +32,11 @@ export async function cluster(_, draw, signal, query, allowed) {
   });
 }
 
-function verdict({ state, troubles }) {
+function verdict({ state, troubles, survives }) {
   const [word, meaning] = HEADLINES[state];
   const item = ({ reason, remedy }) => el("li", {}, el("b", {}, ...sentence(reason)), " ", ...sentence(remedy));
-  return [el("h2", {}, word), el("p", {}, meaning), troubles.length ? el("ul", {}, ...troubles.map(item)) : undefined];
+  const margin = survives && state !== "stopped" ? ` The cluster ${survives.text}.` : "";
+  return [el("h2", {}, word), el("p", {}, meaning + margin), troubles.length ? el("ul", {}, ...troubles.map(item)) : undefined];
 }
 
 function figures(state) {
@@ -61,7 +62,7 @@ function members(state) {
 function row(node) {
   const state = node.gone ? "gone" : !node.up ? "down" : !node.answered ? "silent" : node.slow ? "slow" : "up";
   return [
-    `n${node.node}`,
+    node.zone ? `n${node.node} (${node.zone})` : `n${node.node}`,
     el("span", { class: state === "up" ? "good" : "bad" }, state),
     `${node.role ?? "–"}${node.voter ? "" : ", no vote"}`,
     node.client ?? "–",

@@ -12,7 +12,7 @@ const PATIENCE_BESIDE_MS = 30_000;
 const HISTORY_MS = 300_000;
 
 /** @typedef {{ images: number, bytes: number, first_bucket_us: number, buckets: number[] }} Accepted */
-/** @typedef {{ state: string, troubles: { reason: string, remedy: string }[] }} Health */
+/** @typedef {{ state: string, troubles: { reason: string, remedy: string }[], survives?: { text: string } }} Health */
 /** @typedef {{ health: Health, nodes?: { node: number, accepted?: Accepted }[] }} Report */
 /** @typedef {{ ms: number, nodes: Map<number, Accepted> }} Sample */
 

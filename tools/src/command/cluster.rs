@@ -1,6 +1,7 @@
 //! `helio cluster`: changes a running cluster.
 
 mod arguments;
+mod maintenance;
 pub mod settings;
 
 use std::sync::Arc;
@@ -38,6 +39,8 @@ pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::Drain { node, nodes } => drain(nodes, NodeId(*node)),
         ClusterCommand::Remove { node, lose, nodes } => remove(nodes, NodeId(*node), *lose),
         ClusterCommand::Gone { node, nodes } => gone(nodes, NodeId(*node)),
+        ClusterCommand::CanStop { node, nodes } => maintenance::can_stop(nodes, NodeId(*node)),
+        ClusterCommand::GiveUp { node, yes, nodes } => maintenance::give_up(nodes, NodeId(*node), *yes),
         ClusterCommand::Upgraded { nodes } => upgraded(nodes),
     }
 }

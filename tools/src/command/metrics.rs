@@ -1,24 +1,27 @@
 //! What a node has done and how it is, as Prometheus reads it. Labels name cores, drives, reasons, links, and a bounded number of inboxes.
 
 mod gauges;
+mod health;
 mod inboxes;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use client::{ClientError, Look, Options, look_at};
-use node::keys::valid_until_ms;
+use client::health::Health;
+use client::{ClientError, Options, report_of};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use proto::client::{CoreStatus, DriveStatus, NodeStatus, RoleKind};
+use proto::condition::Condition;
 use proto::counts::{Counts, Histogram};
 use proto::links::link_of;
 
 use self::gauges::{gauge, signed};
 use self::inboxes::Inboxes;
+use crate::survey;
 
 /// How long the node may take to answer.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -26,16 +29,23 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// The metrics of the first node that `options` name, with those of at most `inboxes_max` inboxes.
 pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientError> {
     let address = options.nodes.first().ok_or(ClientError::NoNodes)?;
-    let Look { status, certificate } = look_at(address, options.key.as_ref(), options.cluster, PATIENCE)?;
-    let key_until_ms = certificate.and_then(|certificate| valid_until_ms(&certificate));
+    let report = report_of(address, options.key.as_ref(), options.cluster, PATIENCE)?;
+    let status = report.status.clone();
+    let condition = report.condition.clone();
+    let survey = survey::around(options, address, report);
+    let key_until_ms = survey.keys.get(&status.node).copied();
     let inboxes = (inboxes_max > 0).then(|| Inboxes::ask(options, inboxes_max, PATIENCE)).flatten();
-    Ok(Reading { status, key_until_ms, inboxes }.page())
+    Ok(Reading { status, condition, health: survey.health(), is_partial: survey.is_partial, key_until_ms, inboxes }
+        .page())
 }
 
 /// What the node said at one moment.
 #[derive(Debug)]
 struct Reading {
     status: NodeStatus,
+    condition: Option<Condition>,
+    health: Health,
+    is_partial: bool, // no other node was asked
     key_until_ms: Option<u64>,
     inboxes: Option<Inboxes>,
 }
@@ -53,6 +63,8 @@ impl Collector for Reading {
     fn encode(&self, mut page: DescriptorEncoder<'_>) -> fmt::Result {
         counts(&mut page, &self.status.counts)?;
         state(&mut page, &self.status)?;
+        health::verdict(&mut page, &self.health, self.is_partial)?;
+        self.condition.iter().try_for_each(|condition| health::faults(&mut page, condition))?;
         parts(&mut page, &self.status)?;
         drives(&mut page, &self.status.drives)?;
         self.inboxes.iter().try_for_each(|inboxes| inboxes.encode(&mut page))?;
@@ -166,7 +178,7 @@ fn snake(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Reading, snake};
+    use super::{Health, Reading, snake};
     use proto::client::{DriveStatus, NodeStatus};
     use proto::error::Refusal;
 
@@ -177,7 +189,15 @@ mod tests {
         status.drives.push(DriveStatus { path: "/a\"b".to_owned(), image_bytes: 1, room_bytes: 2 });
         status.counts.refuse(Refusal::NoSpace, 3);
         [200, 400, 9_000_000].into_iter().for_each(|us| status.counts.acceptance.add(us));
-        let page = Reading { status, key_until_ms: Some(7000), inboxes: None }.page();
+        let page = Reading {
+            status,
+            condition: None,
+            health: Health::of(&[]),
+            is_partial: true,
+            key_until_ms: Some(7000),
+            inboxes: None,
+        }
+        .page();
         for line in [
             "heliograph_images_refused_total{reason=\"no_space\"} 3\n",
             "heliograph_acceptance_seconds_bucket{le=\"0.00025\"} 1\n",
@@ -193,6 +213,7 @@ mod tests {
         ] {
             assert!(page.contains(line), "{line} in {page}");
         }
+        assert!(!page.contains("survives"), "one node cannot know that");
         assert_eq!(snake("Busy"), "busy");
     }
 }

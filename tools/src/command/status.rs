@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use client::health::Trouble;
 use proto::ids::NodeId;
 use proto::versions::Version;
 
 use crate::connect::{self, Nodes};
 use crate::exit::Failure;
-use crate::health::{self, Health};
+use crate::health;
 use crate::moment::now_ms;
-use crate::survey::{PATIENCE_MAX, Survey, look, room_bytes, sum};
+use crate::survey::{Survey, look_briefly, room_bytes, sum};
 use crate::table::{Table, counted, grouped};
 
 #[derive(Args, Debug)]
@@ -20,7 +21,8 @@ use crate::table::{Table, counted, grouped};
   share      part of the receivers that it serves
   room       bytes that images can still take on its disk
 
-Exit code 0 if a majority of the voting nodes answered.
+The last lines say what the cluster would survive, and whether it is healthy. Exit code 0 if a majority of the voting nodes answered. \
+Before you stop a node, ask `helio cluster can-stop`.
 
 Examples:
   helio status
@@ -35,9 +37,7 @@ pub struct StatusArguments {
 
 /// Asks and prints. Fails unless a majority of the voters runs.
 pub fn run(arguments: &StatusArguments) -> Result<(), Failure> {
-    let mut options = connect::options(&arguments.nodes)?;
-    options.deadline = options.deadline.map(|patience| patience.min(PATIENCE_MAX));
-    let survey = look(&options);
+    let survey = look_briefly(&connect::options(&arguments.nodes)?);
     if arguments.json {
         say!("{:#}", health::json_of(&survey));
     } else {
@@ -132,10 +132,29 @@ fn print(survey: &Survey) {
         }
     }
     if !survey.nodes.is_empty() {
-        let health = Health::of(survey);
-        let worst = health.troubles.first().map(|worst| format!(": {}; {}", worst.reason, worst.remedy));
+        let health = survey.health();
+        for trouble in health.troubles.iter().skip(1).rev().filter(|trouble| !is_remarked(trouble)) {
+            say!("{}; {}", trouble.reason(), trouble.remedy());
+        }
+        say!("the cluster {}", health.survives);
+        let worst = health.troubles.first().map(|worst| format!(": {}; {}", worst.reason(), worst.remedy()));
         say!("{}{}", health.state.word(), worst.unwrap_or_default());
     }
+}
+
+/// Whether a line of its own has said it already, with more detail.
+fn is_remarked(trouble: &Trouble) -> bool {
+    use Trouble::{CountsAsDown, FewCopies, KeyExpires, LateScrub, LinkFails, Silent, Slow};
+    matches!(
+        trouble,
+        CountsAsDown { .. }
+            | FewCopies { .. }
+            | KeyExpires { .. }
+            | LateScrub { .. }
+            | LinkFails { .. }
+            | Silent { .. }
+            | Slow { .. }
+    )
 }
 
 /// What the table has no column for: slow nodes, several drives, and late scrubs.
@@ -224,6 +243,17 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn without_a_majority_the_copies_on_silent_nodes_count_as_down() {
+        let mut survey = Survey::default();
+        survey.ring = Ring::new(RingEpoch(1), [1, 2, 3].map(NodeId).map(Member::new).to_vec());
+        for (node, expected) in [(1, 7), (2, 0)] {
+            let status = NodeStatus { stored: vec![(NodeId(3), 7)], ..NodeStatus::default() };
+            survey.nodes.insert(NodeId(node), (String::new(), status));
+            assert_eq!(survey.copies_down(), Some(expected));
+        }
+    }
 
     #[test]
     fn slow_nodes_several_drives_and_late_scrubs_are_shown() {

@@ -133,12 +133,13 @@ fn estimate(inbox: &InboxStatus, change: Rules, now_ms: u64) -> u64 {
 }
 
 /// A job in the background has a terminal too, but reading it would stop the job.
-fn has_terminal() -> bool {
+pub fn has_terminal() -> bool {
     let is_background = rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
     io::stdin().is_terminal() && io::stderr().is_terminal() && !is_background
 }
 
-fn agrees(question: &str) -> bool {
+/// Asks on the terminal.
+pub fn agrees(question: &str) -> bool {
     let mut answer = String::new();
     let asked = write!(io::stderr(), "{question} [y/N] ");
     let answered = asked.and_then(|()| io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer));

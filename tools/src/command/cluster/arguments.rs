@@ -41,6 +41,20 @@ Examples:
         #[arg(long)]
         json: bool,
     },
+    /// Say by the exit code whether a node can be stopped now
+    #[command(after_help = "\
+Exit code 0 if the other nodes are sure to have a majority, room for new images, and a readable copy of every image. Otherwise it says \
+why not, and ends with 3, or with 4 if no majority answers. It changes and reserves nothing, so stop one node at a time.
+
+Example:
+  helio cluster can-stop 3")]
+    CanStop {
+        /// Id of the node.
+        #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+        node: u64,
+        #[command(flatten)]
+        nodes: Nodes,
+    },
     /// Move the receivers and images of a node to others, so that it can be stopped
     #[command(after_help = "\
 Sets the node's weight to 0, and ends when enough other nodes store each of its images. It may be interrupted and repeated; the node goes \
@@ -89,6 +103,23 @@ Example:
         #[command(flatten)]
         nodes: Nodes,
     },
+    /// Give up the images that a node cannot read, even their last copies
+    #[command(after_help = "\
+A node keeps the images on a drive that fails, since the drive may come back. Use this only if it never will: images without another copy \
+are lost for good, and their receivers and senders are told. The command says how many those are, and asks first.
+
+Example:
+  helio cluster give-up 3")]
+    GiveUp {
+        /// Id of the node.
+        #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+        node: u64,
+        /// Do not ask. Required without a terminal.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        nodes: Nodes,
+    },
     /// Check that an upgrade is finished, or name the nodes that lack it
     #[command(after_help = "\
 Succeeds if the cluster has enabled the version of this program. It does that by itself, a few seconds after the last node is \
@@ -108,7 +139,8 @@ The change counts for the whole cluster, at once. With more copies, the images t
 would delete waiting images, the command asks first, or postpones it by ten minutes, as `helio register` does.
 
 A node with weight 2 serves twice as many clients as one with weight 1, and stores twice as many images. Nodes that may fail together, \
-since they share a rack or a building, belong to one zone: the copies of an image go to different zones.
+since they share a rack or a building, belong to one zone: the copies of an image go to different zones, also those of waiting images. \
+Surviving the loss of a zone takes three zones.
 
 Examples:
   helio cluster set                        show the settings

@@ -1,0 +1,78 @@
+//! `helio cluster can-stop` and `give-up`. Both act on what all nodes say about themselves.
+
+use std::time::Duration;
+
+use client::give_up_unreadable;
+use client::health::Obstacle;
+use proto::ids::NodeId;
+use proto::versions::Version;
+
+use crate::command::tightening::{agrees, has_terminal};
+use crate::connect::{self, Nodes};
+use crate::exit::{Cause, Failure};
+use crate::survey::{Survey, look_briefly};
+use crate::table::counted;
+
+/// Succeeds if the cluster is sure to work without this node.
+pub(super) fn can_stop(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
+    let survey = survey(nodes)?;
+    let obstacles = Obstacle::to_stopping(&survey.findings(), node);
+    if obstacles.is_empty() {
+        say!("node {node} can be stopped: the others have a majority, room for new images, and a copy of every image");
+        return Ok(());
+    }
+    for trouble in survey.health().troubles {
+        note!("{}; {}", trouble.reason(), trouble.remedy());
+    }
+    let reasons: Vec<String> = obstacles.iter().map(Obstacle::to_string).collect();
+    Err(Failure::new(Cause::Refused, format!("do not stop node {node} now: {}", reasons.join("; "))))
+}
+
+/// Makes a node give up the copies that it cannot read, once the user has agreed.
+pub(super) fn give_up(nodes: &Nodes, node: NodeId, is_confirmed: bool) -> Result<(), Failure> {
+    let refused = |text: &str| Err(Failure::new(Cause::Refused, text));
+    let survey = survey(nodes)?;
+    if survey.ring.member(node).is_none() {
+        return refused(&format!("the cluster has no node {node}; see `helio cluster list`"));
+    }
+    let Some((address, status)) = survey.nodes.get(&node) else {
+        let remedy = format!("start it. If its machine is lost, use `helio cluster remove {}`", node.0);
+        return Err(Failure::new(Cause::Unreachable, format!("node {node} does not answer: {remedy}")));
+    };
+    let Some(condition) = survey.conditions.get(&node) else {
+        return refused(&format!("this needs version {}: upgrade {node}", Version::HEALTH));
+    };
+    if condition.unreadable == 0 {
+        say!("node {node} knows of no image that it cannot read; nothing was given up");
+        return Ok(());
+    }
+    let unreadable = counted(condition.unreadable, "image");
+    let stranded = counted(condition.stranded, "image");
+    note!("Node {node} cannot read {unreadable}. This gives up the last copy of {stranded}, for good.");
+    if condition.unreadable > condition.stranded {
+        note!("The others are lost, too, if it turns out that no other node can supply them.");
+    }
+    if !is_confirmed && !has_terminal() {
+        return refused("nothing was given up; add --yes if the drive is lost for good");
+    }
+    if !is_confirmed && !agrees("Give them up?") {
+        return refused("nothing was given up");
+    }
+    // The question may have waited for long.
+    if !is_confirmed {
+        let now = self::survey(nodes)?.conditions.remove(&node);
+        if now.is_none_or(|now| now.unreadable > condition.unreadable || now.stranded > condition.stranded) {
+            return refused("nothing was given up, since the numbers have changed meanwhile; run the command again");
+        }
+    }
+    let key = connect::options(nodes)?.key;
+    give_up_unreadable(node, address, key.as_ref(), status.cluster, Duration::from_secs(nodes.timeout))?;
+    say!("node {node} gives up its copies of {unreadable}; `helio status` counts the images that are lost");
+    Ok(())
+}
+
+/// Fails as `helio status` does.
+fn survey(nodes: &Nodes) -> Result<Survey, Failure> {
+    let survey = look_briefly(&connect::options(nodes)?);
+    survey.verdict().map(|()| survey)
+}

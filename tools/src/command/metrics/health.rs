@@ -1,0 +1,42 @@
+//! The metrics of the cluster's health, and of this node's faults.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use client::health::{Health, State};
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::MetricType;
+use proto::condition::Condition;
+
+use super::gauges::gauge;
+
+/// With `is_partial`, only this node was asked.
+pub(super) fn verdict(page: &mut DescriptorEncoder<'_>, health: &Health, is_partial: bool) -> fmt::Result {
+    let mut states = page.encode_descriptor("health", "1 for the verdict on the cluster.", None, MetricType::Gauge)?;
+    for state in [State::Healthy, State::Degraded, State::Stopped] {
+        states.encode_family(&[("state", state.word())])?.encode_gauge(&i64::from(state == health.state))?;
+    }
+    let mut counts: BTreeMap<&str, i64> = BTreeMap::new();
+    health.troubles.iter().for_each(|trouble| *counts.entry(trouble.kind()).or_default() += 1);
+    let mut kinds = page.encode_descriptor("troubles", "Reasons for that verdict.", None, MetricType::Gauge)?;
+    for (kind, count) in counts {
+        kinds.encode_family(&[("kind", kind)])?.encode_gauge(&count)?;
+    }
+    if is_partial {
+        return Ok(());
+    }
+    gauge(page, "survives_nodes", "Further nodes whose loss the cluster survives.", health.survives.nodes as u64)?;
+    let help = "Whether it survives the loss of a zone.";
+    health.survives.zone.map_or(Ok(()), |zone| gauge(page, "survives_zone", help, zone.into()))
+}
+
+pub(super) fn faults(page: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt::Result {
+    let all = [
+        ("drives_failed", "Drives of the node on which reads or writes fail.", condition.failed_drives.len() as u64),
+        ("log_unreadable", "Whether reading its log or a snapshot fails.", condition.is_log_unreadable.into()),
+        ("images_unreadable", "Images that the node cannot read.", condition.unreadable),
+        ("images_stranded", "Those that no other node can supply.", condition.stranded),
+        ("images_in_one_zone", "Images in the cluster whose copies are all in one zone.", condition.in_one_zone),
+    ];
+    all.into_iter().try_for_each(|(name, help, value)| gauge(page, name, help, value))
+}
