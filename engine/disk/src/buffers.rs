@@ -151,6 +151,11 @@ impl ChunkBuffer {
         }
     }
 
+    /// Whether it was read from a disk, and so takes no slot.
+    pub(crate) fn is_read_only(&self) -> bool {
+        matches!(self.origin, Origin::Read(_))
+    }
+
     /// Writes a slot into the header sector, while others may read the payload.
     #[allow(unsafe_code)]
     pub(crate) fn set_slot(&self, slot: &[u8; SLOT_BYTES]) {

@@ -9,7 +9,7 @@
 //! - At most `IO_UNITS_MAX` reads and writes are under way on each drive; further ones wait in order.
 //! - A chunk file appears under its name only when it is complete: allocated, its header and slot table durable.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
@@ -18,6 +18,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use glommio::allocate_dma_buffer_global;
 use glommio::io::{DmaBuffer, DmaFile, ReadResult};
@@ -36,7 +37,7 @@ use crate::chunk_file_header::{ChunkFileHeader, ChunkHeaderError};
 use crate::descriptors;
 use crate::dir::{DataDir, DataDirView, chunk_files_in, remove_unfinished, sync_dir};
 use crate::direct_io;
-use crate::error::{Outcome, from_glommio, outcome};
+use crate::error::{Outcome, from_glommio, is_device_fault, outcome};
 use crate::machine;
 use crate::new_file::{self, NewFile};
 use crate::reading;
@@ -48,6 +49,10 @@ const IO_UNITS_MAX: u64 = 32;
 const TABLE_PIECE_BYTES: usize = 256 << 10;
 /// Bytes read at once when all of a file is read.
 const SCAN_PIECE_BYTES: usize = 1 << 20;
+/// Unreadable blocks of a file that may be skipped. With more, the file counts as unreadable, and is left as it is.
+pub(crate) const SKIPS_MAX: u32 = 1024;
+/// Least time between two messages about failed reads, which are tried again and again.
+const COMPLAINT_PAUSE: Duration = Duration::from_secs(10);
 
 /// Why the chunk files of a core could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -84,6 +89,14 @@ pub enum ChunkOpenError {
     },
 }
 
+impl ChunkOpenError {
+    /// Whether the drive has failed. That does not stop a node.
+    #[must_use]
+    pub fn is_device_fault(&self) -> bool {
+        matches!(self, ChunkOpenError::System { error, .. } if is_device_fault(error))
+    }
+}
+
 /// A chunk file as it will be after its repairs.
 #[derive(Debug)]
 pub struct FoundChunkFile {
@@ -97,7 +110,7 @@ pub struct FoundChunkFile {
     pub is_open: bool,
 }
 
-fn failed(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> ChunkOpenError {
+pub(crate) fn failed(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> ChunkOpenError {
     let path = path.to_owned();
     move |error| ChunkOpenError::System { path, action, error }
 }
@@ -114,6 +127,7 @@ struct Inner {
     pool: BufferPool,
     open: RefCell<BTreeMap<FileId, Rc<DmaFile>>>,
     io: BTreeMap<DriveId, Budget>,
+    complained: Cell<Option<Instant>>,
 }
 
 impl ChunkFiles {
@@ -125,11 +139,12 @@ impl ChunkFiles {
         let dir = dir.view().clone();
         let mut files = Vec::new();
         for (drive, core_dir) in dir.core_dirs(core) {
-            remove_unfinished(&core_dir).map_err(failed(&core_dir, "remove unfinished files"))?;
-            sync_dir(&core_dir).map_err(failed(&core_dir, "sync it"))?;
+            tidy(&core_dir)?;
             files.extend(chunk_files_in(drive, &core_dir).map_err(failed(&core_dir, "list it"))?);
         }
-        Ok(files.into_iter().map(move |file| load_file(&dir, core, file, true)))
+        Ok(files
+            .into_iter()
+            .map(move |file| sync(&dir.chunk_path(core, file)).and_then(|()| load_file(&dir, core, file, 0))))
     }
 
     /// Restores the length of a file, writes its slot table and closes it, durably. Idempotent. Blocking; call it before `start`.
@@ -140,26 +155,39 @@ impl ChunkFiles {
         mend(&path, &header, &found.table).map_err(failed(&path, "repair it"))
     }
 
-    /// As `load`, but changes nothing, and goes on after a drive that cannot be listed. For inspectors; a running node may write
+    /// As `load`, but changes nothing, and goes on after unreadable blocks, and after a drive that cannot be listed. For inspectors; a running node may write
     /// meanwhile. Blocking.
     pub fn inspect(dir: &DataDirView, core: CoreId) -> impl Iterator<Item = Result<FoundChunkFile, ChunkOpenError>> {
         let files = dir.core_dirs(core).flat_map(|(drive, core_dir)| match chunk_files_in(drive, &core_dir) {
             Ok(files) => files.into_iter().map(Ok).collect(),
             Err(error) => vec![Err(failed(&core_dir, "list it")(error))],
         });
-        files.map(move |file| load_file(dir, core, file?, false))
+        files.map(move |file| load_file(dir, core, file?, SKIPS_MAX))
     }
 
     /// Opens every chunk file of the core on this executor.
     pub async fn start(dir: &DataDir, core: CoreId, pool: BufferPool) -> io::Result<ChunkFiles> {
-        let dir = dir.view().clone();
-        let mut open = BTreeMap::new();
-        for file in dir.chunk_files(core)? {
-            open.insert(file, Rc::new(direct_io::open(&dir.chunk_path(core, file), libc::O_DSYNC).await?));
+        let files = ChunkFiles::new(dir, core, pool);
+        for file in dir.view().chunk_files(core)? {
+            files.add(file).await?;
         }
+        Ok(files)
+    }
+
+    /// Without any open file.
+    #[must_use]
+    pub fn new(dir: &DataDir, core: CoreId, pool: BufferPool) -> ChunkFiles {
+        let dir = dir.view().clone();
         let io = dir.drives().map(|(drive, _)| (drive, Budget::new(IO_UNITS_MAX))).collect();
-        let inner = Inner { dir, core, pool, open: RefCell::new(open), io };
-        Ok(ChunkFiles { inner: Rc::new(inner) })
+        let inner = Inner { dir, core, pool, open: RefCell::default(), io, complained: Cell::default() };
+        ChunkFiles { inner: Rc::new(inner) }
+    }
+
+    /// Opens a file that exists. After an error it cannot be written, but reads still try it.
+    pub async fn add(&self, file: FileId) -> io::Result<()> {
+        let opened = Rc::new(direct_io::open(&self.path(file), libc::O_DSYNC).await?);
+        self.inner.open.borrow_mut().insert(file, opened);
+        Ok(())
     }
 
     /// Creates a chunk file, open, which must not exist. Without disk space or a descriptor, no partial file is left.
@@ -172,9 +200,7 @@ impl ChunkFiles {
             Ok(()) => {}
             Err(error) => return Ok(Err(error)),
         }
-        let opened = Rc::new(direct_io::open(&path, libc::O_DSYNC).await?);
-        inner.open.borrow_mut().insert(file, opened);
-        Ok(Ok(()))
+        self.add(file).await.map(Ok)
     }
 
     /// Writes chunks next to each other into an extent that they fill, each with its slot in front. Durable when it returns.
@@ -182,7 +208,9 @@ impl ChunkFiles {
         let blocks: u32 = chunks.iter().map(|(chunk, _)| chunk.blocks()).sum();
         assert_eq!(extent.blocks, blocks, "extent and buffers differ");
         let file = self.inner.file(extent.file)?;
-        if let [(chunk, slot)] = &chunks[..] {
+        if let [(chunk, slot)] = &chunks[..]
+            && !chunk.is_read_only()
+        {
             chunk.set_slot(slot);
             let _unit = self.inner.turn(extent.file).await;
             return direct_io::write_shared(&file, chunk.dma().clone(), offset_of(extent)).await;
@@ -224,7 +252,11 @@ impl ChunkFiles {
         match self.inner.read(extent).await {
             Ok(result) => Ok(self.inner.pool.adopt_read(DmaBuffer::from(result))),
             Err(error) => {
-                tracing::error!(core = self.inner.core.0, ?extent, %error, "cannot read a chunk");
+                if self.inner.complained.get().is_none_or(|then| then.elapsed() >= COMPLAINT_PAUSE) {
+                    self.inner.complained.set(Some(Instant::now()));
+                    let path = self.path(extent.file);
+                    tracing::error!(path = %path.display(), %error, "cannot read a chunk; using other copies, and trying again");
+                }
                 Err(reading::failure(&error))
             }
         }
@@ -271,11 +303,11 @@ impl ChunkFiles {
         self.inner.dir.chunk_path(self.inner.core, file)
     }
 
-    /// Room for new files on each drive.
-    pub async fn rooms(&self) -> Vec<(DriveId, io::Result<Room>)> {
+    /// Room for new files on a drive.
+    pub async fn room(&self, drive: DriveId) -> io::Result<Room> {
         let dir = self.inner.dir.clone();
         let files = self.inner.open.borrow().len() as u64;
-        executor::blocking(move || dir.drives().map(|(drive, path)| (drive, room(&dir, path, files))).collect()).await
+        executor::blocking(move || room(&dir, dir.drive_path(drive), files)).await
     }
 }
 
@@ -293,7 +325,14 @@ impl Inner {
 
     async fn read(&self, extent: Extent) -> io::Result<ReadResult> {
         let _unit = self.turn(extent.file).await;
-        direct_io::read(&*self.file(extent.file)?, offset_of(extent), extent.blocks as usize * BLOCK_BYTES).await
+        let file = match self.file(extent.file) {
+            Ok(file) => file,
+            Err(_) => {
+                let opened = Rc::new(direct_io::open_to_read(&self.dir.chunk_path(self.core, extent.file)).await?);
+                self.open.borrow_mut().entry(extent.file).or_insert(opened).clone()
+            }
+        };
+        direct_io::read(&file, offset_of(extent), extent.blocks as usize * BLOCK_BYTES).await
     }
 
     fn header(&self, file: FileId, signature: u64, is_open: bool) -> Box<[u8; SECTOR_BYTES]> {
@@ -333,18 +372,33 @@ fn join(chunks: &[(Rc<ChunkBuffer>, [u8; SLOT_BYTES])], joined: &mut DmaBuffer) 
     assert!(rest.is_empty(), "the chunks fill the buffer");
 }
 
-/// Reads a file that was cut off as if it had its full length, and a damaged header as if it were the right one.
-fn load_file(dir: &DataDirView, core: CoreId, file: FileId, sync: bool) -> Result<FoundChunkFile, ChunkOpenError> {
+/// Removes the unfinished files of a core's directory, and makes the others' names durable.
+pub(crate) fn tidy(core_dir: &Path) -> Result<(), ChunkOpenError> {
+    remove_unfinished(core_dir).map_err(failed(core_dir, "remove unfinished files"))?;
+    sync_dir(core_dir).map_err(failed(core_dir, "sync it"))
+}
+
+/// Makes durable what an earlier process wrote.
+pub(crate) fn sync(path: &Path) -> Result<(), ChunkOpenError> {
+    reading::open(path).map_err(failed(path, "open it"))?.sync_data().map_err(failed(path, "sync it"))
+}
+
+/// Reads a file that was cut off as if it had its full length, and a damaged header as if it were the right one. Up to `skips`
+/// unreadable blocks count as damaged.
+pub(crate) fn load_file(
+    dir: &DataDirView,
+    core: CoreId,
+    file: FileId,
+    mut skips: u32,
+) -> Result<FoundChunkFile, ChunkOpenError> {
     let path = dir.chunk_path(core, file);
     let opened = reading::open(&path).map_err(failed(&path, "open it"))?;
-    if sync {
-        opened.sync_data().map_err(failed(&path, "sync it"))?;
-    }
     let length = opened.metadata().map_err(failed(&path, "find its length"))?.len();
     let mut sector = Box::new([0; SECTOR_BYTES]);
     let mut table = vec![0; TABLE_BYTES];
-    read_what_is_there(&opened, length, &mut sector[..], 0).map_err(failed(&path, "read its header"))?;
-    read_what_is_there(&opened, length, &mut table, TABLE_OFFSET).map_err(failed(&path, "read its slot table"))?;
+    read_skipping(&opened, length, &mut sector[..], 0, &mut skips).map_err(failed(&path, "read its header"))?;
+    read_skipping(&opened, length, &mut table, TABLE_OFFSET, &mut skips)
+        .map_err(failed(&path, "read its slot table"))?;
     let mut repairs = Vec::new();
     let header = match ChunkFileHeader::decode(&sector) {
         Ok(found) if (found.node, found.core, found.file) == (dir.node(), core, file) => Some(found),
@@ -363,7 +417,7 @@ fn load_file(dir: &DataDirView, core: CoreId, file: FileId, sync: bool) -> Resul
         let start = ChunkFileStart { file, signature: header.signature, table };
         return Ok(FoundChunkFile { start, repairs, damaged_slots: 0, is_open: false });
     }
-    let front = read_fronts(&opened, length).map_err(failed(&path, "read it"))?;
+    let front = read_fronts(&opened, length, &mut skips).map_err(failed(&path, "read it"))?;
     let signature = header.map_or_else(|| most_frequent_signature(file, [&table, &front]), |header| header.signature);
     // The table of an open file is of an earlier time.
     let damaged_slots =
@@ -382,25 +436,12 @@ fn load_file(dir: &DataDirView, core: CoreId, file: FileId, sync: bool) -> Resul
 }
 
 /// What lies where the slot of a chunk would be, for every block of the data region.
-fn read_fronts(file: &File, length: u64) -> io::Result<Vec<u8>> {
+fn read_fronts(file: &File, length: u64, skips: &mut u32) -> io::Result<Vec<u8>> {
     let mut fronts = Vec::with_capacity(TABLE_BYTES);
     let mut piece = vec![0; SCAN_PIECE_BYTES];
-    let is_unreadable = |error: &io::Error| reading::failure(error) == DiskError::Unreadable;
     for offset in (DATA_OFFSET..FILE_BYTES).step_by(SCAN_PIECE_BYTES) {
         piece.fill(0);
-        match read_what_is_there(file, length, &mut piece, offset) {
-            // Some of its blocks are bad. The others count.
-            Err(error) if is_unreadable(&error) => {
-                for (number, block) in piece.chunks_exact_mut(BLOCK_BYTES).enumerate() {
-                    let at = offset + (number * BLOCK_BYTES) as u64;
-                    match read_what_is_there(file, length, &mut block[..SECTOR_BYTES], at) {
-                        Err(error) if is_unreadable(&error) => block.fill(0),
-                        result => result?,
-                    }
-                }
-            }
-            result => result?,
-        }
+        read_skipping(file, length, &mut piece, offset, skips)?;
         piece.chunks_exact(BLOCK_BYTES).for_each(|block| fronts.extend_from_slice(&block[..SLOT_BYTES]));
     }
     Ok(fronts)
@@ -418,6 +459,24 @@ fn most_frequent_signature(file: FileId, tables: [&[u8]; 2]) -> u64 {
     counts.into_iter().max_by_key(|&(_, count)| count).map_or(0, |(signature, _)| signature)
 }
 
+/// Fills unreadable blocks with bytes that are neither a header, a slot nor an empty slot, as long as `skips` last.
+fn read_skipping(file: &File, length: u64, bytes: &mut [u8], offset: u64, skips: &mut u32) -> io::Result<()> {
+    match read_what_is_there(file, length, bytes, offset) {
+        Err(error) if *skips > 0 && is_device_fault(&error) => {}
+        result => return result,
+    }
+    for (block, at) in bytes.chunks_mut(BLOCK_BYTES).zip((offset..).step_by(BLOCK_BYTES)) {
+        match read_what_is_there(file, length, block, at) {
+            Err(error) if *skips > 0 && is_device_fault(&error) => {
+                *skips -= 1;
+                block.fill(0xff);
+            }
+            result => result?,
+        }
+    }
+    Ok(())
+}
+
 fn read_what_is_there(file: &File, length: u64, bytes: &mut [u8], offset: u64) -> io::Result<()> {
     let rest = usize::try_from(length.saturating_sub(offset)).unwrap_or(usize::MAX);
     let there = rest.min(bytes.len());
@@ -429,7 +488,8 @@ fn mend(path: &Path, header: &[u8; SECTOR_BYTES], table: &[u8]) -> io::Result<()
     lengthen(&mut file, |file| allocate(file, FILE_BYTES))?;
     file.write_all_at(table, TABLE_OFFSET)?;
     file.sync_data()?;
-    file.write_all_at(header, 0)?;
+    // The whole block, or the kernel would read it first, and it may be unreadable.
+    file.write_all_at(&[&header[..], &[0; BLOCK_BYTES - SECTOR_BYTES]].concat(), 0)?;
     file.sync_all()
 }
 

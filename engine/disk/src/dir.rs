@@ -11,6 +11,7 @@
 //! snapshots/<16 digits>.snap  snapshots of the replicated state, by the index of the last record
 //! snapshots/ballast         space for the next snapshot: given up when the disk is full
 //! core-<n>/<16 digits>.chk  chunk files of core n
+//! core-<n>/scrub            how far its scrub has come
 //! before-rejoin-<n>/        old contents, moved there when the node rejoined the cluster (`set_aside`); never read
 //! ```
 //! Invariants:
@@ -27,6 +28,7 @@ use logic::seam::io::{DriveId, FileId, SegmentId};
 use proto::ids::{CoreId, LogIndex, NodeId};
 use proto::limits::{DRIVES_MAX, SECTOR_BYTES};
 
+use crate::error::is_device_fault;
 use crate::reading;
 
 pub(crate) const LOCK: &str = "LOCK";
@@ -150,6 +152,12 @@ pub enum DirError {
         #[source]
         error: io::Error,
     },
+}
+
+impl DirError {
+    pub(crate) fn is_device_fault(&self) -> bool {
+        matches!(self, DirError::System { error, .. } if is_device_fault(error))
+    }
 }
 
 pub(crate) fn system(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> DirError {
@@ -352,6 +360,18 @@ impl DataDirView {
         self.listed().iter().map(|drive| drive.path.clone()).collect()
     }
 
+    /// The random id of a further drive; `None` for the data directory.
+    #[must_use]
+    pub fn drive_id(&self, drive: DriveId) -> Option<&str> {
+        self.listed().iter().find(|listed| listed.number == drive).map(|listed| listed.id.as_str())
+    }
+
+    /// Where a drive is.
+    #[must_use]
+    pub fn drive_path(&self, drive: DriveId) -> &Path {
+        self.drives().find(|(number, _)| *number == drive).expect("only listed drives are named").1
+    }
+
     pub(crate) fn listed(&self) -> &[Drive] {
         &self.marker.drives
     }
@@ -370,8 +390,7 @@ impl DataDirView {
     /// A chunk file on one of the drives.
     #[must_use]
     pub fn chunk_path(&self, core: CoreId, file: FileId) -> PathBuf {
-        let (_, drive) = self.drives().find(|(drive, _)| *drive == drive_of(file)).expect("files are on listed drives");
-        core_dir_in(drive, core).join(format!("{:016}.chk", file.0))
+        core_dir_in(self.drive_path(drive_of(file)), core).join(format!("{:016}.chk", file.0))
     }
 
     /// The segments that exist, ascending. Blocking.

@@ -37,6 +37,11 @@ pub(crate) async fn open(path: &Path, flags: i32) -> io::Result<DmaFile> {
     options.read(true).write(true).custom_flags(flags).dma_open(path).await.map_err(from_glommio)
 }
 
+/// Opens an existing file only for reading.
+pub(crate) async fn open_to_read(path: &Path) -> io::Result<DmaFile> {
+    DmaFile::open(path).await.map_err(from_glommio)
+}
+
 /// Creates an empty file, which must not exist yet.
 pub(crate) async fn create(path: &Path) -> io::Result<DmaFile> {
     OpenOptions::new().read(true).write(true).create_new(true).dma_open(path).await.map_err(from_glommio)

@@ -10,7 +10,8 @@
 //! - The marker of the data directory lists the drives by their random ids. So a drive may move to another path, and nothing else is
 //!   taken for it.
 //! - A drive is listed only when it is complete, and gets chunk files only when it is listed.
-//! - A node starts only with every listed drive. Only the operator takes one off the list.
+//! - A node starts only with every listed drive. Only the operator takes one off the list. A drive that answers with I/O errors at its
+//!   listed path is taken to be there; `chunk_scan` checks its marker before it uses anything on it.
 
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
@@ -22,7 +23,8 @@ use logic::seam::io::DriveId;
 use proto::ids::{CoreId, NodeId};
 
 use crate::dir::{self, DataDir, DataDirView, DirError, Drive, system};
-use crate::{reading, set_aside};
+use crate::error::is_device_fault;
+use crate::{machine, reading, set_aside};
 
 const MARKER: &str = "HELIOGRAPH-DRIVE";
 const MARKER_NEW: &str = "HELIOGRAPH-DRIVE.new";
@@ -143,17 +145,46 @@ pub fn is_drive(path: &Path) -> bool {
     path.join(MARKER).exists()
 }
 
+/// The error of the device, if `path` is a listed drive of this data directory and fails. Blocking.
+#[must_use]
+pub fn fault_of(data: &Path, path: &Path) -> Option<io::Error> {
+    DataDirView::open(data).ok()?.listed().iter().find(|drive| drive.path == path)?;
+    let tried = reading::open(&path.join(MARKER))
+        .and_then(|_| machine::free_bytes(path))
+        .and_then(|_| machine::try_direct(path));
+    tried.err().filter(is_device_fault)
+}
+
+/// An error unless the directory has the marker of the drive with this id.
+pub(crate) fn check_marker(path: &Path, id: &str) -> io::Result<()> {
+    match Marker::read(path) {
+        Ok(Some(marker)) if marker.id == id => Ok(()),
+        Err(DirError::System { error, .. }) => Err(error),
+        _ => Err(io::Error::other("this node's drive is not there: mount it")),
+    }
+}
+
+/// `None` after a fault of the device, with which a node starts all the same.
+fn unless_failing<T>(result: Result<T, DirError>) -> Result<Option<T>, DirError> {
+    match result {
+        Err(error) if error.is_device_fault() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 impl DataDir {
     /// Locks the drives, makes the new ones, and lists exactly these in the marker, durably. Blocking; call it before any file is open.
     pub fn attach(&mut self, wanted: Wanted<'_>) -> Result<(), DriveError> {
         let view = self.view().clone();
         let Judged { mut kept, new } = judge(view.path(), view.node(), Some(&view), wanted)?;
         new.iter().try_for_each(|path| dir::make_directory(path))?;
-        let paths = kept.iter().map(|drive| &drive.path).chain(&new);
-        let locks = paths.map(|path| dir::take_lock(path)).collect::<Result<_, _>>()?;
+        let mut locks = new.iter().map(|path| dir::take_lock(path)).collect::<Result<Vec<_>, _>>()?;
+        for drive in &kept {
+            locks.extend(unless_failing(dir::take_lock(&drive.path))?);
+        }
         // Check again under the locks: another node may have taken an empty directory meanwhile.
         judge(view.path(), view.node(), Some(&view), wanted)?;
-        kept.iter().try_for_each(|drive| make_parts(&drive.path, view.cores()))?;
+        kept.iter().try_for_each(|drive| unless_failing(make_parts(&drive.path, view.cores())).map(drop))?;
         for path in new {
             if let Some(folder) = set_aside::chunk_files(&path)? {
                 tracing::warn!(folder = %folder.display(), "set aside the images of the former data directory");
@@ -194,7 +225,10 @@ fn judge(data: &Path, node: NodeId, view: Option<&DataDirView>, wanted: Wanted<'
     let mut seen = vec![data.to_owned()];
     for path in wanted.paths {
         let path = std::path::absolute(path).map_err(system(path, "resolve it"))?;
-        let marker = Marker::read(&path)?;
+        let marker = match (Marker::read(&path), listed.iter().find(|drive| drive.path == path)) {
+            (Err(error), Some(drive)) if error.is_device_fault() => Some(Marker { node: node.0, id: drive.id.clone() }),
+            (marker, _) => marker?,
+        };
         let id = marker.as_ref().map(|marker| &marker.id);
         let original = kept.iter().find(|drive| Some(&drive.id) == id).map(|drive| &drive.path);
         if let Some(other) = seen.iter().find(|other| overlap(&path, other)).or(original) {
@@ -221,7 +255,9 @@ fn judge(data: &Path, node: NodeId, view: Option<&DataDirView>, wanted: Wanted<'
     }
     let cores = 0..view.map_or(0, DataDirView::cores);
     let mut parts = cores.flat_map(|core| kept.iter().map(move |drive| dir::core_dir_in(&drive.path, CoreId(core))));
-    if let Some(part) = parts.find(|part| !part.is_dir() && !wanted.rejoins) {
+    let is_missing =
+        |part: &Path| part.metadata().map_or_else(|error| !is_device_fault(&error), |found| !found.is_dir());
+    if let Some(part) = parts.find(|part| is_missing(part) && !wanted.rejoins) {
         return Err(DriveError::PartMissing { part });
     }
     for (path, is_marked) in &new {

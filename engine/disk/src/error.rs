@@ -7,7 +7,7 @@ use logic::seam::io::DiskError;
 
 use crate::descriptors::REMEDY;
 
-/// The outer error ends the process (promise P6); the inner one is the completion's result.
+/// The outer error ends the process, or the use of a further drive (promise P6); the inner one is the completion's result.
 pub type Outcome<T> = io::Result<Result<T, DiskError>>;
 
 /// Whether disk space ran out: full filesystem, quota, or maximum size of a file.
@@ -20,6 +20,16 @@ pub fn is_no_space(error: &io::Error) -> bool {
 #[must_use]
 pub fn is_no_descriptor(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
+}
+
+/// Whether a device or its filesystem has failed, as opposed to a mistake in the setup. A filesystem turns read-only after errors.
+#[must_use]
+pub fn is_device_fault(error: &io::Error) -> bool {
+    let of_medium =
+        [libc::EIO, libc::EROFS, libc::EUCLEAN, libc::EBADMSG, libc::EILSEQ, libc::ENODATA, libc::EREMOTEIO];
+    let of_path =
+        [libc::ENXIO, libc::ENODEV, libc::ENOMEDIUM, libc::ENOLINK, libc::ENOTCONN, libc::ESTALE, libc::ETIMEDOUT];
+    error.raw_os_error().is_some_and(|number| of_medium.contains(&number) || of_path.contains(&number))
 }
 
 /// Keeps the system's error number, which the conversion of glommio loses.

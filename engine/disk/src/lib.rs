@@ -6,18 +6,20 @@
 //!
 //! Invariants:
 //! - An `Err(io::Error)` of a write or sync is final: nothing of that file is confirmed any more, the caller ends the
-//!   process, and nothing here retries (promise P6). Expected errors (no space, an unreadable sector) are the inner
+//!   process or retires the drive, and nothing here retries (promise P6). Expected errors (no space, an unreadable sector) are the inner
 //!   result of an [`Outcome`].
 //! - A file appears under its own name only when it is complete and durable: it is made as `*.new`, synced, renamed,
 //!   and its directory synced.
 //! - No file is written by O_DIRECT and through a writable map at the same time.
 
 pub mod baseline;
+pub mod bookmark;
 mod budget;
 pub mod buffers;
 pub mod capacity;
 pub mod chunk_file_header;
 pub mod chunk_files;
+pub mod chunk_scan;
 pub mod descriptors;
 pub mod dir;
 mod direct_io;

@@ -163,6 +163,8 @@ impl SegmentMap {
         match self.map.advise_range(Advice::PopulateRead, offset, length) {
             // Linux before 5.14 does not know the advice; then the access itself brings the pages.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(()),
+            // The kernel reports a failed read as a "bad address".
+            Err(error) if error.raw_os_error() == Some(libc::EFAULT) => Err(io::Error::from_raw_os_error(libc::EIO)),
             other => other,
         }
     }

@@ -13,7 +13,7 @@ use proto::limits::BLOCK_BYTES;
 use executor::MEMLOCK_BYTES_MIN;
 
 use crate::descriptors;
-use crate::dir::DataDirView;
+use crate::dir::{DataDirView, chunk_files_in};
 use crate::error::is_no_space;
 pub use crate::finding::{Finding, Severity};
 
@@ -58,8 +58,8 @@ pub fn check_cpus(cores: u16, cpus: usize, is_made: bool) -> Option<Finding> {
 /// Chunk files of all cores.
 #[must_use]
 pub fn chunk_file_count(dir: &DataDirView) -> u64 {
-    let of_core = |core| dir.chunk_files(CoreId(core)).map_or(0, |files| files.len() as u64);
-    (0..dir.cores()).map(of_core).sum()
+    let folders = (0..dir.cores()).flat_map(|core| dir.core_dirs(CoreId(core)));
+    folders.map(|(drive, folder)| chunk_files_in(drive, &folder).map_or(0, |files| files.len() as u64)).sum()
 }
 
 fn check_descriptors(cores: u16, chunk_files: u64, clients: u32) -> Option<Finding> {
@@ -157,11 +157,7 @@ fn existing(ancestor: &Path) -> PathBuf {
 /// Allocates a small file and writes one block with O_DIRECT, as a node would. A full disk is only a warning for an existing
 /// directory: its node must start to free space.
 fn probe_direct(base: &Path, is_made: bool) -> Option<Finding> {
-    let path = base.join(format!(".helio-probe-{}", std::process::id()));
-    let result = probe_file(&path);
-    // The file may not exist.
-    let _ = std::fs::remove_file(&path);
-    let error = result.err()?;
+    let error = try_direct(base).err()?;
     let at = base.display();
     if is_made && is_no_space(&error) {
         let what = format!("{at}: is full, so stored images are delivered, but no new ones are accepted");
@@ -184,6 +180,14 @@ fn probe_direct(base: &Path, is_made: bool) -> Option<Finding> {
         _ => (format!("a test file cannot be written: {error}"), "check the disk, or name another directory"),
     };
     Some(Finding::refusal(format!("{at}: {what}"), remedy))
+}
+
+pub(crate) fn try_direct(base: &Path) -> io::Result<()> {
+    let path = base.join(format!(".helio-probe-{}", std::process::id()));
+    let result = probe_file(&path);
+    // The file may not exist.
+    let _ = std::fs::remove_file(&path);
+    result
 }
 
 fn probe_file(path: &Path) -> io::Result<()> {

@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::process::Command;
 
 use logic::image::store::layout::FILE_BYTES;
-use logic::seam::io::{DiskError, FileId, SegmentId};
+use logic::seam::io::{DiskError, DriveId, FileId, SegmentId};
 use proto::ids::{CoreId, LogIndex, NodeId};
 
 use crate::buffers::BufferPool;
@@ -52,7 +52,7 @@ fn under_low_limit() {
             let device = LogDevice::start(method, files, 1 << 20).await.unwrap();
             let chunks = ChunkFiles::start(&dir, CoreId(0), BufferPool::new(0)).await.unwrap();
             let snapshots = SnapshotFiles::new(&dir);
-            let files_before = chunks.rooms().await.remove(0).1.unwrap().files;
+            let files_before = chunks.room(DriveId(0)).await.unwrap().files;
             assert_eq!(files_before, LIMIT / 2 - 22 - 64);
 
             let mut taken = Vec::new();
@@ -69,7 +69,7 @@ fn under_low_limit() {
             assert_eq!(device.prepare(SegmentId(1), Box::new([1; 512])).await.unwrap(), Ok(()));
             assert_eq!(snapshots.write(LogIndex(5), 0, vec![1; 512]).await.unwrap(), Ok(()));
             assert_eq!(snapshots.finish(LogIndex(5)).await.unwrap(), Ok(()));
-            assert_eq!(chunks.rooms().await.remove(0).1.unwrap().files, files_before - 1);
+            assert_eq!(chunks.room(DriveId(0)).await.unwrap().files, files_before - 1);
             assert_eq!(fs::metadata(dir.view().chunk_path(CoreId(0), FileId(1))).unwrap().len(), FILE_BYTES);
             chunks.close().await.unwrap();
             device.close().await.unwrap();

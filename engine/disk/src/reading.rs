@@ -1,4 +1,4 @@
-//! Opens files of the data directory for reading, and judges what a read error says about their content.
+//! Opens files of the data directory for reading, and judges whether a read error is the drive's fault.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -23,24 +23,6 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     io::Read::read_to_end(&mut open(path)?, &mut bytes)?;
     Ok(bytes)
-}
-
-/// Whether a read error means that the bytes are lost: the device cannot read them, the filesystem lost track of them, or the
-/// file is too short. Other errors (permissions, memory, descriptors) are temporary and say nothing about the content:
-/// treating them as damage would throw away good data.
-pub(crate) fn is_content_lost(error: &io::Error) -> bool {
-    // `MADV_POPULATE_READ` returns EFAULT and EHWPOISON where an access would end the process.
-    const LOST: [i32; 8] = [
-        libc::EIO,
-        libc::EFAULT,
-        libc::EHWPOISON,
-        libc::EUCLEAN,
-        libc::EBADMSG,
-        libc::EILSEQ,
-        libc::ENODATA,
-        libc::EREMOTEIO,
-    ];
-    error.kind() == io::ErrorKind::UnexpectedEof || error.raw_os_error().is_some_and(|number| LOST.contains(&number))
 }
 
 /// Classifies a read error while the node runs: a temporary refusal of the system, or unreadable bytes.
@@ -75,12 +57,8 @@ mod tests {
     }
 
     #[test]
-    fn only_device_errors_and_the_end_of_the_file_mean_that_bytes_are_lost() {
+    fn shortages_of_the_system_are_not_blamed_on_the_drive() {
         let of = io::Error::from_raw_os_error;
-        assert!(is_content_lost(&of(libc::EIO)) && is_content_lost(&io::ErrorKind::UnexpectedEof.into()));
-        for passes in [libc::EACCES, libc::EPERM, libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::EINTR, libc::ENOENT] {
-            assert!(!is_content_lost(&of(passes)), "{passes}");
-        }
         assert_eq!(failure(&of(libc::ENOMEM)), DiskError::Refused);
         assert_eq!(failure(&of(libc::EMFILE)), DiskError::Refused);
         for lost in [of(libc::EIO), of(libc::ETIMEDOUT), of(libc::ENOENT), io::ErrorKind::UnexpectedEof.into()] {

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use proto::limits::SECTOR_BYTES;
 
 use crate::dir::{DataDir, DataDirView, publish, replace_file, sync_dir};
+use crate::error::is_device_fault;
 use crate::new_file::blocking;
 use crate::reading;
 
@@ -27,9 +28,9 @@ const IDENTITY_BYTES_MAX: u64 = 1 << 20;
 /// One copy of term and vote, as logic encodes it.
 pub type VoteSector = Box<[u8; SECTOR_BYTES]>;
 
-/// Reads both copies and makes them durable; `None` if the file does not exist. A copy whose bytes are lost is returned
-/// as 0xff: zeros would say that nothing was ever written there. Any other read error says nothing about the vote and
-/// is returned. Blocking.
+/// Reads both copies and makes them durable; `None` if the file does not exist. A copy that is cut off, or that the
+/// device fails to read, is returned as 0xff: zeros would say that nothing was ever written there. If the device fails at both, that
+/// says nothing about the vote, and is returned like any other error. Blocking.
 pub fn read_vote(dir: &DataDirView) -> io::Result<Option<[VoteSector; 2]>> {
     let file = match reading::open(&dir.vote_path()) {
         Ok(file) => file,
@@ -38,11 +39,13 @@ pub fn read_vote(dir: &DataDirView) -> io::Result<Option<[VoteSector; 2]>> {
     };
     // A killed process may have left a vote that is not on disk yet. Nothing may rely on it before it is durable.
     file.sync_data()?;
+    let mut has_failed = false;
     let read = |offset| {
         let mut sector = Box::new([0; SECTOR_BYTES]);
         // A bad copy: logic then relies on the other one, or refuses to start if that is bad, too.
         match file.read_exact_at(&mut sector[..], offset) {
-            Err(error) if reading::is_content_lost(&error) => {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof || is_device_fault(&error) && !has_failed => {
+                has_failed = true;
                 tracing::error!(path = %dir.vote_path().display(), offset, %error, "cannot read a copy of the vote");
                 *sector = [0xff; SECTOR_BYTES];
                 Ok(sector)

@@ -18,7 +18,7 @@ use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
 use crate::dir::{DataDir, DataDirView, publish, remove_unfinished, sync_dir};
 use crate::direct_io;
-use crate::error::{Outcome, from_glommio, is_no_space, outcome};
+use crate::error::{Outcome, from_glommio, is_device_fault, is_no_space, outcome};
 use crate::log_files::SegmentMap;
 use crate::machine::allocate;
 use crate::new_file::blocking;
@@ -34,14 +34,13 @@ const PART_BYTES: usize = 256 << 10;
 /// The snapshots as found at start, mapped.
 #[derive(Debug)]
 pub struct SnapshotMaps {
-    // None: its bytes are lost.
+    // None: the device fails to read it.
     maps: Vec<(LogIndex, Option<SegmentMap>)>,
 }
 
 impl SnapshotMaps {
-    /// Removes unfinished snapshots and maps the others. One whose bytes are lost counts as empty: an older snapshot or
-    /// another node replaces it. Any other error is returned: the log may begin with a snapshot that only cannot be
-    /// read right now. Blocking.
+    /// Removes unfinished snapshots and maps the others. One that the device fails to read looks empty, and `unreadable` names
+    /// it. Any other error is returned. Blocking.
     pub fn open(dir: &DataDir) -> io::Result<SnapshotMaps> {
         let path = dir.view().snapshots_dir();
         remove_unfinished(&path)?;
@@ -57,7 +56,7 @@ impl SnapshotMaps {
             let path = dir.snapshot_path(index);
             let map = match SegmentMap::open(&path).and_then(|map| map.touch(0, map.len()).map(|()| map)) {
                 Ok(map) => Some(map),
-                Err(error) if reading::is_content_lost(&error) => {
+                Err(error) if is_device_fault(&error) => {
                     tracing::warn!(path = %path.display(), %error, "a snapshot cannot be read");
                     None
                 }
@@ -66,6 +65,12 @@ impl SnapshotMaps {
             maps.push((index, map));
         }
         Ok(SnapshotMaps { maps })
+    }
+
+    /// The newest one that the device failed to read. It may be intact.
+    #[must_use]
+    pub fn unreadable(&self) -> Option<LogIndex> {
+        self.maps.iter().rfind(|(_, map)| map.is_none()).map(|(index, _)| *index)
     }
 
     /// Their indexes and bytes, ascending.
@@ -170,7 +175,7 @@ impl SnapshotFiles {
         .await
     }
 
-    /// Reads at most `length` bytes of a finished snapshot; fewer at its end. `Unreadable`: the bytes or the file are lost.
+    /// Reads at most `length` bytes of a finished snapshot; fewer at its end. `Unreadable`: the device failed, or the file is gone.
     pub async fn read(&self, index: LogIndex, offset: u64, length: u32) -> Result<Vec<u8>, DiskError> {
         let path = self.dir.snapshot_path(index);
         let read = blocking(move || {
@@ -183,7 +188,7 @@ impl SnapshotFiles {
         read.await.map_err(|error| {
             tracing::error!(index = index.0, offset, %error, "cannot read a snapshot");
             let is_gone = error.kind() == io::ErrorKind::NotFound;
-            if is_gone || reading::is_content_lost(&error) { DiskError::Unreadable } else { DiskError::Refused }
+            if is_gone || is_device_fault(&error) { DiskError::Unreadable } else { DiskError::Refused }
         })
     }
 

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use proto::client::NodeStatus;
 use proto::condition::Condition;
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, Incarnation, NodeId};
+use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::{self, LeaderAnswer, PeerMessage};
 use proto::ring::Member;
@@ -44,6 +44,7 @@ use crate::group::membership::bootstrap::Bootstrap;
 use crate::group::membership::identity::{Identity, IdentityError, IdentityState, MemberIdentity, Membership};
 use crate::group::snapshot::Preloaded;
 use crate::group::state::State;
+use crate::seam::bookmark::Progress;
 use crate::seam::context::Context;
 use crate::seam::io::{CoreNote, Effect, Input, Now, Ticket};
 use crate::seam::limits::{EXPIRY_US, FAREWELL_US, GREETING_US};
@@ -115,13 +116,17 @@ impl Group {
                 Phase::Naming(first_ticket, vote)
             }
         };
+        let reports = match &phase {
+            Phase::Running(running) => Reports::new(identity.node, &running.manager.ahead()),
+            _ => Reports::default(),
+        };
         Ok(Group {
             config,
             identity,
             phase,
             raising: None,
             view: Arc::default(),
-            reports: Reports::default(),
+            reports,
             heard: Heard::new(now),
             greeting_us: 0,
             expiry_us: now.mono_us + EXPIRY_US,
@@ -147,6 +152,18 @@ impl Group {
     /// See `View::shut_out`.
     pub fn shut_out_because(&self) -> Option<&str> {
         self.view.shut_out.as_deref()
+    }
+
+    /// How far the scrub of log and snapshots has come.
+    pub fn scrub_progress(&self) -> Option<Progress<LogIndex>> {
+        self.running()?.snapshots.scrub_progress()
+    }
+
+    /// Continues that of an earlier process.
+    pub fn resume_scrub(&mut self, progress: Progress<LogIndex>, now: Now) {
+        if let Phase::Running(running) = &mut self.phase {
+            running.snapshots.resume_scrub(progress, now);
+        }
     }
 
     fn running(&self) -> Option<&Running> {
@@ -368,6 +385,9 @@ impl Group {
                 self.reports.on_report(cx, (from, (report, relays, counts, store)), status);
             }
             (_, CoreNote::StatusAsk { conn, request }) => {
+                if let Some(standing) = self.consensus().map(RaftManager::state) {
+                    self.reports.on_applied(standing.applied, standing.last);
+                }
                 self.reports.ask(cx, self.config.cores, (from, conn, request));
             }
             (Phase::Running(running), CoreNote::Lag(lag_us)) => running.lags.on_core(cx, from, lag_us),

@@ -20,11 +20,12 @@ use crate::image::delivery::Delivery;
 use crate::image::holder::{Holder, is_of_repair};
 use crate::image::ingest::Ingest;
 use crate::image::relays::Relays;
-use crate::image::store::chunks::{Chunks, ReadPurpose, Unread};
+use crate::image::store::chunks::{Chunks, ReadPurpose};
 use crate::image::store::drives::Drives;
 use crate::seam::backlogs::Backlogs;
+use crate::seam::bookmark::Bookmark;
 use crate::seam::context::{Context, Suspects, Tickets};
-use crate::seam::io::{Body, ConnId, CoreNote, DiskError, DriveId, Effect, Input, Now, StoreStatus, Ticket, View};
+use crate::seam::io::{Body, ConnId, CoreNote, DiskError, DriveId, Effect, Input, Now, Ticket, View};
 use crate::seam::lag::Lag;
 use crate::seam::limits::REPORT_US;
 use crate::seam::load::Load;
@@ -59,7 +60,7 @@ impl RecoveredStore {
     ) -> RecoveredStore {
         let (space, slots) = Drives::recover(files, drives, config.reserve_bytes);
         let chunks = Chunks::new(space, config.cache_bytes);
-        RecoveredStore { holder: Holder::new(chunks, slots, config, now.mono_us) }
+        RecoveredStore { holder: Holder::new(chunks, slots, config, now) }
     }
 }
 
@@ -99,7 +100,7 @@ impl Shard {
             }
             None => None,
         };
-        let drive = DriveStart { drive: DriveId(0), path: String::new(), room: start.room };
+        let drive = DriveStart { drive: DriveId(0), path: String::new(), id: String::new(), room: start.room };
         let store = RecoveredStore::new(&config, start.files, vec![drive], now);
         Ok(Shard::of(&config, store, group))
     }
@@ -122,6 +123,8 @@ impl Shard {
             group,
             lag: Lag::default(),
             report_us: 0,
+            cores: config.cores,
+            bookmark: Bookmark::default(),
         };
         Shard {
             me,
@@ -252,6 +255,8 @@ struct Stages {
     group: Option<Group>, // core 0 only
     lag: Lag,
     report_us: u64, // when the next report to core 0 is due
+    cores: u16,
+    bookmark: Bookmark, // as last written
 }
 
 impl Stages {
@@ -276,6 +281,12 @@ impl Stages {
             Input::FileOpened { file } => self.holder.chunks.space.on_file_opened(file),
             Input::FileClosed { file } => self.holder.chunks.space.on_file_closed(file),
             Input::Space { drive, room } => self.holder.chunks.space.on_room(drive, room),
+            Input::DriveFailed { drive } => {
+                self.holder.on_drive_failed(cx, drive).into_iter().for_each(|write| self.lag.forget(write));
+            }
+            Input::FileFound(found) => self.holder.chunks.space.on_file_found(found),
+            Input::DriveScanned { drive, scanned } => self.holder.on_scanned(cx, drive, scanned),
+            Input::BookmarkFound(bytes) => self.resume(cx, &bytes),
             Input::LogFlushed { .. }
             | Input::SegmentPrepared { .. }
             | Input::LogRead { .. }
@@ -350,8 +361,14 @@ impl Stages {
                 self.clients.ask(cx, conn, request, LeaderRequest::Probe { payload });
             }
             ClientRequest::Status { request } => cx.tell(CoreId(0), CoreNote::StatusAsk { conn, request }),
+            ClientRequest::GiveUp { request, node } if node != cx.me.node => {
+                let text = format!("this is node {}: only node {} can give up its copies", cx.me.node.0, node.0);
+                cx.fail(conn, request, Refusal::BadRequest, &text);
+            }
             ClientRequest::GiveUp { request, .. } => {
-                cx.fail(conn, request, Refusal::BadRequest, "this node keeps no unreadable copies");
+                tracing::warn!("giving up the copies that cannot be read now, on an operator's order");
+                (0..self.cores).for_each(|core| cx.tell(CoreId(core), CoreNote::GiveUp));
+                cx.reply(conn, ClientReply::ProbeDone { request, index: LogIndex(0) });
             }
             ClientRequest::Ping => cx.reply(conn, ClientReply::Pong),
             ClientRequest::Find { name } => self.clients.find(cx, conn, name),
@@ -546,6 +563,7 @@ impl Stages {
                 }
             }
             CoreNote::Pace(pace) => self.holder.on_pace(pace),
+            CoreNote::GiveUp => self.holder.chunks.space.give_up_unreadable(),
             CoreNote::LookOn => self.delivery.look(cx),
             CoreNote::ReportAsk => self.report(cx),
             CoreNote::Unclaimed { .. }
@@ -566,23 +584,27 @@ impl Stages {
     }
 
     fn on_chunk_read(&mut self, cx: &mut Context<'_>, ticket: Ticket, result: Result<Body, DiskError>) {
-        let (purpose, read) = self.holder.chunks.on_read(cx, ticket, result);
-        if let Err(Unread::Rotten(slot)) = read {
-            self.holder.note_rot(cx, slot);
-        }
+        let (slot, purpose, read) = self.holder.chunks.on_read(cx, ticket, result);
+        self.holder.note_read(cx, slot, read.map(drop));
         match purpose {
-            ReadPurpose::Scrub { cost } => {
-                self.holder.scrub.on_read(cost);
+            ReadPurpose::Scrub => {
+                self.holder.scrub.on_read(&slot);
                 read.into_iter().for_each(|body| cx.release(body.buf));
             }
-            ReadPurpose::Verify { slot } => {
-                self.holder.on_verified(cx, slot, read.as_ref().map(|_| ()).map_err(|unread| *unread));
+            ReadPurpose::Probe => {
+                self.holder.chunks.space.on_probed(&slot, read.is_ok());
                 read.into_iter().for_each(|body| cx.release(body.buf));
             }
+            ReadPurpose::Verify => {
+                self.holder.on_verified(cx, slot, read.map(drop));
+                read.into_iter().for_each(|body| cx.release(body.buf));
+            }
+            ReadPurpose::Repair => self.holder.on_repair_read(cx, slot, read),
             ReadPurpose::Deliver { object, offset } => {
                 self.delivery.on_read(cx, &mut self.holder, (object, offset), read.ok());
             }
             ReadPurpose::Fetch { to, request, object, offset } => {
+                let read = read.map_err(|_| self.holder.why_not_sent(object, offset));
                 self.delivery.on_fetch_read(cx, (to, request), (object.image, offset), read);
             }
         }
@@ -607,6 +629,28 @@ impl Stages {
             cx.tell(CoreId(0), CoreNote::Lag(self.lag.take_us(cx.now)));
             self.tell_awaited(cx);
             self.report(cx);
+            self.write_bookmark(cx);
+        }
+    }
+
+    /// Lets the scrubs continue where an earlier process ended.
+    fn resume(&mut self, cx: &mut Context<'_>, bytes: &[u8]) {
+        if Mutant::ScrubStartsOver.is_planted() {
+            return;
+        }
+        self.bookmark = Bookmark::decode(bytes).unwrap_or_default();
+        self.holder.resume(&self.bookmark, cx.now);
+        if let Some(group) = &mut self.group {
+            group.resume_scrub(self.bookmark.snapshots, cx.now);
+        }
+    }
+
+    fn write_bookmark(&mut self, cx: &mut Context<'_>) {
+        let Some(mut bookmark) = self.holder.bookmark() else { return };
+        bookmark.snapshots = self.group.as_ref().and_then(Group::scrub_progress).unwrap_or_default();
+        if bookmark != self.bookmark {
+            cx.out.push(Effect::BookmarkWrite(bookmark.encode()));
+            self.bookmark = bookmark;
         }
     }
 
@@ -635,7 +679,7 @@ impl Stages {
             room_bytes: space.room_bytes(),
             repairs: self.holder.repairs(),
         };
-        let store = StoreStatus { drives: space.statuses(), scrub_seconds: self.holder.scrub.late_seconds() };
+        let store = self.holder.store_status();
         cx.tell(CoreId(0), CoreNote::Report(report, self.relays.statuses(), Box::new(cx.counts.clone()), store));
         let images = self.holder.next_unclaimed();
         self.ask_finished(cx, images);

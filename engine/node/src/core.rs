@@ -5,6 +5,7 @@
 
 pub(crate) mod buffers;
 pub(crate) mod clock;
+pub(crate) mod drives;
 pub(crate) mod ending;
 pub(crate) mod hanging;
 pub(crate) mod inputs;
@@ -18,14 +19,15 @@ pub(crate) mod voucher;
 pub(crate) mod waiting;
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use disk::{ChunkFiles, LogDevice, SnapshotFiles};
+use disk::{ChunkFiles, DataDirView, LogDevice, SnapshotFiles};
 use link::{Accepted, Keys, MeshSeat, Peers, Tasks};
 
-use logic::seam::io::{CoreNote, Ticket};
+use logic::seam::io::{CoreNote, DriveId, Ticket};
 use logic::seam::view::View;
 use proto::client::ClientRequest;
 use proto::grants::KeyId;
@@ -35,6 +37,7 @@ use proto::peer::PeerMessage;
 
 use self::buffers::Buffers;
 use self::clock::Clock;
+use self::drives::Drive;
 use self::ending::Ending;
 use self::hanging::Writes;
 use self::inputs::Inputs;
@@ -127,6 +130,9 @@ pub(crate) struct Core {
     pub(crate) belonging_changed: link::Event,
     pub(crate) refused: RefCell<Vec<NodeId>>, // whose refused connections were reported to the operator
     pub(crate) chunks: ChunkFiles,
+    pub(crate) dir: DataDirView,
+    pub(crate) drives: BTreeMap<DriveId, Drive>,
+    pub(crate) bookmark: Cell<Option<Vec<u8>>>, // the newest one, if it is still to be written
     pub(crate) group: Option<GroupFiles>,
     pub(crate) revoked: RefCell<Vec<KeyId>>, // certificates that are not accepted, ascending
     pub(crate) shares: Shares,

@@ -46,6 +46,10 @@ pub const WAITING_BYTES_MAX: u64 = 256 << 20;
 pub const WAITING_MESSAGES_MAX: usize = 16 << 10;
 /// Time between two measurements of the free disk space.
 pub const SPACE_INTERVAL_US: u64 = 1_000_000;
+/// A further drive hangs when its reads, or its writes, are under way and none has ended for this long.
+pub const DRIVE_HANGS_US: u64 = 10_000_000;
+/// Chunk files that a scan after the start reads ahead, and passes on in a tick.
+pub const SCAN_FILES_AHEAD: usize = 8;
 /// Longest time that a node may take to stop. A node that takes longer reports an error: something in it waits for ever.
 pub const STOP_SECONDS_MAX: u64 = 5;
 /// Time to send the last replies when the node stops.

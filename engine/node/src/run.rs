@@ -5,6 +5,7 @@ mod mesh;
 mod missing;
 mod shard_loop;
 mod start;
+mod store;
 
 use std::fmt;
 use std::net::SocketAddr;

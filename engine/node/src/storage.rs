@@ -1,14 +1,15 @@
 //! Carries out the disk operations of logic. Each is a task that ends with its completion input.
 //!
-//! A failed write or sync ends the node (promise P6) and is never retried: after it, nobody knows what is on the disk.
+//! A failed write or sync ends the node, or retires a further drive (promise P6). It is never retried: nobody knows what is on the disk.
 //! Expected failures, a full disk and unreadable sectors, go back to logic as results.
 
+pub(crate) mod drives;
 pub(crate) mod snapshots;
 
 use std::io;
 use std::rc::Rc;
 
-use disk::error::{is_no_descriptor, is_no_space};
+use disk::error::{is_device_fault, is_no_descriptor, is_no_space};
 use disk::{ChunkBuffer, SmallFiles};
 use glommio::timer::sleep;
 use link::breathe;
@@ -31,14 +32,24 @@ pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunk
     let own = core.clone();
     let used: Vec<_> = chunks.iter().map(|&(buf, _)| own.buffers.use_for(buf, Use::Store)).collect();
     let parts = used.iter().zip(chunks).map(|(used, (_, slot))| (used.chunk().clone(), slot)).collect();
+    let id = drive_of(extent.file);
+    if core.writes.is_retired(id) {
+        // Logic is about to hear of it.
+        return used.iter().for_each(BufferUse::set_stored);
+    }
+    core.drives[&id].writes.borrow_mut().insert(ticket, used);
     core.operate("chunk write", async move {
-        let _write = own.writes.begin(drive_of(extent.file));
+        let drive = &own.drives[&id];
+        let _write = own.writes.begin(id);
+        let _operation = drive.writing.begin();
         match own.chunks.write(extent, parts).await {
+            // A failed flush for another write may have lost this one.
+            Ok(()) if own.writes.is_retired(id) => {}
             Ok(()) => {
-                used.iter().for_each(BufferUse::set_stored);
+                drive.writes.borrow_mut().remove(&ticket).iter().flatten().for_each(BufferUse::set_stored);
                 own.inputs.push(Input::ChunkWritten { ticket });
             }
-            Err(error) => fatal_in(&own, extent.file, "write a chunk", &error),
+            Err(error) => failed_in(&own, extent.file, "write a chunk", &error),
         }
     });
 }
@@ -54,10 +65,21 @@ pub(crate) struct ChunkRead {
 /// Reads chunks. Small ones that follow each other on disk share a request.
 pub(crate) fn chunk_reads(core: &Rc<Core>, reads: &[ChunkRead]) {
     for run in runs(reads) {
+        let id = drive_of(run[0].extent.file);
+        if core.drives[&id].reading.hangs() {
+            run.iter().for_each(|read| drives::fail_read(core, read.ticket));
+            continue;
+        }
+        core.drives[&id].reads.borrow_mut().extend(run.iter().map(|read| read.ticket));
         let (own, run) = (core.clone(), run.to_vec());
         core.operate("chunk read", async move {
+            let drive = &own.drives[&id];
+            let _operation = drive.reading.begin();
             let extents: Vec<Extent> = run.iter().map(|read| read.extent).collect();
             for (ChunkRead { ticket, length, .. }, read) in run.into_iter().zip(own.chunks.read_run(&extents).await) {
+                if !drive.reads.borrow_mut().remove(&ticket) {
+                    continue;
+                }
                 let result = match read {
                     Ok(chunk) => {
                         let (crc32, crc64) = sums(&chunk, length).await;
@@ -103,9 +125,10 @@ pub(crate) fn file_create(core: &Rc<Core>, file: FileId) {
             Ok(signature) => signature,
             Err(error) => return fatal(&own, "draw a random number", &io::Error::other(error)),
         };
+        let _operation = own.drives[&drive_of(file)].writing.begin();
         match own.chunks.create(file, signature).await {
             Ok(result) => own.inputs.push(Input::FileCreated { file, result: result.map(|()| signature) }),
-            Err(error) => fatal_in(&own, file, "create a chunk file", &error),
+            Err(error) => failed_in(&own, file, "create a chunk file", &error),
         }
     });
 }
@@ -114,9 +137,10 @@ pub(crate) fn file_create(core: &Rc<Core>, file: FileId) {
 pub(crate) fn file_open(core: &Rc<Core>, file: FileId, signature: u64) {
     let own = core.clone();
     core.operate("opening of a chunk file", async move {
+        let _operation = own.drives[&drive_of(file)].writing.begin();
         match own.chunks.open(file, signature).await {
             Ok(()) => own.inputs.push(Input::FileOpened { file }),
-            Err(error) => fatal_in(&own, file, "open a chunk file", &error),
+            Err(error) => failed_in(&own, file, "open a chunk file", &error),
         }
     });
 }
@@ -125,9 +149,10 @@ pub(crate) fn file_open(core: &Rc<Core>, file: FileId, signature: u64) {
 pub(crate) fn file_close(core: &Rc<Core>, file: FileId, signature: u64, table: Vec<u8>) {
     let own = core.clone();
     core.operate("closing of a chunk file", async move {
+        let _operation = own.drives[&drive_of(file)].writing.begin();
         match own.chunks.close_file(file, signature, &table).await {
             Ok(()) => own.inputs.push(Input::FileClosed { file }),
-            Err(error) => fatal_in(&own, file, "close a chunk file", &error),
+            Err(error) => failed_in(&own, file, "close a chunk file", &error),
         }
     });
 }
@@ -214,37 +239,51 @@ async fn write_later(core: Rc<Core>, write: SmallWrite) {
     group(&core).small_writes.push(write);
 }
 
-/// Measures the free disk space regularly.
-pub(crate) async fn watch_space(core: Rc<Core>) {
-    let mut lacks_descriptors = false;
+/// Writes this core's newest bookmark, one at a time.
+pub(crate) async fn write_bookmarks(core: Rc<Core>) {
+    let mut has_warned = false;
     loop {
-        let due_us = core.clock.now().mono_us + SPACE_INTERVAL_US;
-        core.ticked.until(|| (core.clock.now().mono_us >= due_us).then_some(())).await;
-        for (drive, room) in core.chunks.rooms().await {
-            match room {
-                Ok(room) => {
-                    let has_none = room.files == 0;
-                    if has_none && !lacks_descriptors {
-                        tracing::warn!(
-                            core = core.me.core.0,
-                            "no more chunk files can be opened, and images are refused once the existing files are full: raise \
-                             the limit of open files with `ulimit -n` or `LimitNOFILE=`"
-                        );
-                    }
-                    lacks_descriptors = has_none;
-                    core.inputs.push(Input::Space { drive, room });
-                }
-                Err(error) => {
-                    tracing::error!(core = core.me.core.0, drive = drive.0, %error, "free space cannot be read")
-                }
-            }
+        let bytes = core.ticked.until(|| core.bookmark.take()).await;
+        let dir = core.dir.clone();
+        let id = core.me.core;
+        if let Err(error) = executor::blocking(move || disk::bookmark::write(&dir, id, &bytes)).await
+            && !std::mem::replace(&mut has_warned, true)
+        {
+            tracing::warn!(core = id.0, %error, "cannot note the scrub's progress; a restart may repeat or delay it");
         }
     }
 }
 
-/// Ends the node, and names the file, so that the operator knows which drive has failed.
-fn fatal_in(core: &Core, file: FileId, what: &str, error: &io::Error) {
-    fatal(core, what, &io::Error::other(format!("{}: {error}", core.chunks.path(file).display())));
+/// Measures the free space of a drive regularly.
+pub(crate) async fn watch_space(core: Rc<Core>, drive: DriveId) {
+    let mut lacks_descriptors = false;
+    while !core.writes.is_retired(drive) {
+        let due_us = core.clock.now().mono_us + SPACE_INTERVAL_US;
+        core.ticked.until(|| (core.clock.now().mono_us >= due_us).then_some(())).await;
+        match core.chunks.room(drive).await {
+            Ok(room) => {
+                let has_none = room.files == 0;
+                if has_none && !lacks_descriptors && drive == DriveId(0) {
+                    tracing::warn!(
+                        core = core.me.core.0,
+                        "no more chunk files can be opened, and images are refused once the existing files are full: raise \
+                         the limit of open files with `ulimit -n` or `LimitNOFILE=`"
+                    );
+                }
+                lacks_descriptors = has_none;
+                core.inputs.push(Input::Space { drive, room });
+            }
+            Err(error) if drive != DriveId(0) && is_device_fault(&error) => {
+                drives::fail(&core, drive, &format!("cannot read its free space: {error}"));
+            }
+            Err(error) => tracing::error!(core = core.me.core.0, drive = drive.0, %error, "free space cannot be read"),
+        }
+    }
+}
+
+/// A write to a chunk file has failed.
+fn failed_in(core: &Core, file: FileId, what: &str, error: &io::Error) {
+    drives::fail(core, drive_of(file), &format!("cannot {what}: {}: {error}", core.chunks.path(file).display()));
 }
 
 pub(crate) fn group(core: &Core) -> &GroupFiles {
@@ -252,9 +291,7 @@ pub(crate) fn group(core: &Core) -> &GroupFiles {
 }
 
 pub(crate) fn fatal(core: &Core, what: &str, error: &io::Error) {
-    core.fail(format!(
-        "cannot {what}: {error}; nothing after it was confirmed. Check the disk (`dmesg`), then start the node again"
-    ));
+    drives::fail(core, DriveId(0), &format!("cannot {what}: {error}"));
 }
 
 #[cfg(test)]

@@ -502,6 +502,7 @@ impl Running {
         let mut condition = Condition::default();
         condition.unreached = self.reach.unreached().iter().copied().collect();
         condition.contradicting = self.histories.contradicting();
+        condition.is_log_unreadable = self.manager.log().is_unreadable() || self.snapshots.is_unreadable();
         self.state.count_copies(&mut condition);
         condition
     }

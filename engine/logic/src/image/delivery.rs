@@ -24,7 +24,7 @@ use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 
 use crate::image::holder::Holder;
 use crate::image::shares::Payer;
-use crate::image::store::chunks::{ReadPurpose, Unread};
+use crate::image::store::chunks::ReadPurpose;
 use crate::image::store::layout::chunk_length;
 use crate::seam::context::Context;
 use crate::seam::io::{Body, ConnId, CoreNote, Effect, InboxEntry, Piece};
@@ -353,7 +353,13 @@ impl Delivery {
     ) {
         let image = object.image;
         match holder.slot(object, offset) {
-            Some(_) if let Some(body) = holder.chunks.cached(object, offset) => {
+            Some(_) if holder.is_yielding(object, request) => {
+                cx.send(to, PeerMessage::FetchFailed { request, image, refusal: Refusal::Busy });
+            }
+            Some(slot)
+                if holder.chunks.space.is_sound(&slot)
+                    && let Some(body) = holder.chunks.cached(object, offset) =>
+            {
                 let message = PeerMessage::Fetched { request, image, offset, crc32: body.crc32 };
                 cx.send_body(Lane::Fetch, to, message, body);
             }
@@ -362,7 +368,7 @@ impl Delivery {
             }
             Some(_) => cx.send(to, PeerMessage::FetchFailed { request, image, refusal: Refusal::Busy }),
             None => {
-                let refusal = holder.why_no_slot(object);
+                let refusal = holder.why_not_sent(object, offset);
                 cx.send(to, PeerMessage::FetchFailed { request, image, refusal });
             }
         }
@@ -374,12 +380,12 @@ impl Delivery {
         cx: &mut Context<'_>,
         (to, request): (Address, RequestId),
         (image, offset): (ImageId, u64),
-        read: Result<Body, Unread>,
+        read: Result<Body, Refusal>,
     ) {
         let body = match read {
             Ok(body) => body,
-            Err(unread) => {
-                return cx.send(to, PeerMessage::FetchFailed { request, image, refusal: unread.refusal() });
+            Err(refusal) => {
+                return cx.send(to, PeerMessage::FetchFailed { request, image, refusal });
             }
         };
         cx.send_body(Lane::Fetch, to, PeerMessage::Fetched { request, image, offset, crc32: body.crc32 }, body);
@@ -572,7 +578,7 @@ impl Delivery {
                     conn,
                     request,
                     Refusal::NotHeld,
-                    "no server that stores this image can be reached now; try again",
+                    "no server that stores this image can be reached, or read it, now; try again",
                 );
             }
             cx.tell(CoreId(0), CoreNote::HoldersAsk { image: object.image, index: wanted.index });

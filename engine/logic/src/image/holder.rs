@@ -10,15 +10,19 @@
 //! names this core (`Claim`), that the image was decided otherwise (`Finished`), or that nobody needs it any more (`Free`).
 //! Only what is not whole is dropped when nobody continues it.
 
+mod faults;
 mod object;
 mod repair;
 mod repair_queue;
 mod scrub;
+mod spares;
 mod throttle;
+mod yielding;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::RangeInclusive;
 
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Fingerprint, ImageId, LogIndex, NodeId, ObjectId, Sequence};
@@ -29,11 +33,12 @@ use self::object::{Chunk, Object};
 pub(crate) use self::repair::is_of_repair;
 use self::repair_queue::Repairs;
 use self::scrub::Scrub;
+use self::spares::Spares;
 use crate::image::store::chunks::{ChunkId, Chunks, ReadPurpose, Unread};
 use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::seam::context::Context;
-use crate::seam::io::{Body, Claim, Ticket};
+use crate::seam::io::{Body, Claim, Now, Ticket};
 use crate::seam::limits::{HOLDER_LOOK_US, RECEIVING_MAX, REPAIR_AFTER_US, UNCLAIMED_MAX};
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::Purpose;
@@ -51,6 +56,8 @@ pub(crate) struct Holder {
     look_us: u64,         // when undecided objects are looked through next
     asked_upto: ObjectId, // the last one of `undecided` that core 0 was asked about in this round
     repairs: Repairs,
+    spares: Spares,
+    bad_before: Vec<RangeInclusive<ImageId>>, // from the bookmark: read again before they count
     pub scrub: Scrub,
 }
 
@@ -63,7 +70,7 @@ impl fmt::Debug for Holder {
 
 impl Holder {
     /// Takes over what was found on disk. Claims follow.
-    pub fn new(chunks: Chunks, mut found: Vec<Slot>, config: &ShardConfig, now_us: u64) -> Holder {
+    pub fn new(chunks: Chunks, mut found: Vec<Slot>, config: &ShardConfig, now: Now) -> Holder {
         let mut holder = Holder {
             chunks,
             objects: BTreeMap::new(),
@@ -75,24 +82,16 @@ impl Holder {
             look_us: 0,
             asked_upto: ObjectId::default(),
             repairs: Repairs::new(config.entropy[3], config.copy_bytes_per_second),
-            scrub: Scrub::new(config.scrub_pass_us, now_us),
+            spares: Spares::default(),
+            bad_before: Vec::new(),
+            scrub: Scrub::new(config.scrub_pass_us, now),
         };
         found.sort_unstable_by_key(|slot| (slot.object, slot.chunk, slot.birth));
         let mut objects = Vec::with_capacity(found.len());
         for slots in found.chunk_by(|one, next| one.object == next.object) {
-            let mut object = Object::new(slots[0].object, now_us);
-            for slot in slots {
-                // Of several slots for one chunk the youngest counts.
-                let Some(chunk) = object.chunks.get_mut(slot.chunk as usize) else {
-                    holder.chunks.free(slot.extent);
-                    continue;
-                };
-                if let Some(older) = chunk.slot() {
-                    holder.image_bytes -= u64::from(older.length);
-                    holder.chunks.free(older.extent);
-                }
-                *chunk = Chunk::Found(*slot);
-                holder.image_bytes += u64::from(slot.length);
+            let mut object = Object::new(slots[0].object, now.mono_us);
+            for slot in slots.iter().rev() {
+                holder.image_bytes += holder.spares.place(&mut holder.chunks, &mut object, *slot);
             }
             objects.push((slots[0].object, object));
         }
@@ -125,6 +124,7 @@ impl Holder {
         (known.touched_us, known.ingest) = (cx.now.mono_us, Some(from));
         match known.chunks[number as usize] {
             Chunk::Missing => self.write(ChunkId { object, number }, body),
+            Chunk::Found(slot) if !self.chunks.space.is_sound(&slot) => self.write(ChunkId { object, number }, body),
             Chunk::InFlight | Chunk::Doubted(_) => cx.release(body.buf),
             Chunk::Found(_) => {
                 cx.release(body.buf);
@@ -162,7 +162,9 @@ impl Holder {
     pub fn turn(&mut self, cx: &mut Context<'_>) {
         self.repair_after_rest(cx);
         self.chunks.turn(cx);
-        self.scrub.turn(cx, &self.objects, &mut self.chunks);
+        if self.claims_complete {
+            self.scrub.turn(cx, &self.objects, &mut self.chunks);
+        }
         if Mutant::ConfirmBeforeSync.is_planted() {
             self.chunks.under_way().into_iter().for_each(|(id, slot)| self.confirm(cx, id, slot));
         }
@@ -176,6 +178,12 @@ impl Holder {
             // Dropped meanwhile, and perhaps begun again.
             _ => return self.chunks.free(slot.extent),
         }
+        // A drive may take writes and read nothing. There a repair counts only when it was read back.
+        if self.chunks.space.fails_reads(&slot) && self.repairs.bad.contains(&object) {
+            self.chunks.space.note_unreadable(&slot);
+            self.repairs.pause(object, cx.now.mono_us);
+        }
+        self.spares.free(&mut self.chunks, ChunkId { object, number });
         self.on_durable(cx, object);
     }
 
@@ -244,12 +252,16 @@ impl Holder {
         let known = self.objects.entry(object).or_insert_with(|| Object::new(object, now_us));
         (known.claim, known.is_whole, known.is_coming) = (index, false, is_coming);
         // A new copy may count already, by a record that is not applied yet. So what was found of it is kept, and read again.
-        for chunk in known.chunks.iter_mut().filter(|_| !is_coming) {
+        let was_bad = self.bad_before.iter().any(|range| range.contains(&image));
+        for chunk in known.chunks.iter_mut().filter(|_| !is_coming && !was_bad) {
             if let Chunk::Found(slot) | Chunk::Doubted(slot) = *chunk {
                 *chunk = Chunk::Durable(slot);
             }
         }
-        let is_whole = known.chunks.iter().all(|chunk| matches!(chunk, Chunk::Durable(_)));
+        let is_whole = known.is_sound(&self.chunks.space);
+        if was_bad && !is_whole {
+            self.repairs.bad.insert(object);
+        }
         if known.promised_blocks > 0 {
             self.unpromise(object);
         }
@@ -303,14 +315,27 @@ impl Holder {
         let known = self.objects.get(&object).filter(|known| known.claim != LogIndex(0) || known.is_whole)?;
         match known.chunks.get((offset / CHUNK_BYTES_MAX as u64) as usize)? {
             Chunk::Durable(slot) => Some(*slot),
+            Chunk::Found(slot) | Chunk::Doubted(slot) if !known.is_coming => Some(*slot),
             _ => None,
         }
     }
 
-    /// Why there is no slot: the bytes are not here, or the record that names them may not be applied yet.
-    pub fn why_no_slot(&self, object: ObjectId) -> Refusal {
-        let is_undecided = !self.claims_complete || self.undecided.contains(&object);
-        if is_undecided { Refusal::NotReady } else { Refusal::NotHeld }
+    /// Why a chunk cannot be sent. Others give up their copies on `NotHeld`, so that needs proof.
+    pub fn why_not_sent(&self, object: ObjectId, offset: u64) -> Refusal {
+        if !self.claims_complete || self.undecided.contains(&object) {
+            return Refusal::NotReady;
+        }
+        let id = ChunkId { object, number: (offset / CHUNK_BYTES_MAX as u64) as u32 };
+        if self.is_gone(id) || Mutant::ErrorIsNotHeld.is_planted() { Refusal::NotHeld } else { Refusal::Busy }
+    }
+
+    /// Whether it is certain that no drive of this core has the chunk.
+    fn is_gone(&self, id: ChunkId) -> bool {
+        matches!(self.chunk(id), None | Some(Chunk::Missing)) && !self.chunks.space.may_hide_chunks()
+    }
+
+    fn chunk(&self, id: ChunkId) -> Option<Chunk> {
+        self.objects.get(&id.object)?.chunks.get(id.number as usize).copied()
     }
 
     /// Uploads, claimed images, image bytes.
@@ -322,7 +347,8 @@ impl Holder {
     /// Time passes: repairs, reads again, drops what nobody continues.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.repair(cx);
-        self.scrub.on_tick(cx.now.mono_us, self.objects.len(), self.image_bytes);
+        self.chunks.check_drives(cx);
+        self.scrub.on_tick(cx.now, self.objects.len(), self.image_bytes);
         self.chunks.expire_cached(cx);
         let hopeless = self.chunks.take_hopeless(cx);
         self.refuse_for_space(cx, hopeless);
@@ -335,8 +361,8 @@ impl Holder {
         let is_idle = |object: &&ObjectId| now_us >= self.objects[object].touched_us + idle_us;
         let idle: Vec<ObjectId> = self.undecided.iter().filter(is_idle).copied().collect();
         for object in idle {
+            let may_be_named = self.may_be_named(object);
             let known = self.objects.get_mut(&object).expect("listed above");
-            let may_be_named = known.is_whole || known.chunks.iter().any(|chunk| matches!(chunk, Chunk::Found(_)));
             if !may_be_named || Mutant::DropIdleCopy.is_planted() {
                 tracing::info!(image = %object.image, "dropped an upload that nobody continued");
                 self.drop_object(cx, object);
@@ -356,27 +382,20 @@ impl Holder {
         }
     }
 
+    /// Whether the leader may have heard that an undecided object is whole, perhaps from an earlier process.
+    fn may_be_named(&self, object: ObjectId) -> bool {
+        let known = &self.objects[&object];
+        known.is_whole
+            || known.chunks.iter().any(|chunk| matches!(chunk, Chunk::Found(_) | Chunk::Doubted(_)))
+            || self.spares.has(object)
+            || self.chunks.space.may_hide_chunks()
+    }
+
     /// Nobody continued an image, and its session never existed. So no record about it will follow.
     pub fn on_session_unknown(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         if self.undecided.contains(&object) {
             tracing::warn!(image = %object.image, "dropped an image of a session that no sender was ever given");
             self.drop_object(cx, object);
-        }
-    }
-
-    /// A chunk on disk has other bytes than were written.
-    pub fn note_rot(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        let Some(known) = self.objects.get_mut(&slot.object) else { return };
-        let chunk = &mut known.chunks[slot.chunk as usize];
-        if chunk.slot() != Some(slot) {
-            return;
-        }
-        *chunk = Chunk::Missing;
-        known.is_whole = false;
-        self.image_bytes -= u64::from(slot.length);
-        self.chunks.free(slot.extent);
-        if known.claim != LogIndex(0) {
-            self.repairs.lack(slot.object, cx.now.mono_us + REPAIR_AFTER_US);
         }
     }
 
@@ -390,7 +409,7 @@ impl Holder {
                 *chunk = Chunk::Found(slot);
                 return; // The system refused; asked again with the next question.
             }
-            (Chunk::Missing, _) => {}
+            (Chunk::Missing | Chunk::Found(_), _) => {}
             _ => return,
         }
         self.verify(cx, slot.object);
@@ -408,11 +427,15 @@ impl Holder {
         if known.is_doubted() {
             return;
         }
-        let found = known.chunks.iter_mut().find(|chunk| matches!(chunk, Chunk::Found(_)));
+        // The sender is asked for the others again.
+        let found = known
+            .chunks
+            .iter_mut()
+            .find(|chunk| matches!(chunk, Chunk::Found(slot) if self.chunks.space.is_sound(slot)));
         if let Some(chunk) = found {
             let slot = chunk.slot().expect("it was found");
             *chunk = Chunk::Doubted(slot);
-            self.chunks.read(cx, slot, ReadPurpose::Verify { slot });
+            self.chunks.read(cx, slot, ReadPurpose::Verify);
         }
     }
 
@@ -452,7 +475,10 @@ impl Holder {
 
     fn write(&mut self, id: ChunkId, body: Body) {
         let known = self.objects.get_mut(&id.object).expect("the caller found it");
-        known.chunks[id.number as usize] = Chunk::InFlight;
+        if let Some(replaced) = std::mem::replace(&mut known.chunks[id.number as usize], Chunk::InFlight).slot() {
+            self.image_bytes -= u64::from(replaced.length);
+            self.spares.keep(replaced);
+        }
         let blocks = u64::from(blocks_for(body.length)).min(known.promised_blocks);
         known.promised_blocks -= blocks;
         if blocks > 0 && known.promised_blocks == 0 {
@@ -473,6 +499,8 @@ impl Holder {
     fn drop_object(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         self.unpromise(object);
         self.undecided.remove(&object);
+        self.spares.free_all(&mut self.chunks, object);
+        self.repairs.yielded.remove(&object);
         self.repairs.end(object);
         let known = self.objects.remove(&object).expect("the caller found it");
         for (number, chunk) in known.chunks.iter().enumerate() {
@@ -488,21 +516,35 @@ impl Holder {
 
     /// These chunks have no place on this node's disk.
     fn refuse_for_space(&mut self, cx: &mut Context<'_>, chunks: Vec<ChunkId>) {
-        for ChunkId { object, number } in chunks {
-            let Some(known) = self.objects.get_mut(&object) else { continue };
-            let chunk = &mut known.chunks[number as usize];
-            if !matches!(chunk, Chunk::InFlight) {
+        for id in chunks {
+            let object = id.object;
+            if !matches!(self.chunk(id), Some(Chunk::InFlight)) {
                 continue;
             }
-            *chunk = Chunk::Missing;
-            self.image_bytes -= chunk_length(object.fingerprint.length, u64::from(number) * CHUNK_BYTES_MAX as u64);
-            if known.claim == LogIndex(0) {
+            self.vacate(id);
+            if self.undecided.contains(&object) {
                 let text = format!("no space: node {} has no room for another chunk file", cx.me.node);
-                if let Some(ingest) = known.ingest {
+                if let Some(ingest) = self.objects[&object].ingest {
                     refuse(cx, ingest, object, Refusal::NoSpace, text);
                 }
-                self.drop_object(cx, object);
+                if !self.may_be_named(object) {
+                    self.drop_object(cx, object);
+                }
+            } else if !self.objects[&object].is_coming {
+                self.repairs.unplaced.insert(object);
+                self.repairs.pause(object, cx.now.mono_us);
             }
+        }
+    }
+
+    /// The chunk is not where it was thought to be. A spare takes its place, if there is one.
+    fn vacate(&mut self, id: ChunkId) {
+        let known = self.objects.get_mut(&id.object).expect("the caller found it");
+        let spare = self.spares.take(id);
+        known.chunks[id.number as usize] = spare.map_or(Chunk::Missing, Chunk::Found);
+        known.is_whole = false;
+        if spare.is_none() {
+            self.image_bytes -= id.length();
         }
     }
 

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use proto::class::Freshness;
 use proto::client::{ClientReply, ClientRequest, CoreStatus, DriveStatus, RelayStatus};
+use proto::condition::FailedDrive;
 use proto::counts::Counts;
 use proto::description::Description;
 use proto::error::Refusal;
@@ -42,6 +43,12 @@ pub struct Now {
     pub mono_us: u64,
     /// Milliseconds since the Unix epoch; may jump.
     pub wall_ms: u64,
+}
+
+impl Now {
+    pub(crate) fn after(self, wait_us: u64) -> Now {
+        Now { mono_us: self.mono_us + wait_us, wall_ms: self.wall_ms.saturating_add(wait_us / 1000) }
+    }
 }
 
 macro_rules! number {
@@ -103,12 +110,13 @@ impl Extent {
     }
 }
 
-/// How a disk operation failed. A failed write or sync is never reported here: it ends the process (promise P6).
+/// How a disk operation failed. A failed write or sync is never reported here: it ends the process, or the use of a further
+/// drive (promise P6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskError {
     /// No room on the filesystem.
     NoSpace,
-    /// The device could not read.
+    /// The device could not read. It may do so later.
     Unreadable,
     /// The system refused to open or to read, for lack of permission, memory or descriptors. The data may be intact.
     Refused,
@@ -121,6 +129,31 @@ pub struct Room {
     pub free_bytes: u64,
     /// Number of files for which there are descriptors left.
     pub files: u64,
+}
+
+/// A chunk file as found.
+#[derive(Clone, Debug)]
+pub struct ChunkFileStart {
+    /// Which file.
+    pub file: FileId,
+    /// Of its slots.
+    pub signature: u64,
+    /// The slots in it: `layout::TABLE_BYTES` bytes. It is closed.
+    pub table: Vec<u8>,
+}
+
+/// Which of a core's chunk files on a drive have been read since the start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scanned {
+    /// Every one.
+    All,
+    /// Some cannot be read.
+    Partly {
+        /// The last of those.
+        last: FileId,
+    },
+    /// They cannot even be listed.
+    Nothing,
 }
 
 /// Who has connected, as far as the connection proves it.
@@ -229,6 +262,22 @@ pub enum Input {
         /// Which file.
         file: FileId,
     },
+    /// A write or sync on a further drive has failed, or hangs. Its writes under way need no completions any more. Every core hears it.
+    DriveFailed {
+        /// Never the data directory.
+        drive: DriveId,
+    },
+    /// `Effect::DriveScan` has read a file.
+    FileFound(ChunkFileStart),
+    /// Completion of `Effect::DriveScan`. Also comes before all other inputs, for what the start has read.
+    DriveScanned {
+        /// Which drive.
+        drive: DriveId,
+        /// What is known of it now.
+        scanned: Scanned,
+    },
+    /// What an earlier process wrote with `Effect::BookmarkWrite`, if anything. Comes before all other inputs.
+    BookmarkFound(Vec<u8>),
     /// Room for new chunk files, measured about once a second.
     Space {
         /// Where.
@@ -396,6 +445,15 @@ pub enum Effect {
         /// The whole table.
         table: Vec<u8>,
     },
+    /// Tries again to read the chunk files that the start could not.
+    DriveScan {
+        /// Which drive.
+        drive: DriveId,
+        /// Unreadable blocks count as empty, and the rest of their file is used. Only on an operator's order.
+        skips_errors: bool,
+    },
+    /// Replaces this core's `bookmark`. It need not become durable, and has no completion.
+    BookmarkWrite(Vec<u8>),
     /// Writes to the log and makes it durable. Only one flush runs at a time.
     LogFlush {
         /// For the completion.
@@ -673,6 +731,8 @@ pub enum CoreNote {
     },
     /// To the own core: look for more receivers that belong elsewhere since the ring changed.
     LookOn,
+    /// An operator gives up what cannot be read now.
+    GiveUp,
     /// From core 0: send a report now.
     ReportAsk,
     /// To core 0: the status of a core. Sent every `REPORT_US`, and when core 0 asks.
@@ -710,6 +770,12 @@ pub struct StoreStatus {
     pub drives: Vec<DriveStatus>,
     /// How long its scrub takes, if that is too long; else 0.
     pub scrub_seconds: u64,
+    /// The drives on which its reads or writes fail.
+    pub failed_drives: Vec<FailedDrive>,
+    /// Images that it cannot read.
+    pub unreadable: u64,
+    /// Those of them that no other holder supplied.
+    pub stranded: u64,
 }
 
 /// What a core that fetches missing chunks must leave room for.

@@ -59,6 +59,11 @@ impl Lag {
         }
     }
 
+    /// Nobody waits for this write any more.
+    pub fn forget(&mut self, ticket: Ticket) {
+        self.writing_bytes -= self.writing.remove(&ticket).map_or(0, |write| write.bytes);
+    }
+
     /// The lag since the last call. Writes that are under way count with their age.
     pub fn take_us(&mut self, now: Now) -> u64 {
         self.writing.values().for_each(|write| self.writes.add(now.mono_us - write.begun_us, write.allowed_us));

@@ -164,6 +164,16 @@ pub const FETCH_TIMEOUT_US: u64 = 2_000_000;
 pub const FETCH_AGAIN_US: u64 = 500_000;
 /// Missing bytes that a record claims are fetched after this long: right after a start, later records may free them.
 pub const REPAIR_AFTER_US: u64 = 500_000;
+/// Time after which a read that failed is tried again.
+pub const REREAD_US: u64 = 1_000_000;
+/// A part of the log or of a snapshot is replaced when so many further reads of it have failed.
+pub const REREADS_MAX: u32 = 10;
+/// Longest time between two attempts at the chunk files that a start could not read.
+pub const RESCAN_US_MAX: u64 = 30_000_000;
+/// Chunks that are read in a tick, to learn how much of a drive fails.
+pub const PROBE_READS: usize = 16;
+/// A holder that has left its copy to another one serves no repairs of it for this long, unless the record comes first.
+pub const YIELDED_US: u64 = 60_000_000;
 /// Images whose bytes are fetched again at the same time.
 pub const REPAIRS_MAX: usize = 32;
 /// Records per tick in which a leader looks for holders of former lives.

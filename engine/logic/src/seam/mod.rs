@@ -1,6 +1,7 @@
 //! Shared by all parts of a shard: inputs and effects, limits, the context of a step.
 
 pub(crate) mod backlogs;
+pub(crate) mod bookmark;
 pub(crate) mod context;
 pub mod io;
 pub(crate) mod lag;
@@ -11,5 +12,6 @@ pub mod mutant;
 #[cfg(not(feature = "mutants"))]
 pub(crate) mod mutant;
 pub(crate) mod requests;
+pub(crate) mod reread;
 pub mod start;
 pub mod view;

@@ -126,6 +126,28 @@ mutants! {
     SkipChunkChecksum = "skip-chunk-checksum",
     /// A chunk that the system refuses to read for a moment counts as corrupt (P4).
     RefusedIsRot = "refused-is-rot",
+    /// A chunk that the drive fails to read counts as corrupt (P10).
+    ErrorIsRot = "error-is-rot",
+    /// A holder that cannot read a chunk answers that it does not have it (P10).
+    ErrorIsNotHeld = "error-is-not-held",
+    /// The chunks in files that a start cannot read count as lost (P10).
+    UnscannedIsLost = "unscanned-is-lost",
+    /// One failed read of the log or of a snapshot has it replaced (P10).
+    LogErrorIsRot = "log-error-is-rot",
+    /// An order to give up also hits chunks that can be read again (P10).
+    GiveUpUnread = "give-up-unread",
+    /// A holder without room leaves its copy to another one after reading only a part of that (P10).
+    YieldUnproven = "yield-unproven",
+    /// A start frees the older of two slots of a chunk before it has read the younger one (P10).
+    FreeOlderSlot = "free-older-slot",
+    /// An upload is confirmed although some of its chunks are on a drive that has failed (P6).
+    ConfirmOnFailedDrive = "confirm-on-failed-drive",
+    /// The images on a drive that has failed stay there (P4).
+    StayOnFailedDrive = "stay-on-failed-drive",
+    /// Each start puts the scrub off by a whole period (P4).
+    ScrubStartsOver = "scrub-starts-over",
+    /// A start forgets which copies were found bad (P11).
+    ForgetBadCopies = "forget-bad-copies",
     /// An image counts as a copy before the checksum of the whole image is compared (P3).
     SkipImageChecksum = "skip-image-checksum",
     /// A chunk counts as durable when its write begins (P1).

@@ -3,7 +3,8 @@
 use proto::ids::{Address, LogIndex, NodeId};
 use proto::versions::Version;
 
-use crate::seam::io::{DriveId, FileId, Room, SegmentId};
+pub use crate::seam::io::ChunkFileStart;
+use crate::seam::io::{DriveId, Room, SegmentId};
 
 /// An initial member as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,19 +82,10 @@ pub struct DriveStart {
     pub drive: DriveId,
     /// What the node's status calls it.
     pub path: String,
+    /// What `--forget-drive` calls it; empty for the data directory.
+    pub id: String,
     /// Room for new chunk files in it.
     pub room: Room,
-}
-
-/// A chunk file as found.
-#[derive(Clone, Debug)]
-pub struct ChunkFileStart {
-    /// Which file.
-    pub file: FileId,
-    /// Of its slots.
-    pub signature: u64,
-    /// The slots in it: `layout::TABLE_BYTES` bytes. It is closed.
-    pub table: Vec<u8>,
 }
 
 /// The files of the consensus group as found.

@@ -1,12 +1,12 @@
 //! Notices a disk that hangs: writes are under way on a drive, and none ends. The whole node pauses then, as if its process was stopped,
-//! and goes on when the disk does.
+//! and goes on when the disk does, or when that drive is retired.
 //!
 //! A node that went on answering would stay the home of its receivers, and images would wait for its copy for ever. While it is silent,
 //! the others take its place. They do the same for a process that was paused or a machine that is gone, so nothing else has to know.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use logic::seam::io::DriveId;
 use logic::seam::limits::DISK_HANGS_US;
@@ -23,6 +23,7 @@ pub(crate) struct Writes {
 #[derive(Debug, Default)]
 struct Shared {
     under_way: AtomicU64,
+    is_retired: AtomicBool,
     news_us: AtomicU64, // when one ended, or the first one began
 }
 
@@ -53,11 +54,30 @@ impl Writes {
         self.hang_at(self.clock.now().mono_us)
     }
 
+    /// Whether the disk of the data directory hangs.
+    pub(crate) fn hang_on_data(&self) -> bool {
+        self.drives[&DriveId(0)].hangs_at(self.clock.now().mono_us)
+    }
+
+    /// No core may confirm a write on this drive any more. Returns whether that is news.
+    pub(crate) fn retire(&self, drive: DriveId) -> bool {
+        !self.drives[&drive].is_retired.swap(true, Ordering::AcqRel)
+    }
+
+    pub(crate) fn is_retired(&self, drive: DriveId) -> bool {
+        self.drives[&drive].is_retired.load(Ordering::Acquire)
+    }
+
     fn hang_at(&self, now_us: u64) -> bool {
-        self.drives.values().any(|drive| {
-            drive.under_way.load(Ordering::Acquire) > 0
-                && now_us >= drive.news_us.load(Ordering::Acquire) + DISK_HANGS_US
-        })
+        self.drives.values().any(|drive| drive.hangs_at(now_us))
+    }
+}
+
+impl Shared {
+    fn hangs_at(&self, now_us: u64) -> bool {
+        self.under_way.load(Ordering::Acquire) > 0
+            && now_us >= self.news_us.load(Ordering::Acquire) + DISK_HANGS_US
+            && !self.is_retired.load(Ordering::Acquire)
     }
 }
 

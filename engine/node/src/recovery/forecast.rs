@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use disk::chunk_files::FoundChunkFile;
+use disk::chunk_files::{ChunkOpenError, FoundChunkFile};
 use disk::drives::{self, Wanted};
 use disk::{ChunkFiles, DataDirView, DirError, LogFiles, Repair, SnapshotMaps};
 
@@ -86,9 +86,11 @@ struct ChunkFileLook {
 }
 
 fn inspect_chunk_files(dir: &DataDirView, core: CoreId) -> Result<Vec<ChunkFileLook>, NodeError> {
-    let refuses = |error: disk::chunk_files::ChunkOpenError| NodeError::Data { text: error.to_string() };
+    let refuses = |error: ChunkOpenError| NodeError::Data { text: error.to_string() };
     let mut looks = Vec::new();
-    for file in ChunkFiles::inspect(dir, core) {
+    // A node starts without the files that a drive fails to read.
+    for file in ChunkFiles::inspect(dir, core).filter(|file| !file.as_ref().is_err_and(ChunkOpenError::is_device_fault))
+    {
         let FoundChunkFile { start, repairs, damaged_slots, .. } = file.map_err(refuses)?;
         looks.push(ChunkFileLook { path: dir.chunk_path(core, start.file), repairs, damaged_slots });
     }

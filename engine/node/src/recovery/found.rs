@@ -3,14 +3,21 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use disk::error::is_device_fault;
 use disk::log_files::LogOpenError;
 use disk::small_files::{self, VoteSector};
 use disk::{DataDir, DataDirView, LogFiles, Repair, SnapshotMaps};
 
+use logic::group::consensus::Outlook;
+use logic::group::forecast::forecast;
 use logic::group::membership::identity::Identity;
 use logic::seam::start::GroupStart;
 
 use crate::error::NodeError;
+
+/// The remedy when the device fails to read a file that the node cannot start without.
+const DEVICE_FAILS: &str = "the file may be intact, and was not changed. Check the disk (`dmesg`), then start the node again. If the \
+    disk is lost, start the node on a new one with --rejoin; without other nodes, `helio salvage` saves the images that can be read";
 
 /// What core 0 reads in addition to its chunk files.
 pub(crate) struct GroupFound {
@@ -36,7 +43,9 @@ impl GroupFound {
         log: Result<LogFiles, LogOpenError>,
         snapshots: io::Result<SnapshotMaps>,
     ) -> Result<GroupFound, NodeError> {
-        let log = log.map_err(|error| NodeError::Data { text: error.to_string() })?;
+        let log = log.map_err(|error| NodeError::Data {
+            text: if is_device_fault(&error.error) { format!("{error}; {DEVICE_FAILS}") } else { error.to_string() },
+        })?;
         let snapshots = snapshots.map_err(|error| NodeError::Data {
             text: format!(
                 "{}: cannot read the snapshots: {error}; correct its permissions, or whatever else prevents reading. \
@@ -50,7 +59,20 @@ impl GroupFound {
             check_identity(dir, &path, bytes)?;
         }
         let vote = small_files::read_vote(dir).map_err(unread(dir.vote_path()))?;
-        Ok(GroupFound { log, snapshots, identity, vote })
+        let found = GroupFound { log, snapshots, identity, vote };
+        // Healing would cut off the log that continues the snapshot.
+        if let Some(index) = found.snapshots.unreadable()
+            && matches!(
+                forecast(dir.node(), dir.cores(), &found.start()).outlook,
+                Outlook::Heals(..) | Outlook::Refuses(_)
+            )
+        {
+            let path = dir.snapshot_path(index);
+            return Err(NodeError::Data {
+                text: format!("{}: the disk fails to read it; {DEVICE_FAILS}", path.display()),
+            });
+        }
+        Ok(found)
     }
 
     /// The files, as logic receives them.
@@ -71,8 +93,10 @@ impl GroupFound {
 }
 
 fn unread(path: PathBuf) -> impl FnOnce(io::Error) -> NodeError {
-    move |error| NodeError::Data {
-        text: format!("{}: cannot be read: {error}; correct its permissions, or restore it as it was", path.display()),
+    move |error| {
+        let remedy =
+            if is_device_fault(&error) { DEVICE_FAILS } else { "correct its permissions, or restore it as it was" };
+        NodeError::Data { text: format!("{}: cannot be read: {error}; {remedy}", path.display()) }
     }
 }
 

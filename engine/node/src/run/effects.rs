@@ -11,7 +11,7 @@ use crate::core::relays::Relays;
 use crate::core::{Core, MeshItem, SmallWrite, SnapshotChange};
 use crate::peers::route;
 use crate::relaying;
-use crate::storage::{self, ChunkRead, group, snapshots};
+use crate::storage::{self, ChunkRead, drives, group, snapshots};
 
 /// Carries out and removes all of `effects`. If one of them is fatal, none is carried out: the others could confirm
 /// something that depends on what failed.
@@ -62,6 +62,8 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         Effect::FileCreate { file } => storage::file_create(core, file),
         Effect::FileOpen { file, signature } => storage::file_open(core, file, signature),
         Effect::FileClose { file, signature, table } => storage::file_close(core, file, signature, table),
+        Effect::DriveScan { drive, skips_errors } => drives::scan(core, drive, skips_errors),
+        Effect::BookmarkWrite(bytes) => core.bookmark.set(Some(bytes)),
         Effect::LogFlush { ticket, drop_from, writes } => storage::log_flush(core, ticket, drop_from, writes),
         Effect::SegmentPrepare { segment, header } => storage::segment_prepare(core, segment, header),
         Effect::LogRead { ticket, segment, offset, length } => storage::log_read(core, ticket, segment, offset, length),

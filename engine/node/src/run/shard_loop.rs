@@ -23,6 +23,7 @@ use crate::core::Core;
 use crate::core::clock::Ticks;
 use crate::limits::{CLOCK_INPUTS, HANG_LOOK, TURN_INPUTS_MAX, TURN_US};
 use crate::run::effects::carry_out;
+use crate::storage::drives;
 
 /// Runs the shard until the node ends.
 pub(crate) async fn run(core: &Rc<Core>, shard: &mut Shard) {
@@ -90,7 +91,7 @@ async fn pause(core: &Core) {
         sleep(HANG_LOOK).await;
     }
     if tells && !core.ending.is_due() {
-        tracing::warn!("the disk works again: this node goes on");
+        tracing::warn!("the disk works again, or is no longer used: this node goes on");
     }
 }
 
@@ -110,6 +111,7 @@ async fn send_ticks(core: &Core) -> io::Result<Infallible> {
         }
         core.inputs.push(Input::Tick);
         core.slow.expire(core.clock.now().mono_us);
+        drives::on_tick(core);
         core.ticked.notify();
     }
 }

@@ -9,10 +9,9 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::thread;
 use std::time::Duration;
 
-use disk::chunk_files::{ChunkOpenError, FoundChunkFile};
 use disk::log_device::FlushMethod;
 use disk::snapshot_files::newest_in_parts;
-use disk::{ChunkFiles, DataDir, DataDirView, LogDevice, Repair, SmallFiles, SnapshotFiles};
+use disk::{ChunkFiles, DataDir, LogDevice, SmallFiles, SnapshotFiles};
 use executor::OwnCpu;
 use glommio::timer::sleep;
 use link::{Bound, Keys, Listener, MeshSeat, PeerEvent, PeerIdentity, Peers, Tasks, breathe, within};
@@ -21,8 +20,8 @@ use logic::group::consensus::Outlook;
 use logic::group::forecast::Forecast;
 use logic::group::snapshot::Preloaded;
 use logic::seam::io::{Effect, Input, Now};
-use logic::seam::start::{Beginning, ChunkFileStart, DriveStart, ShardConfig};
-use logic::shard::{RecoveredGroup, RecoveredStore, Shard};
+use logic::seam::start::{Beginning, ShardConfig};
+use logic::shard::{RecoveredGroup, Shard};
 use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreId, Incarnation, NodeId};
 use proto::limits::{BLOCK_BYTES, DMA_BUFFER_BYTES};
@@ -32,6 +31,7 @@ use crate::clients;
 use crate::clients::guests::Guests;
 use crate::core::buffers::Buffers;
 use crate::core::clock::Clock;
+use crate::core::drives::Drive;
 use crate::core::ending::Ending;
 use crate::core::hanging::Writes;
 use crate::core::inputs::Inputs;
@@ -49,6 +49,7 @@ use crate::limits::{CANCEL_TURNS, CLIENT_BUFFER_BYTES, FAREWELL, OPERATIONS_END}
 use crate::peers::{self, route};
 use crate::recovery::found::GroupFound;
 use crate::run::effects::carry_out;
+use crate::run::store::StoreFound;
 use crate::run::{mesh, missing, shard_loop};
 use crate::storage::{self, snapshots};
 
@@ -159,6 +160,9 @@ pub(crate) async fn run_core(start: CoreStart) {
         belonging_changed: link::Event::new(),
         refused: RefCell::default(),
         chunks: files.chunks,
+        dir: dir.view().clone(),
+        drives: dir.view().drives().map(|(drive, _)| (drive, Drive::default())).collect(),
+        bookmark: Cell::default(),
         group: files.group,
         revoked: RefCell::default(),
         shares,
@@ -181,6 +185,9 @@ pub(crate) async fn run_core(start: CoreStart) {
             "missing",
             missing::tell(core.clone(), config.members, reached, config.beginning != Beginning::Forms),
         );
+    }
+    for input in files.store.hand_over(&core) {
+        shard.step(clock.now(), input, &mut effects);
     }
     // First the cluster must be known: connections are judged by it.
     carry_out(&core, &mut effects);
@@ -210,6 +217,7 @@ async fn unpinned<T>(
 }
 
 struct Recovered {
+    store: StoreFound,
     chunks: ChunkFiles,
     group: Option<GroupFiles>,
     small: Option<SmallFiles>,
@@ -217,7 +225,7 @@ struct Recovered {
 
 async fn recover(
     config: &ShardConfig,
-    dir: &DataDir,
+    dir: &Arc<DataDir>,
     flush: FlushMethod,
     clock: Clock,
     pools: &Pools,
@@ -227,27 +235,23 @@ async fn recover(
     let now = clock.now();
     let (store, group) = thread::scope(|scope| {
         // Both take a second or more when a million images wait.
-        let store = scope.spawn(|| StoreFound::open(config, dir, now));
+        let store = scope.spawn(|| StoreFound::read(config, dir, now));
         let group = (core == CoreId(0)).then(|| open_group(config, dir, now, effects)).transpose();
         (store.join().unwrap_or_else(|panic| resume_unwind(panic)), group)
     });
-    let (StoreFound { store, mut repairs, open }, group) = (store?, group?);
-    let (found, group) = group.unzip();
-    repairs.extend(found.iter().flat_map(GroupFound::repairs).cloned());
-    let shard = Shard::of(config, store, group);
+    let (mut store, recovered_store) = store?;
+    let (found, group) = group?.unzip();
+    let shard = Shard::of(config, recovered_store, group);
     // A start that is refused changes nothing, so the files are repaired only now.
-    for file in &open {
-        ChunkFiles::mend(dir, core, file).map_err(|error| NodeError::Data { text: error.to_string() })?;
-    }
-    repairs.iter().for_each(|repair| tracing::warn!("repaired: {repair}"));
+    let chunks = ChunkFiles::new(dir, core, pools.of_reads().clone());
+    store.open(&chunks).await?;
+    let repairs = store.repairs.iter().chain(found.iter().flat_map(GroupFound::repairs));
+    repairs.for_each(|repair| tracing::warn!("repaired: {repair}"));
     // A new node reports its own state.
     if let Some(forecast) = shard.forecast().filter(|forecast| forecast.outlook != Outlook::Begins) {
         tell_outlook(&forecast);
     }
-    let chunks = ChunkFiles::start(dir, core, pools.of_reads().clone()).await.map_err(|error| NodeError::Data {
-        text: format!("{}: cannot open the chunk files: {error}", dir.view().core_dir(core).display()),
-    })?;
-    let mut recovered = Recovered { chunks, group: None, small: None };
+    let mut recovered = Recovered { store, chunks, group: None, small: None };
     if let Some(found) = found {
         let device =
             LogDevice::start(flush, found.log, config.segment_bytes).await.map_err(|error| NodeError::Data {
@@ -262,40 +266,6 @@ async fn recover(
         recovered.small = Some(SmallFiles::new(dir));
     }
     Ok((shard, recovered))
-}
-
-/// The chunk files of a core as found.
-struct StoreFound {
-    store: RecoveredStore,
-    repairs: Vec<Repair>,
-    open: Vec<ChunkFileStart>, // whose tables are to be written
-}
-
-impl StoreFound {
-    /// Blocking.
-    fn open(config: &ShardConfig, dir: &DataDir, now: Now) -> Result<StoreFound, NodeError> {
-        let core = config.address.core;
-        let refuses = |error: ChunkOpenError| NodeError::Data { text: error.to_string() };
-        let (mut repairs, mut open, mut bad) = (Vec::new(), Vec::new(), None);
-        // One after the other: all tables together may need more memory than there is.
-        let files = ChunkFiles::load(dir, core).map_err(refuses)?.map_while(|found| match found {
-            Ok(FoundChunkFile { start, repairs: needed, is_open, .. }) => {
-                repairs.extend(needed);
-                open.extend(is_open.then(|| start.clone()));
-                Some(start)
-            }
-            Err(error) => {
-                bad = Some(error);
-                None
-            }
-        });
-        let count = dir.view().chunk_files(core).map_or(0, |files| files.len() as u64);
-        let store = RecoveredStore::new(config, files, drives(dir.view(), count)?, now);
-        match bad {
-            Some(error) => Err(refuses(error)),
-            None => Ok(StoreFound { store, repairs, open }),
-        }
-    }
 }
 
 /// Blocking.
@@ -324,15 +294,6 @@ fn tell_outlook(Forecast { outlook, unusable_snapshots }: &Forecast) {
         Some(evidence) => tracing::info!(?unusable_snapshots, %evidence, "found {outlook}"),
         None => tracing::info!(?unusable_snapshots, "found {outlook}"),
     }
-}
-
-/// The drives of a core that has so many chunk files.
-fn drives(dir: &DataDirView, files: u64) -> Result<Vec<DriveStart>, NodeError> {
-    let starts = dir.drives().map(|(drive, path)| match disk::chunk_files::room(dir, path, files) {
-        Ok(room) => Ok(DriveStart { drive, path: path.display().to_string(), room }),
-        Err(error) => Err(NodeError::Data { text: format!("{}: free space cannot be read: {error}", path.display()) }),
-    });
-    starts.collect()
 }
 
 /// Reports unreachable nodes to logic, and warns the operator once of each node that refuses our connections.
@@ -371,7 +332,8 @@ fn attend(core: &Rc<Core>, small: Option<SmallFiles>) {
     core.attend("tick", shard_loop::tick(core.clone()));
     core.attend("mesh", mesh::receive(core.clone()));
     core.attend("waiting", route::send_waiting(core.clone()));
-    core.attend("space", storage::watch_space(core.clone()));
+    core.drives.keys().for_each(|&drive| core.attend("space", storage::watch_space(core.clone(), drive)));
+    core.attend("bookmark", storage::write_bookmarks(core.clone()));
     if let Some(small) = small {
         core.attend("small files", storage::write_small_files(core.clone(), small));
         core.attend("snapshots", snapshots::carry_out(core.clone()));

@@ -42,6 +42,14 @@ fn of_drives(config: &NodeConfig) -> Vec<Finding> {
     let device = |path: &Path| path.ancestors().find_map(|above| above.metadata().ok()).map(|found| found.dev());
     let (mut findings, mut seen) = (Vec::new(), vec![config.data.clone()]);
     for path in config.drives.iter().filter_map(|path| std::path::absolute(path).ok()) {
+        if let Some(error) = drives::fault_of(&config.data, &path) {
+            findings.push(warning(format!(
+                "{}: the drive fails, so the node uses its other drives: {error}. Check the disk (`dmesg`), and that it is mounted for \
+                 writing (for a systemd service: `ReadWritePaths=`)",
+                path.display()
+            )));
+            continue;
+        }
         let is_made = drives::is_drive(&path);
         if let Some(volume) = beginning::unmounted_volume(&path).filter(|_| !is_made) {
             findings

@@ -44,7 +44,7 @@ pub struct LogFetch {
     pub length: u32,
 }
 
-/// Old entries cannot be read from the disk. They were durable, so the disk is corrupt.
+/// Old entries cannot be read from the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FetchError {
     /// The device failed to read.
@@ -52,6 +52,8 @@ pub enum FetchError {
     Device {
         /// Where the read began.
         at: Position,
+        /// Its bytes.
+        length: u32,
         /// What the device said.
         error: DiskError,
     },
@@ -180,7 +182,7 @@ impl Fetches {
         let Some(header) = segments.header_of(stretch.segment) else {
             return Ok(request.contexts); // Deleted meanwhile.
         };
-        let bytes = bytes.map_err(|error| FetchError::Device { at, error })?;
+        let bytes = bytes.map_err(|error| FetchError::Device { at, length: stretch.length, error })?;
         let entries = decode(stretch, bytes, EntryCodec::new(header), request.low)?;
         if self.kept.len() == KEPT_MAX {
             self.kept.pop_front();

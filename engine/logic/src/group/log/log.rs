@@ -353,6 +353,9 @@ impl Log {
         match &fetched {
             // raft asks again.
             Ok(_) | Err(FetchError::Device { error: DiskError::Refused, .. }) => {}
+            &Err(FetchError::Device { at, length, .. }) => {
+                self.scrub.note_error(LogRead { segment: at.segment, offset: at.offset, length });
+            }
             Err(error) => self.scrub.note_rot(&self.segments, error.at(), error),
         }
         fetched
@@ -366,6 +369,16 @@ impl Log {
     /// Lets the scrub read about `bytes` more bytes, until the next call.
     pub fn limit_scrub(&mut self, bytes: u32) {
         self.scrub.budget = bytes;
+    }
+
+    /// Time passes for a part that is to be read again.
+    pub fn tick_scrub(&mut self) {
+        self.scrub.on_tick();
+    }
+
+    /// Whether a read has failed, and that part was neither read nor declared corrupt since.
+    pub fn is_unreadable(&self) -> bool {
+        self.scrub.is_unreadable()
     }
 
     /// Whether a scrub is under way.

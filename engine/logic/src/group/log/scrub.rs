@@ -2,7 +2,8 @@
 //!
 //! A pass reads from the first entry still in the log to the last durable one, in the order in which they were written,
 //! as the next start would: segment headers, entries, replaced entries, seals. None of them changes while its segment
-//! exists. So a read error is corruption (*rot*), unless the part was deleted while it was read.
+//! exists. So wrong bytes are corruption (*rot*), unless the part was deleted while it was read. A part that the device fails to
+//! read is tried again, and treated like rot only if the error lasts.
 //!
 //! Rot does not harm the running process: entries that are not applied are in memory, and the state has all others. It
 //! endangers the next start, which can skip a damaged position only if a snapshot covers it *and* the first intact
@@ -18,6 +19,7 @@ use crate::group::log::segments::Segments;
 use crate::seam::io::{DiskError, SegmentId};
 use crate::seam::limits::SCRUB_LOG_BYTES;
 use crate::seam::mutant::Mutant;
+use crate::seam::reread::Reread;
 
 /// A part of a segment to read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,6 +84,8 @@ pub(super) struct Scrub {
     // Bytes that may still be read; the last read may exceed them.
     pub budget: u32,
     rot: Option<Rot>,
+    // The part that the device failed to read. The pass waits for it.
+    failed: Option<(LogRead, Reread)>,
     // Replaced entries up to this index are still in the segments.
     replaced_upto: u64,
 }
@@ -114,8 +118,25 @@ impl Scrub {
         self.rot
     }
 
+    /// The device failed to read a part.
+    pub fn note_error(&mut self, read: LogRead) {
+        self.failed.get_or_insert((read, Reread::default()));
+    }
+
+    pub fn is_unreadable(&self) -> bool {
+        self.failed.is_some()
+    }
+
+    pub fn on_tick(&mut self) {
+        self.failed.iter_mut().for_each(|(_, reread)| reread.on_tick());
+    }
+
     /// The next part to read. `None` while another part is being read, without budget, and at the end of a pass.
     pub fn take(&mut self, segments: &Segments) -> Option<LogRead> {
+        if let Some((read, reread)) = self.failed.as_mut().filter(|_| self.under_way.is_none()) {
+            self.under_way = reread.take_due().then_some(*read);
+            return self.under_way;
+        }
         if self.under_way.is_some() || self.budget == 0 {
             return None;
         }
@@ -149,24 +170,51 @@ impl Scrub {
     pub fn on_read(&mut self, segments: &Segments, bytes: Result<&[u8], DiskError>) {
         let read = self.under_way.take().expect("one part is being read");
         let at = Position { segment: read.segment, offset: read.offset };
+        if let Some((_, reread)) = self.failed.take_if(|(failed, _)| *failed == read) {
+            return self.on_reread(segments, read, reread, bytes.map(drop));
+        }
         let Some(header) = segments.header_of(read.segment).filter(|_| is_there(segments, at)) else {
             return; // Deleted meanwhile: the pass continues with the rest.
         };
-        if bytes == Err(DiskError::Refused) {
-            return; // The bytes may be good: the same part is read again.
-        }
+        // After an error the bytes may be good: the same part is read again.
+        let bytes = match bytes {
+            Ok(bytes) => bytes,
+            Err(DiskError::Refused) => return,
+            Err(_) => return self.note_error(read),
+        };
         match self.judge_read(segments, read, header, bytes) {
             Ok(next) => self.at = Some(next),
             Err((at, error)) => {
                 self.note_rot(segments, at, &error);
-                // Skips the part of the segment that cannot be read past the corruption. Another round may begin after
-                // it.
-                let next = segments.anchor_after(at).map(|(next, _)| next);
-                let begin = Position { segment: SegmentId(at.segment.0 + 1), offset: 0 };
-                self.at = next.map(|next| next.min(begin));
-                (self.round, self.entry_bytes) = (0, 0);
+                self.skip(segments, at);
             }
         }
+    }
+
+    /// Whoever wanted the bytes asks for them again, and checks them.
+    fn on_reread(&mut self, segments: &Segments, read: LogRead, mut reread: Reread, result: Result<(), DiskError>) {
+        // Any of its sectors may be the bad one.
+        let offset = if read.offset == 0 { 0 } else { read.offset + read.length - 1 };
+        let last = Position { segment: read.segment, offset };
+        let Some(error) = result.err().filter(|_| is_there(segments, last)) else { return };
+        reread.on_failure();
+        if !reread.is_lasting() {
+            self.failed = Some((read, reread));
+            return;
+        }
+        self.note_rot(segments, last, &ScrubError::Device(error));
+        if self.at.is_some_and(|at| at <= last) {
+            self.skip(segments, last);
+        }
+    }
+
+    /// Skips the part of the segment that cannot be read past the corruption. Another round may begin after it.
+    fn skip(&mut self, segments: &Segments, at: Position) {
+        let next = segments.anchor_after(at).map(|(next, _)| next);
+        let begin = Position { segment: SegmentId(at.segment.0 + 1), offset: 0 };
+        self.at = next.map(|next| next.min(begin));
+        self.round = 0;
+        self.entry_bytes = 0;
     }
 
     /// Returns where the next part begins.
@@ -175,11 +223,10 @@ impl Scrub {
         segments: &Segments,
         read: LogRead,
         header: &SegmentHeader,
-        bytes: Result<&[u8], DiskError>,
+        bytes: &[u8],
     ) -> Result<Position, (Position, ScrubError)> {
         let segment = read.segment;
         let at = |offset: u32| Position { segment, offset: read.offset + offset };
-        let bytes = bytes.map_err(|error| (at(0), ScrubError::Device(error)))?;
         if bytes.len() < read.length as usize {
             return Err((at(0), ScrubError::Device(DiskError::Unreadable)));
         }

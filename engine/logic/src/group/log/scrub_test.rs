@@ -148,7 +148,14 @@ fn part_deleted_while_it_is_read_is_not_corruption() {
         assert_eq!(log.take_scrub(), Some(next), "the same part is read again");
     }
     log.on_scrubbed(Err(DiskError::Unreadable));
-    assert!(log.rot().is_some());
+    for _ in 0..crate::seam::limits::REREADS_MAX {
+        assert!(log.is_unreadable() && log.rot().is_none(), "only a lasting error has the part replaced");
+        assert_eq!(log.take_scrub(), None, "not at once");
+        (0..20).for_each(|_| log.tick_scrub());
+        assert_eq!(log.take_scrub(), Some(next));
+        log.on_scrubbed(Err(DiskError::Unreadable));
+    }
+    assert!(!log.is_unreadable() && log.rot().is_some());
 }
 
 /// Replaced entries stay where they were written, and the next start reads them. So damage in them is corruption, but
@@ -192,6 +199,10 @@ fn corrupt_entries_are_not_requested_repeatedly() {
     ask(&log, 500);
     let fetch = log.take_fetch().unwrap();
     assert!(log.on_fetched(fetch.id, Err(DiskError::Unreadable)).is_err());
+    assert!(log.is_unreadable() && log.rot().is_none(), "nor does a failed one");
+    ask(&log, 500);
+    let fetch = log.take_fetch().unwrap();
+    assert!(log.on_fetched(fetch.id, Ok(&[0xa5; 512])).is_err());
     let rot = log.rot().unwrap();
     assert!(rot.upto < LogIndex(700), "{rot:?}");
     ask(&log, 500);

@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::client::{CoreStatus, DriveStatus, NodeStatus, RelayStatus};
+use proto::codec::decode_record;
 use proto::condition::Condition;
 use proto::counts::Counts;
-use proto::ids::{CoreId, RequestId};
+use proto::ids::{CoreId, LogIndex, NodeId, RequestId};
+use proto::record::RecordBody;
 
 use crate::seam::context::Context;
 use crate::seam::io::{ConnId, CoreNote, Pace, StoreStatus};
@@ -22,6 +24,8 @@ pub(crate) struct Reports {
     last: BTreeMap<CoreId, Report>,
     asked: Vec<Asked>,
     pace: Pace, // as last told to the cores
+    // Images for this node in the entries that the start could not apply. No core has looked for their bytes, so they count as repairs.
+    unchecked: Vec<LogIndex>,
 }
 
 /// A client that waits for the node's status.
@@ -31,14 +35,27 @@ struct Asked {
     conn: ConnId,
     request: RequestId,
     missing: BTreeSet<CoreId>, // cores that have not reported since
+    unchecked: u64,
 }
 
 impl Reports {
+    /// `ahead` are the entries of `node` that are not applied at its start.
+    pub fn new(node: NodeId, ahead: &[(LogIndex, Vec<u8>)]) -> Reports {
+        let names_node = |body| matches!(body, RecordBody::Ready(ready) if ready.holders.iter().any(|holder| holder.address.node == node));
+        let named = ahead.iter().filter(|(_, data)| decode_record(data).is_ok_and(|record| names_node(record.body)));
+        Reports { unchecked: named.map(|(index, _)| *index).collect(), ..Reports::default() }
+    }
+
+    /// Forgets the entries that were applied, or that a leader has removed.
+    pub fn on_applied(&mut self, applied: LogIndex, last: LogIndex) {
+        self.unchecked.retain(|&index| applied < index && index <= last);
+    }
+
     /// A client of `core` asks for the status of the node. All cores report first.
     pub fn ask(&mut self, cx: &mut Context<'_>, cores: u16, (core, conn, request): (CoreId, ConnId, RequestId)) {
         let missing: BTreeSet<CoreId> = (0..cores).map(CoreId).collect();
         missing.iter().for_each(|&core| cx.tell(core, CoreNote::ReportAsk));
-        self.asked.push(Asked { core, conn, request, missing });
+        self.asked.push(Asked { core, conn, request, missing, unchecked: self.unchecked.len() as u64 });
     }
 
     /// A core has reported. Answers the clients that waited only for this report. `status` gives the rest of the node's
@@ -53,15 +70,18 @@ impl Reports {
         for asked in &mut self.asked {
             asked.missing.remove(&from);
         }
-        for Asked { core, conn, request, .. } in self.asked.extract_if(.., |asked| asked.missing.is_empty()) {
-            let cores = self.last.values().map(|(core, ..)| *core).collect();
+        for Asked { core, conn, request, unchecked, .. } in self.asked.extract_if(.., |asked| asked.missing.is_empty())
+        {
+            let mut cores: Vec<CoreStatus> = self.last.values().map(|(core, ..)| *core).collect();
+            cores[0].repairs += unchecked;
             let relays = self.last.values().flat_map(|(_, relays, ..)| relays.iter().cloned()).collect();
             let mut counts = Counts::default();
             self.last.values().for_each(|(.., of_core, _)| counts.merge(of_core));
             let stores = self.last.values().map(|(.., store)| store);
             let scrub_seconds = stores.clone().map(|store| store.scrub_seconds).max().unwrap_or(0);
-            let drives = stores.map(|store| store.drives.clone()).reduce(add_drives).unwrap_or_default();
-            let (status, condition) = status();
+            let drives = stores.clone().map(|store| store.drives.clone()).reduce(add_drives).unwrap_or_default();
+            let (status, mut condition) = status();
+            stores.for_each(|store| add_faults(&mut condition, store));
             let status = Box::new(NodeStatus { cores, relays, counts, drives, scrub_seconds, ..status });
             cx.tell(core, CoreNote::StatusTold { conn, request, status, condition: Box::new(condition) });
         }
@@ -74,6 +94,18 @@ impl Reports {
         let pace = Pace { is_idle, cores };
         if std::mem::replace(&mut self.pace, pace) != pace {
             self.last.keys().for_each(|&core| cx.tell(core, CoreNote::Pace(pace)));
+        }
+    }
+}
+
+/// Adds the faults that one core knows of.
+fn add_faults(condition: &mut Condition, store: &StoreStatus) {
+    condition.unreadable += store.unreadable;
+    condition.stranded += store.stranded;
+    for drive in &store.failed_drives {
+        match condition.failed_drives.iter_mut().find(|known| known.id == drive.id) {
+            Some(known) => known.is_retired |= drive.is_retired,
+            None => condition.failed_drives.push(drive.clone()),
         }
     }
 }

@@ -22,6 +22,7 @@ use crate::seam::io::{DiskError, Effect, Ticket};
 use crate::seam::limits::{
     SNAPSHOT_AGAIN_US, SNAPSHOT_ITEM_BYTES, SNAPSHOT_PINNED_US, SNAPSHOT_READS_MAX, SNAPSHOT_TICK_BYTES, SNAPSHOTS_KEPT,
 };
+use crate::seam::reread::Reread;
 
 /// A snapshot that is durable here.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +56,14 @@ struct Read {
     offset: u64,
 }
 
+/// A part of a kept snapshot that the device failed to read. The snapshot stays until a newer one is durable.
+struct Failed {
+    mark: SnapshotMark,
+    offset: u64,
+    reread: Reread,
+    under_way: Option<Ticket>,
+}
+
 /// See the top of this file.
 #[derive(Default)]
 pub(super) struct Local {
@@ -62,6 +71,7 @@ pub(super) struct Local {
     bad: Vec<LogIndex>,   // damaged, but still on disk
     is_one_missing: bool, // a kept snapshot was found damaged, and no new one was made since
     making: Option<Making>,
+    failed: Option<Failed>,
     budget: u64,        // bytes that may still be written in this tick
     log_bytes_min: u64, // of log after the newest snapshot, before another is made
     again_us: u64,      // after a failure, none is begun earlier
@@ -114,6 +124,7 @@ impl Local {
         let next_bytes = SNAPSHOT_ITEM_BYTES * items_of(state);
         is_corrupt
             || self.is_one_missing
+            || self.lastingly_unreadable().is_some()
             || frees_a_segment
             || log.bytes_after(newest) >= self.log_bytes_min.max(next_bytes)
     }
@@ -142,6 +153,34 @@ impl Local {
         self.kept.retain(|kept| kept.mark != mark);
         self.bad.push(mark.index);
         self.is_one_missing = true;
+    }
+
+    /// The device failed to read a part of a snapshot.
+    pub fn note_error(&mut self, mark: SnapshotMark, offset: u64) {
+        if self.is_kept(mark) {
+            self.failed.get_or_insert(Failed { mark, offset, reread: Reread::default(), under_way: None });
+        }
+    }
+
+    pub fn is_unreadable(&self) -> bool {
+        self.failed.is_some()
+    }
+
+    /// The snapshot that the next one should replace.
+    pub fn lastingly_unreadable(&self) -> Option<SnapshotMark> {
+        self.failed.as_ref().filter(|failed| failed.reread.is_lasting()).map(|failed| failed.mark)
+    }
+
+    /// Time passes: tries that part again.
+    pub fn reread(&mut self, cx: &mut Context<'_>) {
+        self.failed.take_if(|failed| self.kept.iter().all(|kept| kept.mark != failed.mark));
+        let Some(failed) = self.failed.as_mut().filter(|failed| failed.under_way.is_none()) else { return };
+        failed.reread.on_tick();
+        if failed.reread.take_due() {
+            let ticket = *failed.under_way.insert(cx.tickets.next());
+            let length = SNAPSHOT_PART_BYTES_MAX as u32;
+            cx.out.push(Effect::SnapshotRead { ticket, index: failed.mark.index, offset: failed.offset, length });
+        }
     }
 
     fn begin(&mut self, state: &mut State, manager: &RaftManager) {
@@ -229,6 +268,9 @@ impl Local {
 
     /// A new snapshot is durable here: removes older ones, and the log that only they needed.
     pub fn keep(&mut self, cx: &mut Context<'_>, log: &mut Log, new: Kept) {
+        if let Some(mark) = self.lastingly_unreadable() {
+            self.drop_bad(mark);
+        }
         self.kept.push(new);
         self.is_one_missing = false;
         let is_read = |kept: &Kept| kept.read_us > 0 && cx.now.mono_us < kept.read_us + SNAPSHOT_PINNED_US;
@@ -265,13 +307,19 @@ impl Local {
 
     /// A part was read.
     pub fn on_read(&mut self, cx: &mut Context<'_>, ticket: Ticket, result: Result<Vec<u8>, DiskError>) {
-        let Read { to, mark, offset } = self.reads.remove(&ticket).expect("the read was asked for");
+        if let Some(mut failed) = self.failed.take_if(|failed| failed.under_way == Some(ticket)) {
+            failed.reread.on_failure();
+            self.failed = result.is_err().then_some(Failed { under_way: None, ..failed });
+            return;
+        }
+        // Otherwise it was such an attempt, and its snapshot was replaced meanwhile.
+        let Some(Read { to, mark, offset }) = self.reads.remove(&ticket) else { return };
         let SnapshotMark { index, term } = mark;
         match result {
             Ok(data) => cx.send(to, PeerMessage::SnapshotPart { index, term, offset, data }),
             Err(error) => {
-                if error != DiskError::Refused && self.is_kept(mark) {
-                    self.drop_bad(mark);
+                if error != DiskError::Refused {
+                    self.note_error(mark, offset);
                 }
                 cx.send(to, PeerMessage::SnapshotGone { index, term });
             }

@@ -21,8 +21,9 @@ use self::scrub::Scrub;
 use crate::group::consensus::{RaftManager, group_address};
 use crate::group::log::{Log, SnapshotMark};
 use crate::group::state::State;
+use crate::seam::bookmark::Progress;
 use crate::seam::context::Context;
-use crate::seam::io::{DiskError, Effect, Ticket};
+use crate::seam::io::{DiskError, Effect, Now, Ticket};
 use crate::seam::start::ShardConfig;
 
 /// The growth of log and snapshots is told to the cores in steps of this size.
@@ -46,7 +47,24 @@ impl Snapshots {
     /// Time passes: deletes corrupt log entries that a snapshot covers, and looks for more corruption.
     pub fn scrub(&mut self, cx: &mut Context<'_>, log: &mut Log) {
         self.local.cover_corruption(cx, log);
+        self.local.reread(cx);
+        log.tick_scrub();
         self.scrub.on_tick(cx, log, &self.local);
+    }
+
+    /// For the bookmark; `None` before the first tick.
+    pub fn scrub_progress(&self) -> Option<Progress<LogIndex>> {
+        self.scrub.progress()
+    }
+
+    /// Continues the scrub of an earlier process.
+    pub fn resume_scrub(&mut self, progress: Progress<LogIndex>, now: Now) {
+        self.scrub.resume(progress, now);
+    }
+
+    /// Whether the device fails to read a kept snapshot.
+    pub fn is_unreadable(&self) -> bool {
+        self.local.is_unreadable()
     }
 
     /// Time passes: continues to receive a snapshot, or to make one.

@@ -4,7 +4,7 @@
 //! ```text
 //! idle -- pass_us --> log, from its first entry to its last durable one --> snapshots, the oldest first --> idle
 //! ```
-//! Only one read runs at a time.
+//! Only one read runs at a time. A start reads the whole log itself, so a pass that it interrupts continues with the snapshots.
 
 use proto::ids::{ClusterId, LogIndex};
 use proto::limits::SNAPSHOT_PART_BYTES_MAX;
@@ -12,15 +12,16 @@ use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 use crate::group::log::{Log, SnapshotMark};
 use crate::group::snapshot::local::Local;
 use crate::group::snapshot::{Checking, SnapshotHeader};
+use crate::seam::bookmark::Progress;
 use crate::seam::context::Context;
-use crate::seam::io::{DiskError, Effect, Ticket};
+use crate::seam::io::{DiskError, Effect, Now, Ticket};
 use crate::seam::limits::SCRUB_GROUP_TICK_BYTES;
 
 /// Progress of a pass.
 pub(super) struct Scrub {
     cluster: ClusterId,
-    pass_us: u64,         // least time between the starts of two passes; 0 for no passes
-    next_us: Option<u64>, // when the next pass begins; drawn with the first tick
+    pass_us: u64,      // least time between the starts of two passes; 0 for no passes
+    next: Option<Now>, // when the next pass begins; drawn with the first tick
     phase: Phase,
     bytes: u32, // of snapshots that may still be read in this tick
 }
@@ -42,17 +43,32 @@ struct Reading {
 
 impl Scrub {
     pub fn new(pass_us: u64, cluster: ClusterId) -> Scrub {
-        Scrub { cluster, pass_us, next_us: None, phase: Phase::Idle, bytes: 0 }
+        Scrub { cluster, pass_us, next: None, phase: Phase::Idle, bytes: 0 }
+    }
+
+    pub fn progress(&self) -> Option<Progress<LogIndex>> {
+        let at = match &self.phase {
+            Phase::Idle => None,
+            Phase::Log => Some(LogIndex(0)),
+            Phase::Snapshots(upto) => Some(*upto),
+            Phase::Snapshot(reading) => Some(LogIndex(reading.mark.index.0 - 1)),
+        };
+        Some(Progress { due_ms: self.next?.wall_ms, at })
+    }
+
+    pub fn resume(&mut self, progress: Progress<LogIndex>, now: Now) {
+        self.next = Some(progress.due(now, self.pass_us));
+        self.phase = progress.at.filter(|_| self.pass_us > 0).map_or(Phase::Idle, Phase::Snapshots);
     }
 
     /// Time passes: continues a pass, or begins one.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, log: &mut Log, snapshots: &Local) {
-        let next_us = *self.next_us.get_or_insert(cx.now.mono_us + self.pass_us);
+        let next_us = self.next.get_or_insert(cx.now.after(self.pass_us)).mono_us;
         if matches!(self.phase, Phase::Idle) {
             if self.pass_us == 0 || cx.now.mono_us < next_us {
                 return;
             }
-            self.next_us = Some(cx.now.mono_us + self.pass_us);
+            self.next = Some(cx.now.after(self.pass_us));
             self.phase = Phase::Log;
             log.begin_scrub();
         }
@@ -79,9 +95,12 @@ impl Scrub {
         if reading.under_way.is_some() || self.bytes < length {
             return;
         }
-        if !snapshots.is_kept(reading.mark) {
+        if !snapshots.is_kept(reading.mark) || snapshots.lastingly_unreadable().is_some() {
             self.phase = Phase::Snapshots(reading.mark.index);
-            return; // It was removed meanwhile: the next one follows with the next tick.
+            return; // It was removed meanwhile, or a new one is due: the next one follows with the next tick.
+        }
+        if snapshots.is_unreadable() {
+            return;
         }
         self.bytes -= length;
         let ticket = cx.tickets.next();
@@ -113,7 +132,7 @@ impl Scrub {
                 self.phase = Phase::Snapshots(mark.index);
                 return;
             }
-            Err(error) => Some(format!("cannot be read: {error:?}")),
+            Err(_) => return snapshots.note_error(mark, reading.offset),
             Ok(bytes) => {
                 reading.offset += bytes.len() as u64;
                 let is_end = bytes.len() < SNAPSHOT_PART_BYTES_MAX;

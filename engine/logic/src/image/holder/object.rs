@@ -4,6 +4,7 @@ use proto::checksum::{CRC64_EMPTY, crc64_combine};
 use proto::ids::{Address, Fingerprint, LogIndex, ObjectId};
 use proto::limits::CHUNK_BYTES_MAX;
 
+use crate::image::store::drives::Drives;
 use crate::image::store::slot::Slot;
 
 /// What this core has of an object.
@@ -24,7 +25,7 @@ pub(super) enum Chunk {
     Missing,
     /// Being written.
     InFlight,
-    /// Found at start. Whether its bytes reached the disk only reading tells.
+    /// Found at start, or in doubt for another reason. Whether its bytes are on the disk only reading tells.
     Found(Slot),
     /// Being read, to see whether it is right.
     Doubted(Slot),
@@ -49,6 +50,28 @@ impl Object {
     /// Whether a chunk is being read, to see whether it is right.
     pub fn is_doubted(&self) -> bool {
         self.chunks.iter().any(|chunk| matches!(chunk, Chunk::Doubted(_)))
+    }
+
+    /// Whether all chunks are durable, and may stay where they are.
+    pub fn is_sound(&self, drives: &Drives) -> bool {
+        self.chunks.iter().all(|chunk| matches!(chunk, Chunk::Durable(slot) if drives.is_sound(slot)))
+    }
+
+    /// The number of the chunk to repair next. What a read may settle comes first, and what only has to move comes last.
+    pub fn next_to_repair(&self, drives: &Drives) -> Option<u32> {
+        let rank = |chunk: &Chunk| match chunk {
+            _ if chunk.slot().is_some_and(|slot| drives.is_unreadable(&slot)) => Some(1),
+            Chunk::Found(_) | Chunk::Doubted(_) => Some(0),
+            Chunk::Missing => Some(2),
+            Chunk::Durable(slot) => drives.is_retired(slot).then_some(3),
+            Chunk::InFlight => None,
+        };
+        self.chunks
+            .iter()
+            .zip(0..)
+            .filter_map(|(chunk, number)| Some((rank(chunk)?, number)))
+            .min()
+            .map(|(_, number)| number)
     }
 
     /// Exclusive end of the prefix of `length` bytes that need not be sent again, unless this process ends.

@@ -1,27 +1,27 @@
-//! Chunks that a record says are here and that are missing or corrupt: they are fetched from the other holders.
+//! Chunks that a record says are here and that are missing, corrupt, unreadable or on a failed drive.
 //!
 //! ```text
-//! missing chunk -> the throttle allows it -> core 0 names the other holders -> Fetch -> written, durable
+//! the chunk has a slot -> read again -> right: it stays, or is written to another drive
+//! it has none, or that fails -> core 0 names the other holders -> Fetch -> written, durable
 //! all chunks of a new copy are here -> Copied, a record: this core is a holder
-//! every other holder answered that it does not have it -> Lost, a record: this core is no holder any more
+//! it is not here, and every other holder answered the same -> Lost, a record: this core is no holder any more
 //! ```
 //! The record is what makes an image damaged when the last holder is gone; nothing here decides that.
 
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Holder as Named, ImageId, LogIndex, ObjectId, RequestId};
-use proto::limits::{CHUNK_BYTES_MAX, LOST_MAX};
+use proto::limits::LOST_MAX;
 use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::record::Copies;
 
 use super::Holder;
 use super::object::Chunk;
 use super::repair_queue::Repair;
-use crate::image::store::chunks::ChunkId;
-use crate::image::store::layout::chunk_length;
-use crate::image::store::slot::blocks_for;
+use crate::image::store::chunks::{ChunkId, ReadPurpose, Unread};
+use crate::image::store::slot::{Slot, blocks_for};
 use crate::seam::context::Context;
 use crate::seam::io::{Body, CoreNote, Pace};
-use crate::seam::limits::FETCH_TIMEOUT_US;
+use crate::seam::limits::{FETCH_AGAIN_US, FETCH_TIMEOUT_US, REPAIR_LOOKS_MAX};
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
 
@@ -34,7 +34,7 @@ pub(crate) fn is_of_repair(request: RequestId) -> bool {
 }
 
 impl Holder {
-    /// Objects that wait for bytes of other holders.
+    /// Claimed objects that are not known to be whole on drives that work.
     pub fn repairs(&self) -> u64 {
         self.repairs.lacking.len() as u64
     }
@@ -48,15 +48,19 @@ impl Holder {
     pub(super) fn repair(&mut self, cx: &mut Context<'_>) {
         let is_late = |repair: &Repair| {
             let asked = repair.holders.as_ref().and_then(|holders| holders.get(repair.tried));
-            cx.backlogs.waited_us((*asked.unwrap_or(&cx.me), Lane::Fetch), repair.since_us, cx.now) >= FETCH_TIMEOUT_US
+            !repair.is_reading
+                && cx.backlogs.waited_us((*asked.unwrap_or(&cx.me), Lane::Fetch), repair.since_us, cx.now)
+                    >= FETCH_TIMEOUT_US
         };
         let late: Vec<ObjectId> =
             self.repairs.busy.iter().filter(|(_, repair)| is_late(repair)).map(|(&object, _)| object).collect();
         for object in late {
             // The next holder may answer.
             self.repairs.by_request.retain(|_, other| *other != object);
-            self.repairs.busy.get_mut(&object).expect("listed above").tried += 1;
-            self.fetch_next(cx, object);
+            self.try_next_holder(cx, object);
+        }
+        for (object, _) in self.repairs.yielded.extract_if(.., |_, until_us| cx.now.mono_us >= *until_us) {
+            self.repairs.hopeless.remove(&object); // Its proof is too old.
         }
         if !self.claims_complete || !cx.view.contact {
             return;
@@ -78,27 +82,79 @@ impl Holder {
             return; // What the leader is told to be lost must not come back meanwhile.
         }
         let now_us = cx.now.mono_us;
-        while self.repairs.may_begin(now_us)
-            && let Some(object) = self.repairs.take_due(now_us)
-        {
-            let index = self.objects[&object].claim;
-            let offset = self.first_missing(object).unwrap_or(0);
-            self.repairs.begin(object, chunk_length(object.fingerprint.length, offset), now_us);
-            cx.tell(CoreId(0), CoreNote::HoldersAsk { image: object.image, index });
+        for _ in 0..REPAIR_LOOKS_MAX {
+            if !self.repairs.may_begin(now_us) {
+                return;
+            }
+            let Some(object) = self.repairs.take_due(now_us) else { return };
+            match self.objects[&object].next_to_repair(&self.chunks.space) {
+                Some(number) => self.begin_repair(cx, ChunkId { object, number }),
+                None => self.conclude(cx, object),
+            }
         }
     }
 
-    /// The offset of the first chunk that an object lacks.
-    fn first_missing(&self, object: ObjectId) -> Option<u64> {
-        let number = self.objects[&object].chunks.iter().position(|chunk| matches!(chunk, Chunk::Missing))?;
-        Some(number as u64 * CHUNK_BYTES_MAX as u64)
+    fn begin_repair(&mut self, cx: &mut Context<'_>, id: ChunkId) {
+        let chunk = self.chunk(id).expect("the caller found it");
+        if self.reads_well(id) && !self.has_room_for(id) {
+            return; // It is served from its failed drive until there is room.
+        }
+        self.repairs.begin(id, chunk.slot().is_some(), cx.now.mono_us);
+        match chunk.slot() {
+            Some(slot) => self.chunks.read(cx, slot, ReadPurpose::Repair),
+            None => self.ask_for_holders(cx, id.object),
+        }
+    }
+
+    fn ask_for_holders(&self, cx: &mut Context<'_>, object: ObjectId) {
+        cx.tell(CoreId(0), CoreNote::HoldersAsk { image: object.image, index: self.objects[&object].claim });
+    }
+
+    fn has_room_for(&self, id: ChunkId) -> bool {
+        self.chunks.space.has_room_for(u64::from(blocks_for(id.length() as u32)))
+    }
+
+    fn reads_well(&self, id: ChunkId) -> bool {
+        matches!(self.chunk(id), Some(Chunk::Durable(slot)) if !self.chunks.space.is_unreadable(&slot))
+    }
+
+    /// Whether only another holder can supply the chunk now.
+    pub(super) fn needs_fetching(&self, id: ChunkId) -> bool {
+        let is_unreadable = |slot: Slot| self.chunks.space.is_unreadable(&slot);
+        self.chunk(id).is_some_and(|chunk| matches!(chunk, Chunk::Missing) || chunk.slot().is_some_and(is_unreadable))
+    }
+
+    /// This core's own drive was tried. What is not right was noted before.
+    pub fn on_repair_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<Body, Unread>) {
+        let id = ChunkId::of(&slot);
+        let object = slot.object;
+        let Some(repair) = self.repairs.busy.get_mut(&object).filter(|repair| repair.is_reading && repair.id == id)
+        else {
+            return read.into_iter().for_each(|body| cx.release(body.buf));
+        };
+        repair.is_reading = false;
+        repair.since_us = cx.now.mono_us;
+        let Ok(body) = read else { return self.ask_for_holders(cx, object) };
+        let chunk = &mut self.objects.get_mut(&object).expect("it is being repaired").chunks[id.number as usize];
+        if chunk.slot() == Some(slot) {
+            *chunk = Chunk::Durable(slot);
+            if self.chunks.space.is_retired(&slot) && self.has_room_for(id) && self.chunks.can_write() {
+                return self.write(id, body);
+            }
+        }
+        cx.release(body.buf);
+        self.on_repaired(cx, object);
     }
 
     /// Core 0 knows who has the bytes of a record; nobody if none of its receivers waits any more.
     pub fn on_holders(&mut self, cx: &mut Context<'_>, image: ImageId, index: LogIndex, holders: &[Named]) {
         let object = self.of_image(image).find(|(_, known)| known.claim == index).map(|(object, _)| object);
         let Some(object) = object else { return };
-        let Some(repair) = self.repairs.busy.get_mut(&object).filter(|repair| repair.holders.is_none()) else { return };
+        let Some(repair) =
+            self.repairs.busy.get_mut(&object).filter(|repair| repair.holders.is_none() && !repair.is_reading)
+        else {
+            return;
+        };
         let others = holders.iter().map(|holder| holder.address).filter(|address| *address != cx.me);
         let mut others: Vec<Address> = others.collect();
         others.sort_by_key(|other| cx.view.ring.member(other.node).map_or((true, true), |it| (!it.up, it.slow)));
@@ -106,30 +162,46 @@ impl Holder {
         self.fetch_next(cx, object);
     }
 
-    /// Asks the next holder for the first missing chunk.
+    pub(super) fn try_next_holder(&mut self, cx: &mut Context<'_>, object: ObjectId) {
+        let Some(repair) = self.repairs.busy.get_mut(&object) else { return };
+        repair.tried += 1;
+        repair.proven = None;
+        self.fetch_next(cx, object);
+    }
+
+    /// Asks the holder whose turn it is.
     fn fetch_next(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         let now_us = cx.now.mono_us;
-        let Some(known) = self.objects.get(&object) else { return };
-        let Some(offset) = self.first_missing(object) else {
-            return self.verify(cx, object); // What was found at start may be right.
-        };
-        let Some(repair) = self.repairs.busy.get_mut(&object) else { return };
-        let Some(holders) = repair.holders.as_deref() else { return };
-        let Some(&address) = holders.get(repair.tried) else {
-            if repair.refused == holders.len() {
-                self.repairs.hopeless.insert(object);
-            }
+        let repair = &self.repairs.busy[&object];
+        let id = repair.id;
+        let Some(holders) = repair.holders.as_deref().filter(|_| self.needs_fetching(id)) else {
             return self.repairs.pause(object, now_us);
         };
-        let blocks = blocks_for(chunk_length(object.fingerprint.length, offset) as u32);
-        let has_room = self.chunks.space.has_room_for(u64::from(blocks));
-        if !has_room || !self.chunks.can_write() {
-            if !has_room && known.is_coming {
-                self.repairs.hopeless.insert(object); // Another node may have room.
+        if repair.tried >= holders.len() {
+            if !self.is_gone(id) {
+                self.repairs.stranded.insert(object);
+            } else {
+                self.repairs.stranded.remove(&object);
+                if repair.refused == holders.len() {
+                    self.repairs.hopeless.insert(object);
+                }
             }
-            return self.repairs.pause(object, now_us);
+        } else if !self.repairs.unplaced.remove(&object) && self.has_room_for(id) {
+            if self.chunks.can_write() {
+                return self.fetch(cx, object, id.offset());
+            }
+        } else if self.objects[&object].is_coming && self.is_gone(id) {
+            self.repairs.hopeless.insert(object); // Another node may have room.
+        } else {
+            return self.begin_yielding(cx, object);
         }
-        repair.since_us = now_us;
+        self.repairs.pause(object, now_us);
+    }
+
+    pub(super) fn fetch(&mut self, cx: &mut Context<'_>, object: ObjectId, offset: u64) {
+        let repair = self.repairs.busy.get_mut(&object).expect("the caller found it");
+        let address = repair.holders.as_ref().expect("core 0 has named them")[repair.tried];
+        repair.since_us = cx.now.mono_us;
         self.repairs.last_request += 1;
         let request = RequestId(self.repairs.last_request | REPAIR_BIT);
         self.repairs.by_request.insert(request, object);
@@ -139,18 +211,20 @@ impl Holder {
 
     /// A holder sent a chunk.
     pub fn on_repair_fetched(&mut self, cx: &mut Context<'_>, (request, offset): (RequestId, u64), body: Body) {
-        let object = self.repairs.by_request.remove(&request);
-        let number = (offset / CHUNK_BYTES_MAX as u64) as u32;
-        let wanted = object.filter(|object| {
-            let chunk = self.objects.get(object).and_then(|known| known.chunks.get(number as usize));
-            let is_missing = matches!(chunk, Some(Chunk::Missing));
-            is_missing && u64::from(body.length) == chunk_length(object.fingerprint.length, offset)
-        });
-        let Some(object) = wanted.filter(|_| self.chunks.can_write()) else { return cx.release(body.buf) };
-        if let Some(repair) = self.repairs.busy.get_mut(&object) {
-            repair.since_us = cx.now.mono_us;
+        let repair = self.repairs.by_request.remove(&request).and_then(|object| self.repairs.busy.get_mut(&object));
+        let Some(repair) = repair else { return cx.release(body.buf) };
+        repair.since_us = cx.now.mono_us;
+        let id = repair.id;
+        let object = id.object;
+        if repair.proven.is_some() {
+            return self.on_proof(cx, object, body);
         }
-        self.write(ChunkId { object, number }, body);
+        let is_asked_for = (offset, u64::from(body.length)) == (id.offset(), id.length());
+        if !is_asked_for || !self.needs_fetching(id) || !self.chunks.can_write() {
+            return cx.release(body.buf);
+        }
+        self.repairs.stranded.remove(&object);
+        self.write(id, body);
         if Mutant::CopiedBeforeSync.is_planted() {
             let known = &self.objects[&object];
             if known.is_coming && !known.chunks.iter().any(|chunk| matches!(chunk, Chunk::Missing)) {
@@ -163,46 +237,48 @@ impl Holder {
     pub fn on_repair_failed(&mut self, cx: &mut Context<'_>, request: RequestId, refusal: Refusal) {
         let Some(object) = self.repairs.by_request.remove(&request) else { return };
         let Some(repair) = self.repairs.busy.get_mut(&object) else { return };
-        repair.tried += 1;
-        repair.refused += usize::from(refusal == Refusal::NotHeld);
-        self.fetch_next(cx, object);
+        let asked_offset = repair.proven.map_or(repair.id.offset(), |proven| proven.length);
+        repair.refused += usize::from(refusal == Refusal::NotHeld && asked_offset == repair.id.offset());
+        self.try_next_holder(cx, object);
     }
 
-    /// A chunk of a claimed object became durable.
+    /// A chunk of a claimed object became durable, or proved to be.
     pub(super) fn on_repaired(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         if self.objects[&object].is_coming {
             self.chunks.uncache(cx, object); // Old images must not take the place of those that receivers are about to get.
         }
-        if let Some(sum) = self.objects[&object].sum() {
-            if sum == object.fingerprint {
-                self.repairs.finish(object, cx.now.mono_us);
-                self.repairs.end(object);
-                if self.objects[&object].is_coming {
-                    self.repairs.note_copied(object);
-                } else {
-                    tracing::info!(image = %object.image, "repaired from another holder");
-                }
-                if self.repairs.copied.len() >= LOST_MAX {
-                    self.tell_copied(cx);
-                }
-                return self.begin_due(cx);
-            }
+        self.repairs.finish(object, cx.now.mono_us);
+        self.conclude(cx, object);
+        self.begin_due(cx);
+    }
+
+    /// Ends the repair of an object if all its chunks are sound.
+    fn conclude(&mut self, cx: &mut Context<'_>, object: ObjectId) {
+        let known = self.objects.get_mut(&object).expect("the caller found it");
+        if !known.is_sound(&self.chunks.space) {
+            return;
+        }
+        self.repairs.end(object);
+        if known.sum() != Some(object.fingerprint) {
             // Some chunk is not what was accepted, and only all of them together tell.
-            let known = self.objects.get_mut(&object).expect("looked at above");
             for chunk in &mut known.chunks {
                 if let Some(slot) = std::mem::replace(chunk, Chunk::Missing).slot() {
                     self.image_bytes -= u64::from(slot.length);
                     self.chunks.free(slot.extent);
                 }
             }
+            self.spares.free_all(&mut self.chunks, object);
             self.chunks.forget(cx, object);
-            return self.repairs.pause(object, cx.now.mono_us);
+            self.repairs.bad.insert(object);
+            self.repairs.lack(object, cx.now.mono_us + FETCH_AGAIN_US);
+        } else if known.is_coming {
+            self.repairs.note_copied(object);
+            if self.repairs.copied.len() >= LOST_MAX {
+                self.tell_copied(cx);
+            }
+        } else {
+            tracing::info!(image = %object.image, "a copy is whole again");
         }
-        if self.first_missing(object).is_none() {
-            return self.verify(cx, object); // What was found at start may be right.
-        }
-        self.repairs.finish(object, cx.now.mono_us);
-        self.begin_due(cx);
     }
 
     /// The leader noted what is lost, or could not.

@@ -3,17 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
-use proto::ids::{Address, ObjectId, RequestId};
+use proto::ids::{Address, Fingerprint, ObjectId, RequestId};
 
 use super::throttle::Throttle;
+use crate::image::store::chunks::ChunkId;
 use crate::seam::limits::{FETCH_AGAIN_US, REPAIR_LOOKS_MAX, REPAIRS_MAX};
 
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
-    pub lacking: BTreeMap<ObjectId, u64>, // claimed objects with missing chunks, and when to try next
+    pub lacking: BTreeMap<ObjectId, u64>, // claimed objects that are not sound, and when to try next
     pub hopeless: BTreeSet<ObjectId>,     // no other holder has the chunks of these
+    pub bad: BTreeSet<ObjectId>,          // of `lacking`: a chunk read wrong, or not at all
+    pub stranded: BTreeSet<ObjectId>, // of `lacking`: neither a drive nor another holder gave a chunk that may be here
+    pub yielded: BTreeMap<ObjectId, u64>, // left to another holder, and until when that may be unknown to it
     pub busy: BTreeMap<ObjectId, Repair>, // at most `REPAIRS_MAX`
+    pub unplaced: BTreeSet<ObjectId>, // of `lacking`: the last write found free blocks, but not enough in a row
     pub throttle: Throttle,
     begun: BTreeSet<ObjectId>, // got a chunk, and are next; at most `REPAIRS_MAX`
     pub at: ObjectId,          // where the search for the next one continues
@@ -27,6 +32,9 @@ pub(super) struct Repairs {
 /// The fetching of one chunk.
 #[derive(Debug)]
 pub(super) struct Repair {
+    pub id: ChunkId,
+    pub is_reading: bool,              // from this core's drive, which is tried first
+    pub proven: Option<Fingerprint>,   // while yielding: what the asked holder has sent of the image
     pub holders: Option<Vec<Address>>, // the other ones, once core 0 has answered
     pub tried: usize,                  // of `holders`, for this chunk
     pub refused: usize,                // of these, how many do not have it
@@ -47,11 +55,22 @@ impl Repairs {
         self.busy.len() < REPAIRS_MAX && self.throttle.allows(now_us, under_way)
     }
 
-    /// A chunk of so many bytes is fetched for the object.
-    pub fn begin(&mut self, object: ObjectId, bytes: u64, now_us: u64) {
+    /// The repair of a chunk begins.
+    pub fn begin(&mut self, id: ChunkId, is_reading: bool, now_us: u64) {
+        let bytes = id.length();
         self.throttle.on_begun(now_us, bytes);
-        let repair = Repair { holders: None, tried: 0, refused: 0, since_us: now_us, begun_us: now_us, bytes };
-        self.busy.insert(object, repair);
+        let repair = Repair {
+            id,
+            is_reading,
+            proven: None,
+            holders: None,
+            tried: 0,
+            refused: 0,
+            since_us: now_us,
+            begun_us: now_us,
+            bytes,
+        };
+        self.busy.insert(id.object, repair);
     }
 
     /// That chunk is durable. The object's next one comes before those of other objects.
@@ -60,6 +79,7 @@ impl Repairs {
             self.by_request.retain(|_, other| *other != object);
             self.throttle.on_done(now_us, repair.bytes, now_us - repair.begun_us);
             self.begun.insert(object);
+            self.stranded.remove(&object);
         }
     }
 
@@ -78,6 +98,9 @@ impl Repairs {
     pub fn end(&mut self, object: ObjectId) {
         self.lacking.remove(&object);
         self.hopeless.remove(&object);
+        self.bad.remove(&object);
+        self.unplaced.remove(&object);
+        self.stranded.remove(&object);
         self.begun.remove(&object);
         self.copied.remove(&object);
         if self.busy.remove(&object).is_some() {

@@ -5,12 +5,15 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use proto::ids::{LogIndex, ObjectId};
+use proto::ids::{ImageId, LogIndex, ObjectId};
 use proto::limits::CHUNK_BYTES_MAX;
 
 use super::object::{Chunk, Object};
 use crate::image::store::chunks::{Chunks, ReadPurpose};
+use crate::image::store::slot::Slot;
+use crate::seam::bookmark::Progress;
 use crate::seam::context::Context;
+use crate::seam::io::Now;
 
 /// Work per second of a pass that has time to spare.
 const RATE_MIN: u64 = 5 << 20;
@@ -31,11 +34,11 @@ const SAMPLE_US: u64 = 10_000_000;
 #[derive(Debug)]
 pub(crate) struct Scrub {
     pass_us: u64, // time between the beginnings of two passes, at least; 0 if there are none
-    next_us: u64, // when the next pass begins
+    next: Now,    // when the next pass begins
     pass: Option<Pass>,
-    reads: usize,
-    reading: u64, // bytes
-    late_us: u64, // how long a pass takes, if that is longer than `pass_us`; else 0
+    reads: Vec<(ObjectId, u32)>, // under way, the oldest first
+    reading: u64,                // bytes
+    late_us: u64,                // how long a pass takes, if that is longer than `pass_us`; else 0
 }
 
 #[derive(Debug)]
@@ -56,8 +59,31 @@ struct Sample {
 }
 
 impl Scrub {
-    pub fn new(pass_us: u64, now_us: u64) -> Scrub {
-        Scrub { pass_us, next_us: now_us + pass_us, pass: None, reads: 0, reading: 0, late_us: 0 }
+    pub fn new(pass_us: u64, now: Now) -> Scrub {
+        Scrub { pass_us, next: now.after(pass_us), pass: None, reads: Vec::new(), reading: 0, late_us: 0 }
+    }
+
+    /// For the bookmark.
+    pub(super) fn progress(&self) -> Progress<(ImageId, u32)> {
+        let at = self.reads.first().or(self.pass.as_ref().map(|pass| &pass.at));
+        Progress { due_ms: self.next.wall_ms, at: at.map(|(object, number)| (object.image, *number)) }
+    }
+
+    /// Continues where an earlier process ended.
+    pub(super) fn resume(
+        &mut self,
+        progress: Progress<(ImageId, u32)>,
+        now: Now,
+        objects: &BTreeMap<ObjectId, Object>,
+    ) {
+        self.next = progress.due(now, self.pass_us);
+        let Some((image, number)) = progress.at.filter(|_| self.pass_us > 0) else { return };
+        let first = ObjectId { image, ..ObjectId::default() };
+        let object = objects.range(first..).next().map(|(object, _)| *object).filter(|object| object.image == image);
+        let begun_us = now.mono_us;
+        let sample = Sample { begun_us, total: u64::MAX, done: 0 };
+        self.pass =
+            Some(Pass { at: (object.unwrap_or(first), number), begun_us, rate: RATE_MIN, paid_us: begun_us, sample });
     }
 
     /// Seconds that a pass takes, if that is longer than it should; else 0.
@@ -66,15 +92,16 @@ impl Scrub {
     }
 
     /// Begins a pass when it is due, and adapts its rate to what is stored.
-    pub(super) fn on_tick(&mut self, now_us: u64, objects: usize, image_bytes: u64) {
-        self.plan(now_us, image_bytes + objects as u64 * OBJECT_COST);
+    pub(super) fn on_tick(&mut self, now: Now, objects: usize, image_bytes: u64) {
+        self.plan(now, image_bytes + objects as u64 * OBJECT_COST);
     }
 
     /// Reads the chunks that are due.
     pub(super) fn turn(&mut self, cx: &mut Context<'_>, objects: &BTreeMap<ObjectId, Object>, chunks: &mut Chunks) {
         let now_us = cx.now.mono_us;
         for _ in 0..LOOKS_MAX {
-            let has_room = self.reads < READS_MAX && self.reading < READING_BYTES_MAX * chunks.space.count() as u64;
+            let has_room =
+                self.reads.len() < READS_MAX && self.reading < READING_BYTES_MAX * chunks.space.count() as u64;
             let Some(pass) = self.pass.as_mut().filter(|pass| has_room && pass.paid_us <= now_us) else { return };
             let (object, number) = pass.at;
             let known = objects.get(&object).filter(|known| known.claim != LogIndex(0));
@@ -90,25 +117,28 @@ impl Scrub {
             if let Chunk::Durable(slot) = chunk {
                 let cost = u64::from(slot.length);
                 pass.pay(now_us, cost);
-                (self.reads, self.reading) = (self.reads + 1, self.reading + cost);
-                chunks.read(cx, *slot, ReadPurpose::Scrub { cost });
+                self.reads.push((object, number));
+                self.reading += cost;
+                chunks.read(cx, *slot, ReadPurpose::Scrub);
             }
         }
     }
 
     /// A chunk was read for the pass.
-    pub fn on_read(&mut self, cost: u64) {
-        (self.reads, self.reading) = (self.reads - 1, self.reading - cost);
+    pub fn on_read(&mut self, slot: &Slot) {
+        self.reads.retain(|read| *read != (slot.object, slot.chunk));
+        self.reading -= u64::from(slot.length);
     }
 
     /// `total` is the work of a whole pass now.
-    fn plan(&mut self, now_us: u64, total: u64) {
+    fn plan(&mut self, now: Now, total: u64) {
+        let now_us = now.mono_us;
         let sample = Sample { begun_us: now_us, total, done: 0 };
         // A quarter faster than needed, for images that arrive meanwhile.
         let rate = scale(total, 1_250_000, self.pass_us).max(RATE_MIN);
         let Some(pass) = &mut self.pass else {
-            if self.pass_us > 0 && now_us >= self.next_us {
-                self.next_us = now_us + self.pass_us;
+            if self.pass_us > 0 && now_us >= self.next.mono_us {
+                self.next = now.after(self.pass_us);
                 self.pass = Some(Pass { at: Default::default(), begun_us: now_us, rate, paid_us: now_us, sample });
             }
             return;
@@ -167,7 +197,7 @@ mod tests {
     fn minute(scrub: &mut Scrub, from_us: u64, chunks_a_tick: u64) -> u64 {
         let mut read = 0;
         for now_us in (from_us..from_us + 60_000_000).step_by(TICK_US as usize) {
-            scrub.plan(now_us, TEN_TB);
+            scrub.plan(Now::default().after(now_us), TEN_TB);
             for _ in 0..chunks_a_tick {
                 if let Some(pass) = scrub.pass.as_mut().filter(|pass| pass.paid_us <= now_us) {
                     pass.pay(now_us, 1 << 20);
@@ -180,7 +210,7 @@ mod tests {
 
     #[test]
     fn ten_terabytes_are_read_in_a_day_and_no_faster_than_needed() {
-        let mut scrub = Scrub::new(DAY_US, 0);
+        let mut scrub = Scrub::new(DAY_US, Now::default());
         assert_eq!(minute(&mut scrub, 0, 100), 0, "it is not due");
         let hours = TEN_TB / minute(&mut scrub, DAY_US, 100) / 60;
         assert_eq!((hours, scrub.late_seconds()), (19, 0));
@@ -188,7 +218,7 @@ mod tests {
 
     #[test]
     fn slow_disk_is_reported_within_a_minute_and_so_is_its_recovery() {
-        let mut scrub = Scrub::new(DAY_US, 0);
+        let mut scrub = Scrub::new(DAY_US, Now::default());
         minute(&mut scrub, DAY_US, 2);
         assert_eq!(scrub.late_seconds() / 3600, TEN_TB / (40 << 20) / 3600);
         minute(&mut scrub, DAY_US + 60_000_000, 100);

@@ -11,16 +11,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use proto::error::Refusal;
 use proto::ids::{Address, ObjectId, RequestId};
 use proto::limits::CHUNK_BYTES_MAX;
 
 use crate::image::store::cache::Cache;
 use crate::image::store::drives::Drives;
+use crate::image::store::layout::{chunk_length, drive_of};
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::image::store::space::FileStep;
 use crate::seam::context::Context;
-use crate::seam::io::{Body, BufId, DiskError, Effect, Extent, FileId, Ticket};
+use crate::seam::io::{Body, BufId, DiskError, DriveId, Effect, Extent, FileId, Ticket};
 use crate::seam::limits::{SMALL_CHUNK_BLOCKS, SMALL_WRITE_BLOCKS, SMALL_WRITES_MAX, WAITING_CHUNKS_MAX};
 use crate::seam::mutant::Mutant;
 
@@ -31,6 +31,21 @@ pub(crate) struct ChunkId {
     pub number: u32,
 }
 
+impl ChunkId {
+    pub fn of(slot: &Slot) -> ChunkId {
+        ChunkId { object: slot.object, number: slot.chunk }
+    }
+
+    /// Of its first byte in the image.
+    pub fn offset(self) -> u64 {
+        u64::from(self.number) * CHUNK_BYTES_MAX as u64
+    }
+
+    pub fn length(self) -> u64 {
+        chunk_length(self.object.fingerprint.length, self.offset())
+    }
+}
+
 /// Who asked for a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadPurpose {
@@ -39,28 +54,24 @@ pub(crate) enum ReadPurpose {
     /// Another core that lacks the bytes.
     Fetch { to: Address, request: RequestId, object: ObjectId, offset: u64 },
     /// To check that it is still what was written.
-    Scrub { cost: u64 },
+    Scrub,
     /// To check whether the bytes of a slot that was found at start reached the disk.
-    Verify { slot: Slot },
+    Verify,
+    /// To try a chunk again, or to move it to another drive.
+    Repair,
+    /// To learn how much of a drive fails.
+    Probe,
 }
 
 /// Why a chunk was not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unread {
-    /// What lies in this slot is not what was written.
-    Rotten(Slot),
+    /// What lies in its slot is not what was written, or an operator has given it up.
+    Rotten,
+    /// The drive reported an error. This says nothing about the bytes.
+    Failed,
     /// The system did not let it happen now. This says nothing about the bytes.
     Refused,
-}
-
-impl Unread {
-    /// What another node is told that asked for it: a copy that only cannot be read now is no lost one.
-    pub fn refusal(self) -> Refusal {
-        match self {
-            Unread::Rotten(_) => Refusal::NotHeld,
-            Unread::Refused => Refusal::Busy,
-        }
-    }
 }
 
 /// The chunk store of one core.
@@ -126,12 +137,34 @@ impl Chunks {
         release(cx, &released);
     }
 
-    /// A write is done: these chunks are durable.
+    /// A write is done: these chunks are durable. There are none if the write was abandoned.
     pub fn on_written(&mut self, ticket: Ticket) -> Vec<(ChunkId, Slot)> {
-        let written = self.writing.remove(&ticket).expect("a completion of what was asked for");
+        let Some(written) = self.writing.remove(&ticket) else { return Vec::new() };
         self.small_writes -= usize::from(is_small(&written[0].1));
         written.iter().for_each(|(_, slot)| self.space.note_written(*slot));
         written
+    }
+
+    /// Retires a drive, and abandons the writes that are under way on it. Returns their chunks.
+    pub fn retire(&mut self, drive: DriveId) -> Vec<(Ticket, ChunkId)> {
+        self.space.retire(drive);
+        let mut abandoned = Vec::new();
+        for (ticket, chunks) in self.writing.extract_if(.., |_, chunks| drive_of(chunks[0].1.extent.file) == drive) {
+            self.small_writes -= usize::from(is_small(&chunks[0].1));
+            for (id, slot) in chunks {
+                self.space.free(slot.extent);
+                abandoned.push((ticket, id));
+            }
+        }
+        abandoned
+    }
+
+    /// Time passes: looks at the drives that fail.
+    pub fn check_drives(&mut self, cx: &mut Context<'_>) {
+        self.space.rescan(cx);
+        for slot in self.space.take_probes() {
+            self.read(cx, slot, ReadPurpose::Probe);
+        }
     }
 
     /// The chunks that are being written.
@@ -189,8 +222,9 @@ impl Chunks {
         cx: &mut Context<'_>,
         ticket: Ticket,
         result: Result<Body, DiskError>,
-    ) -> (ReadPurpose, Result<Body, Unread>) {
+    ) -> (Slot, ReadPurpose, Result<Body, Unread>) {
         let (slot, purpose) = self.reads.remove(&ticket).expect("a completion of what was asked for");
+        let read = self.judge(cx, &slot, purpose, result);
         let place = (slot.extent.file, slot.extent.block);
         let pin = self.pins.get_mut(&place).expect("a read pins its extent");
         pin.readers -= 1;
@@ -199,19 +233,34 @@ impl Chunks {
         {
             self.space.free(extent);
         }
+        (slot, purpose, read)
+    }
+
+    fn judge(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: &Slot,
+        purpose: ReadPurpose,
+        result: Result<Body, DiskError>,
+    ) -> Result<Body, Unread> {
         let body = match result {
             Ok(body) => body,
-            Err(DiskError::Refused) if !Mutant::RefusedIsRot.is_planted() => return (purpose, Err(Unread::Refused)),
-            Err(_) => return (purpose, Err(Unread::Rotten(slot))),
+            Err(DiskError::Refused) if Mutant::RefusedIsRot.is_planted() => return Err(Unread::Rotten),
+            Err(DiskError::Refused) => return Err(Unread::Refused),
+            Err(_) => {
+                let is_given_up = self.space.note_unreadable(slot) || Mutant::ErrorIsRot.is_planted();
+                return Err(if is_given_up { Unread::Rotten } else { Unread::Failed });
+            }
         };
-        let is_sent_on = !matches!(purpose, ReadPurpose::Verify { .. });
+        self.space.forget_unreadable(slot.extent);
+        let is_sent_on = purpose != ReadPurpose::Verify;
         let is_right = (body.length, body.crc32, body.crc64) == (slot.length, slot.crc32, slot.crc64);
         if is_right || is_sent_on && Mutant::SkipChunkChecksum.is_planted() {
-            return (purpose, Ok(body));
+            return Ok(body);
         }
         tracing::error!(image = %slot.object.image, chunk = slot.chunk, ?slot.extent, "a chunk on disk has other bytes than were written");
         cx.release(body.buf);
-        (purpose, Err(Unread::Rotten(slot)))
+        Err(Unread::Rotten)
     }
 
     /// Bytes of buffers in the cache.

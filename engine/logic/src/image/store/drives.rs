@@ -1,11 +1,17 @@
 //! Which drive gets a chunk: the one with the fewest blocks being written, and equal ones in turn. So a slow drive gets less, and a
-//! full one is passed over.
+//! full or failed one is passed over.
 //!
 //! The id of a chunk file tells its drive. Promises and birth numbers are those of the whole store.
 
+mod faults;
+
+use std::collections::BTreeMap;
+
 use proto::client::DriveStatus;
+use proto::ids::ObjectId;
 use proto::limits::BLOCK_BYTES;
 
+use self::faults::{Faults, Unreadable};
 use crate::image::store::layout::{SLOT_BYTES, drive_of, first_file};
 use crate::image::store::slot::Slot;
 use crate::image::store::space::{FileStep, Space};
@@ -18,14 +24,23 @@ pub(crate) struct Drives {
     drives: Vec<Drive>, // ascending, at least one
     turns: Vec<usize>,  // places in `drives`; the one that got a chunk last is at the end
     next_birth: u64,
-    promised_blocks: u64, // to uploads begun, not yet allocated
+    promised_blocks: u64,                            // to uploads begun, not yet allocated
+    unreadable: BTreeMap<ObjectId, Vec<Unreadable>>, // the chunks whose last read failed
 }
 
 #[derive(Debug)]
 struct Drive {
     id: DriveId,
     path: String,
+    marker_id: String,
     space: Space,
+    faults: Faults,
+}
+
+impl Drive {
+    fn writable(&mut self) -> Option<&mut Space> {
+        self.faults.takes_writes().then_some(&mut self.space)
+    }
 }
 
 impl Drives {
@@ -37,7 +52,7 @@ impl Drives {
     ) -> (Drives, Vec<Slot>) {
         let mut files = files.into_iter().peekable();
         let (mut drives, mut used, mut next_birth) = (Vec::new(), Vec::new(), 0);
-        for DriveStart { drive: id, path, room } in found {
+        for DriveStart { drive: id, path, id: marker_id, room } in found {
             let own = std::iter::from_fn(|| files.next_if(|start| drive_of(start.file) == id));
             let (mut space, slots) = Space::recover(own, room, reserve_bytes);
             space.number_files_from(first_file(id));
@@ -47,10 +62,19 @@ impl Drives {
             } else {
                 used.extend(slots);
             }
-            drives.push(Drive { id, path, space });
+            drives.push(Drive { id, path, marker_id, space, faults: Faults::default() });
         }
         assert!(files.next().is_none(), "a chunk file of no drive");
-        (Drives { turns: (0..drives.len()).collect(), drives, next_birth, promised_blocks: 0 }, used)
+        (
+            Drives {
+                turns: (0..drives.len()).collect(),
+                drives,
+                next_birth,
+                promised_blocks: 0,
+                unreadable: BTreeMap::new(),
+            },
+            used,
+        )
     }
 
     /// How many drives there are.
@@ -70,15 +94,15 @@ impl Drives {
 
     /// Chunk files on disk.
     pub fn file_count(&self) -> u64 {
-        self.spaces().map(Space::file_count).sum()
+        self.drives.iter().map(|drive| drive.space.file_count()).sum()
     }
 
     /// What each drive holds, and its room.
     pub fn statuses(&self) -> Vec<DriveStatus> {
-        let status = |Drive { path, space, .. }: &Drive| DriveStatus {
+        let status = |Drive { path, space, faults, .. }: &Drive| DriveStatus {
             path: path.clone(),
             image_bytes: space.image_bytes(),
-            room_bytes: space.room_blocks().saturating_mul(BLOCK_BYTES as u64),
+            room_bytes: if faults.takes_writes() { space.room_blocks().saturating_mul(BLOCK_BYTES as u64) } else { 0 },
         };
         self.drives.iter().map(status).collect()
     }
@@ -97,16 +121,17 @@ impl Drives {
     /// An extent of `blocks`, or `None` until another file is open on some drive.
     pub fn allocate(&mut self, blocks: u32, is_small: bool) -> Option<Extent> {
         let Drives { drives, turns, .. } = self;
-        turns.sort_by_key(|&at| drives[at].space.writing_blocks());
+        turns.sort_by_key(|&at| (drives[at].faults.fails_reads(), drives[at].space.writing_blocks()));
         let mut tries = turns.iter().enumerate();
         let (turn, extent) =
-            tries.find_map(|(turn, &at)| Some((turn, drives[at].space.allocate(blocks, is_small)?)))?;
+            tries.find_map(|(turn, &at)| Some((turn, drives[at].writable()?.allocate(blocks, is_small)?)))?;
         turns[turn..].rotate_left(1);
         Some(extent)
     }
 
     /// See `Space::free`.
     pub fn free(&mut self, extent: Extent) {
+        self.forget_unreadable(extent);
         self.space_of(extent.file).free(extent);
     }
 
@@ -133,7 +158,7 @@ impl Drives {
 
     /// What is to be done about the files now. Ask until there is nothing.
     pub fn take_step(&mut self) -> Option<FileStep> {
-        self.drives.iter_mut().find_map(|drive| drive.space.take_step())
+        self.drives.iter_mut().find_map(|drive| drive.writable()?.take_step())
     }
 
     /// See `Space::on_file_created`.
@@ -164,18 +189,18 @@ impl Drives {
 
     /// Gives up on what is lacking if no drive has hope for it. Returns how many blocks in a row there are nowhere.
     pub fn give_up(&mut self) -> Option<u32> {
-        if !self.spaces().all(Space::is_hopeless) {
+        if !self.writable().all(Space::is_hopeless) {
             return None;
         }
-        self.drives.iter_mut().filter_map(|drive| drive.space.give_up()).max()
+        self.drives.iter_mut().filter_map(|drive| drive.writable()?.give_up()).max()
     }
 
     fn room_blocks(&self) -> u64 {
-        self.spaces().map(Space::room_blocks).sum::<u64>().saturating_sub(self.promised_blocks)
+        self.writable().map(Space::room_blocks).sum::<u64>().saturating_sub(self.promised_blocks)
     }
 
-    fn spaces(&self) -> impl Iterator<Item = &Space> {
-        self.drives.iter().map(|drive| &drive.space)
+    fn writable(&self) -> impl Iterator<Item = &Space> {
+        self.drives.iter().filter(|drive| drive.faults.takes_writes()).map(|drive| &drive.space)
     }
 
     fn place(&self, id: DriveId) -> usize {
@@ -200,6 +225,7 @@ mod tests {
         let start = |(drive, files): (u64, u64)| DriveStart {
             drive: DriveId(drive),
             path: format!("/{drive}"),
+            id: String::new(),
             room: Room { free_bytes: files * FILE_BYTES, files },
         };
         let (mut drives, used) = Drives::recover(files, [0, 5].into_iter().zip(rooms).map(start).collect(), 0);

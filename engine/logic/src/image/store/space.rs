@@ -102,26 +102,36 @@ impl Space {
             writing_blocks: 0,
             image_bytes: 0,
         };
-        for ChunkFileStart { file, signature, table } in files {
-            space.add_file(file, signature, Stage::Closed);
-            let mut slots: Vec<Slot> = table
-                .chunks_exact(SLOT_BYTES)
-                .take(TABLE_BYTES / SLOT_BYTES)
-                .enumerate()
-                .filter_map(|(block, bytes)| Slot::decode(bytes, file, block as u32, signature))
-                .collect();
-            slots.sort_by_key(|slot| std::cmp::Reverse(slot.birth));
-            space.next_birth = space.next_birth.max(slots.first().map_or(0, |youngest| youngest.birth + 1));
-            slots.retain(|slot| space.take_exactly(slot.extent));
-            // All at once: a map that is filled in order stays half empty.
-            let file = space.file(file);
-            file.live = slots.into_iter().map(|slot| (slot.extent.block, slot)).collect();
-            file.live_blocks = FILE_BLOCKS - file.free_blocks;
-        }
+        files.into_iter().for_each(|found| space.take_over(found));
         let mut used = Vec::with_capacity(space.files.values().map(|file| file.live.len()).sum());
         used.extend(space.files.values().flat_map(|file| file.live.values()));
-        space.image_bytes = used.iter().map(|slot: &Slot| u64::from(slot.length)).sum();
         (space, used)
+    }
+
+    /// Takes over one such file.
+    pub fn take_over(&mut self, ChunkFileStart { file, signature, table }: ChunkFileStart) {
+        self.add_file(file, signature, Stage::Closed);
+        let mut slots: Vec<Slot> = table
+            .chunks_exact(SLOT_BYTES)
+            .take(TABLE_BYTES / SLOT_BYTES)
+            .enumerate()
+            .filter_map(|(block, bytes)| Slot::decode(bytes, file, block as u32, signature))
+            .collect();
+        slots.sort_by_key(|slot| std::cmp::Reverse(slot.birth));
+        self.next_birth = self.next_birth.max(slots.first().map_or(0, |youngest| youngest.birth + 1));
+        slots.retain(|slot| self.take_exactly(slot.extent));
+        self.image_bytes += slots.iter().map(|slot| u64::from(slot.length)).sum::<u64>();
+        self.is_stuck = false;
+        // All at once: a map that is filled in order stays half empty.
+        let file = self.file(file);
+        file.live = slots.into_iter().map(|slot| (slot.extent.block, slot)).collect();
+        file.live_blocks = FILE_BLOCKS - file.free_blocks;
+    }
+
+    /// The durable chunks from that block of that file on.
+    pub fn slots_from(&self, first: FileId, block: u32) -> impl Iterator<Item = Slot> {
+        let files = self.files.range(first..);
+        files.flat_map(move |(&id, file)| file.live.range(if id == first { block } else { 0 }..)).map(|(_, slot)| *slot)
     }
 
     /// New files get ids from `first` on, past those that exist.

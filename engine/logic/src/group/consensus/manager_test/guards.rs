@@ -11,7 +11,7 @@ use crate::group::consensus::settings::{
 };
 use crate::group::consensus::{Audience, Request, RoleKind, convert};
 use crate::group::log::tail::CACHE_BYTES_MAX;
-use crate::seam::io::{DiskError, Effect, Now, Ticket};
+use crate::seam::io::{Effect, Now, Ticket};
 
 fn request(id: u64) -> Request {
     Request {
@@ -509,7 +509,7 @@ fn leader_with_a_corrupt_log_hands_leadership_over() {
     let (mut world, ticket, count) = far_behind();
     let (now, mut effects, mut desk) = (world.now, Vec::new(), Notes::default());
     let manager = world.node(1).up();
-    manager.on_log_read(ticket, Err(DiskError::Unreadable));
+    manager.on_log_read(ticket, Ok(vec![0xa5; 512]));
     manager.turn(now, &mut desk, &mut effects);
     assert!(manager.state().rotten && !effects.iter().any(|effect| matches!(effect, Effect::Fatal { .. })));
     world.node(1).ops.retain(|op| op.kind() != OpKind::Read);

@@ -1,0 +1,132 @@
+//! What wrong bytes, failed reads and failed drives mean for the objects.
+//!
+//! Only wrong bytes free a slot. A claimed object is repaired; of an undecided one, the sender sends the chunks again.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use proto::error::Refusal;
+use proto::ids::{LogIndex, ObjectId};
+
+use super::object::{Chunk, Object};
+use super::{Holder, refuse};
+use crate::image::store::chunks::{ChunkId, Unread};
+use crate::image::store::slot::Slot;
+use crate::seam::bookmark::{BAD_RANGES_MAX, Bookmark};
+use crate::seam::context::Context;
+use crate::seam::io::{DriveId, Now, Scanned, StoreStatus, Ticket};
+use crate::seam::limits::REPAIR_AFTER_US;
+use crate::seam::mutant::Mutant;
+
+impl Holder {
+    /// A chunk was read, for whatever purpose.
+    pub fn note_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<(), Unread>) {
+        let id = ChunkId::of(&slot);
+        let object = slot.object;
+        if read.is_ok() && !self.spares.has(object) {
+            return;
+        }
+        if self.chunk(id).and_then(|chunk| chunk.slot()) != Some(slot) {
+            // Nothing would try a spare again, so it would be reported for ever.
+            return self.chunks.space.forget_unreadable(slot.extent);
+        }
+        match read {
+            Ok(()) => return self.spares.free(&mut self.chunks, id),
+            Err(Unread::Refused) => return,
+            Err(Unread::Rotten) => {
+                self.chunks.free(slot.extent);
+                self.vacate(id);
+            }
+            // A spare may be on a drive that works. They take turns.
+            Err(Unread::Failed) => {
+                self.spares.keep(slot);
+                self.vacate(id);
+            }
+        }
+        if !self.undecided.contains(&object) {
+            self.repairs.bad.insert(object);
+            self.repairs.lack(object, cx.now.mono_us + REPAIR_AFTER_US);
+        }
+    }
+
+    /// A drive takes no more writes. Returns those that were under way.
+    pub fn on_drive_failed(&mut self, cx: &mut Context<'_>, drive: DriveId) -> Vec<Ticket> {
+        let (tickets, unwritten): (Vec<Ticket>, Vec<ChunkId>) = self.chunks.retire(drive).into_iter().unzip();
+        let mut hit = BTreeSet::new();
+        for id in unwritten {
+            if matches!(self.chunk(id), Some(Chunk::InFlight)) {
+                self.vacate(id);
+                self.chunks.uncache(cx, id.object);
+                hit.insert(id.object);
+            }
+        }
+        for (&object, known) in &mut self.objects {
+            for chunk in &mut known.chunks {
+                let Some(slot) = chunk.slot().filter(|slot| self.chunks.space.is_retired(slot)) else { continue };
+                hit.insert(object);
+                if known.claim == LogIndex(0) && !Mutant::ConfirmOnFailedDrive.is_planted() {
+                    *chunk = Chunk::Found(slot);
+                    known.is_whole = false;
+                }
+            }
+        }
+        hit.into_iter().for_each(|object| self.store_again(cx, object));
+        tickets
+    }
+
+    fn store_again(&mut self, cx: &mut Context<'_>, object: ObjectId) {
+        if self.undecided.contains(&object) {
+            if let Some(ingest) = self.objects[&object].ingest {
+                let text = format!("a drive of node {} has failed; try again", cx.me.node);
+                refuse(cx, ingest, object, Refusal::Busy, text);
+            }
+        } else if !Mutant::StayOnFailedDrive.is_planted() {
+            self.repairs.lack(object, cx.now.mono_us);
+        }
+    }
+
+    /// Takes over the chunks in files that the start could not read.
+    pub fn on_scanned(&mut self, cx: &mut Context<'_>, drive: DriveId, scanned: Scanned) {
+        let mut found = self.chunks.space.on_scanned(drive, scanned, cx.now.mono_us);
+        found.sort_unstable_by_key(|slot| Reverse(slot.birth));
+        for slot in found {
+            let known = self.objects.entry(slot.object).or_insert_with(|| {
+                self.undecided.insert(slot.object);
+                Object::new(slot.object, cx.now.mono_us)
+            });
+            self.image_bytes += self.spares.place(&mut self.chunks, known, slot);
+            self.repairs.hopeless.remove(&slot.object);
+        }
+    }
+
+    /// For the node's status.
+    pub fn store_status(&self) -> StoreStatus {
+        let space = &self.chunks.space;
+        let hidden = if space.may_hide_chunks() { self.repairs.lacking.len() } else { 0 };
+        let unreadable = space.unreadable_objects().max(hidden) as u64;
+        StoreStatus {
+            drives: space.statuses(),
+            scrub_seconds: self.scrub.late_seconds(),
+            failed_drives: space.failed(),
+            unreadable,
+            stranded: unreadable.min(self.repairs.stranded.len() as u64),
+        }
+    }
+
+    /// What the next start should know of the images, once this one knows its claims. Freeing writes nothing, so it will find bad
+    /// chunks again.
+    pub fn bookmark(&self) -> Option<Bookmark> {
+        let mut images = self.repairs.bad.iter().map(|object| object.image);
+        let mut bad: Vec<_> = images.by_ref().take(BAD_RANGES_MAX - 1).map(|image| image..=image).collect();
+        bad.extend(images.next().map(|first| first..=images.next_back().unwrap_or(first)));
+        self.claims_complete.then(|| Bookmark { images: self.scrub.progress(), bad, ..Bookmark::default() })
+    }
+
+    /// Continues where an earlier process ended.
+    pub fn resume(&mut self, bookmark: &Bookmark, now: Now) {
+        self.scrub.resume(bookmark.images, now, &self.objects);
+        if !Mutant::ForgetBadCopies.is_planted() {
+            self.bad_before.clone_from(&bookmark.bad);
+        }
+    }
+}

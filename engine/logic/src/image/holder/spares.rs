@@ -1,0 +1,63 @@
+//! Further slots of a chunk. They are kept until the one that counts has proved good, because they may be the last copy.
+//!
+//! A chunk has one while it is written anew, and after a start that finds it twice: the younger write may be torn.
+
+use std::collections::BTreeMap;
+
+use proto::ids::ObjectId;
+
+use super::object::{Chunk, Object};
+use crate::image::store::chunks::{ChunkId, Chunks};
+use crate::image::store::slot::Slot;
+use crate::seam::mutant::Mutant;
+
+/// See the top of this file. A chunk that is `Missing` has none.
+#[derive(Debug, Default)]
+pub(super) struct Spares {
+    slots: BTreeMap<ObjectId, Vec<Slot>>,
+}
+
+impl Spares {
+    /// Gives a slot that was found on disk its place; the youngest must come first. Returns the bytes that the object gains.
+    pub fn place(&mut self, chunks: &mut Chunks, object: &mut Object, slot: Slot) -> u64 {
+        let is_same = |chunk: &Chunk| chunk.slot().is_none_or(|other| other.crc64 == slot.crc64);
+        match object.chunks.get_mut(slot.chunk as usize) {
+            Some(chunk @ Chunk::Missing) => {
+                *chunk = Chunk::Found(slot);
+                return u64::from(slot.length);
+            }
+            Some(chunk) if is_same(chunk) && !Mutant::FreeOlderSlot.is_planted() => self.keep(slot),
+            _ => chunks.free(slot.extent),
+        }
+        0
+    }
+
+    pub fn keep(&mut self, slot: Slot) {
+        self.slots.entry(slot.object).or_default().push(slot);
+    }
+
+    pub fn has(&self, object: ObjectId) -> bool {
+        self.slots.contains_key(&object)
+    }
+
+    /// Takes out the first spare of a chunk.
+    pub fn take(&mut self, id: ChunkId) -> Option<Slot> {
+        let slots = self.slots.get_mut(&id.object)?;
+        let slot = slots.remove(slots.iter().position(|slot| slot.chunk == id.number)?);
+        if slots.is_empty() {
+            self.slots.remove(&id.object);
+        }
+        Some(slot)
+    }
+
+    /// The chunk has proved good.
+    pub fn free(&mut self, chunks: &mut Chunks, id: ChunkId) {
+        while let Some(slot) = self.take(id) {
+            chunks.free(slot.extent);
+        }
+    }
+
+    pub fn free_all(&mut self, chunks: &mut Chunks, object: ObjectId) {
+        self.slots.remove(&object).into_iter().flatten().for_each(|slot| chunks.free(slot.extent));
+    }
+}

@@ -1,0 +1,236 @@
+//! What fails on each drive, and when it is tried again.
+//!
+//! ```text
+//! a read fails            the chunk is unreadable until a read succeeds, or it is freed. The drive's other chunks are probed
+//! a write fails           the drive is retired: it takes no writes until the next start, and is still read
+//! a start misses a file   the drive is scanned again and again. Until then, any missing chunk may be in that file
+//! ```
+
+use proto::condition::FailedDrive;
+
+use super::{Drive, Drives};
+use crate::image::store::layout::drive_of;
+use crate::image::store::slot::Slot;
+use crate::seam::context::Context;
+use crate::seam::io::{ChunkFileStart, DriveId, Effect, Extent, FileId, Scanned};
+use crate::seam::limits::{PROBE_READS, REREAD_US, RESCAN_US_MAX};
+use crate::seam::mutant::Mutant;
+
+/// Those of one drive.
+#[derive(Debug, Default)]
+pub(super) struct Faults {
+    is_retired: bool,
+    unreadable: usize, // chunks
+    probe: Option<Probe>,
+    rescan: Option<Rescan>,
+}
+
+/// A chunk whose last read failed.
+#[derive(Debug)]
+pub(super) struct Unreadable {
+    extent: Extent,
+    is_given_up: bool, // if the next read fails, too
+}
+
+/// Reads a drive's chunks in batches, for as long as each batch has a failure.
+#[derive(Debug, Default)]
+struct Probe {
+    file: FileId,
+    block: u32,
+    reads: usize,  // under way
+    is_over: bool, // no read has failed since the last batch began
+}
+
+/// Some files of the drive have not been read.
+#[derive(Debug, Default)]
+struct Rescan {
+    is_listed: bool,
+    due_us: Option<u64>, // `None` during a scan
+    wait_us: u64,
+    order: Order,
+    found: Vec<Slot>, // by the scan under way
+}
+
+/// How far an operator's order to give up these files is carried out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Order {
+    #[default]
+    None,
+    Given,
+    Scanning,
+    Done,
+}
+
+impl Faults {
+    /// Without a list of its files, a new one could take the name of an old one.
+    pub fn takes_writes(&self) -> bool {
+        !self.is_retired && self.rescan.as_ref().is_none_or(|rescan| rescan.is_listed)
+    }
+
+    pub fn fails_reads(&self) -> bool {
+        self.unreadable > 0
+    }
+}
+
+impl Drives {
+    /// Whether a chunk may stay where it is.
+    pub fn is_sound(&self, slot: &Slot) -> bool {
+        !self.is_retired(slot) && !self.is_unreadable(slot)
+    }
+
+    /// Whether the chunk's drive has failed a write.
+    pub fn is_retired(&self, slot: &Slot) -> bool {
+        self.faults_of(slot).is_retired
+    }
+
+    /// Whether any chunk on the same drive is unreadable.
+    pub fn fails_reads(&self, slot: &Slot) -> bool {
+        self.faults_of(slot).fails_reads()
+    }
+
+    /// Whether the last read of the chunk failed.
+    pub fn is_unreadable(&self, slot: &Slot) -> bool {
+        self.unreadable.get(&slot.object).is_some_and(|chunks| chunks.iter().any(|chunk| chunk.extent == slot.extent))
+    }
+
+    /// How many objects have such a chunk.
+    pub fn unreadable_objects(&self) -> usize {
+        self.unreadable.len()
+    }
+
+    /// Whether a chunk that seems to be missing may be in a file that was not read.
+    pub fn may_hide_chunks(&self) -> bool {
+        let mut rescans = self.drives.iter().filter_map(|drive| drive.faults.rescan.as_ref());
+        rescans.any(|rescan| rescan.order != Order::Done) && !Mutant::UnscannedIsLost.is_planted()
+    }
+
+    /// For the node's status.
+    pub fn failed(&self) -> Vec<FailedDrive> {
+        let describe = |Drive { path, marker_id, faults, .. }: &Drive| {
+            (faults.is_retired || faults.fails_reads() || faults.rescan.is_some()).then(|| {
+                let mut failed = FailedDrive::default();
+                failed.path.clone_from(path);
+                failed.id.clone_from(marker_id);
+                failed.is_retired = faults.is_retired;
+                failed
+            })
+        };
+        self.drives.iter().filter_map(describe).collect()
+    }
+
+    /// The drive takes no more writes.
+    pub fn retire(&mut self, drive: DriveId) {
+        self.faults_mut(drive).is_retired = true;
+    }
+
+    /// A read has failed. Returns whether an operator has given the chunk up.
+    pub fn note_unreadable(&mut self, slot: &Slot) -> bool {
+        let chunks = self.unreadable.entry(slot.object).or_default();
+        if let Some(known) = chunks.iter().find(|chunk| chunk.extent == slot.extent) {
+            return known.is_given_up;
+        }
+        chunks.push(Unreadable { extent: slot.extent, is_given_up: false });
+        let faults = self.faults_mut(drive_of(slot.extent.file));
+        faults.unreadable += 1;
+        faults.probe.get_or_insert_default();
+        false
+    }
+
+    /// The extent was read, or is being freed.
+    pub fn forget_unreadable(&mut self, extent: Extent) {
+        if self.unreadable.is_empty() {
+            return;
+        }
+        let Some(slot) = self.space_of(extent.file).slots_from(extent.file, extent.block).next() else { return };
+        let Some(chunks) = self.unreadable.get_mut(&slot.object) else { return };
+        let count = chunks.extract_if(.., |chunk| chunk.extent == extent).count();
+        if chunks.is_empty() {
+            self.unreadable.remove(&slot.object);
+        }
+        self.faults_mut(drive_of(extent.file)).unreadable -= count;
+    }
+
+    /// An operator gives up what cannot be read now. Each chunk and file gets one more attempt.
+    pub fn give_up_unreadable(&mut self) {
+        self.unreadable.values_mut().flatten().for_each(|chunk| chunk.is_given_up = true);
+        for rescan in self.drives.iter_mut().filter_map(|drive| drive.faults.rescan.as_mut()) {
+            rescan.order = if Mutant::GiveUpUnread.is_planted() { Order::Done } else { Order::Given };
+        }
+    }
+
+    /// The chunks to probe now. Report each to `on_probed`.
+    pub fn take_probes(&mut self) -> Vec<Slot> {
+        let mut slots = Vec::new();
+        for Drive { space, faults, .. } in &mut self.drives {
+            faults.probe.take_if(|probe| probe.reads == 0 && probe.is_over);
+            let Some(probe) = faults.probe.as_mut().filter(|probe| probe.reads == 0) else { continue };
+            probe.is_over = true;
+            for slot in space.slots_from(probe.file, probe.block).take(PROBE_READS) {
+                probe.file = slot.extent.file;
+                probe.block = slot.extent.block + 1;
+                probe.reads += 1;
+                slots.push(slot);
+            }
+        }
+        slots
+    }
+
+    pub fn on_probed(&mut self, slot: &Slot, is_good: bool) {
+        let probe = self.faults_mut(drive_of(slot.extent.file)).probe.as_mut().expect("it outlasts its reads");
+        probe.reads -= 1;
+        probe.is_over &= is_good;
+    }
+
+    /// Begins the scans that are due.
+    pub fn rescan(&mut self, cx: &mut Context<'_>) {
+        for Drive { id, faults, .. } in &mut self.drives {
+            let Some(rescan) = &mut faults.rescan else { continue };
+            let skips_errors = rescan.order == Order::Given;
+            if rescan.due_us.take_if(|due_us| skips_errors || cx.now.mono_us >= *due_us).is_some() {
+                if skips_errors {
+                    rescan.order = Order::Scanning;
+                }
+                cx.out.push(Effect::DriveScan { drive: *id, skips_errors });
+            }
+        }
+    }
+
+    /// A scan has read a file.
+    pub fn on_file_found(&mut self, found: ChunkFileStart) {
+        let file = found.file;
+        let at = self.place(drive_of(file));
+        let Drive { space, faults, .. } = &mut self.drives[at];
+        space.take_over(found);
+        self.next_birth = self.next_birth.max(space.next_birth());
+        let slots = space.slots_from(file, 0).take_while(|slot| slot.extent.file == file);
+        faults.rescan.as_mut().expect("a scan is under way").found.extend(slots);
+    }
+
+    /// A scan has ended. Returns the slots that it found.
+    pub fn on_scanned(&mut self, drive: DriveId, scanned: Scanned, now_us: u64) -> Vec<Slot> {
+        let at = self.place(drive);
+        let Drive { space, faults, .. } = &mut self.drives[at];
+        let mut rescan = faults.rescan.take().unwrap_or_default();
+        let found = std::mem::take(&mut rescan.found);
+        if let Scanned::Partly { last } = scanned {
+            space.number_files_from(FileId(last.0 + 1));
+            rescan.is_listed = true;
+        }
+        if rescan.order == Order::Scanning {
+            rescan.order = Order::Done;
+        }
+        rescan.wait_us = (rescan.wait_us + REREAD_US).min(RESCAN_US_MAX);
+        rescan.due_us = Some(now_us + rescan.wait_us);
+        faults.rescan = (scanned != Scanned::All).then_some(rescan);
+        found
+    }
+
+    fn faults_of(&self, slot: &Slot) -> &Faults {
+        &self.drives[self.place(drive_of(slot.extent.file))].faults
+    }
+
+    fn faults_mut(&mut self, drive: DriveId) -> &mut Faults {
+        let at = self.place(drive);
+        &mut self.drives[at].faults
+    }
+}

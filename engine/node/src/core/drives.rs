@@ -1,0 +1,61 @@
+//! What a core has under way on each drive, so that it can stop waiting for one that hangs.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+
+use disk::chunk_scan::ChunkScan;
+
+use logic::seam::io::Ticket;
+use logic::seam::limits::TICK_US;
+
+use crate::core::buffers::BufferUse;
+use crate::limits::DRIVE_HANGS_US;
+
+/// One drive, as one core uses it.
+#[derive(Default)]
+pub(crate) struct Drive {
+    pub(crate) reading: Activity,
+    pub(crate) writing: Activity,
+    /// The reads that logic waits for.
+    pub(crate) reads: RefCell<BTreeSet<Ticket>>,
+    /// The writes that it waits for. Their buffers keep their senders' credit.
+    pub(crate) writes: RefCell<BTreeMap<Ticket, Vec<BufferUse>>>,
+    /// Whether logic has heard that the drive is retired.
+    pub(crate) is_retired: Cell<bool>,
+    /// `None` while a thread scans.
+    pub(crate) scan: Cell<Option<ChunkScan>>,
+}
+
+/// Operations of one kind. Time is counted in ticks, so that a pause of the process is not blamed on the drive.
+#[derive(Default)]
+pub(crate) struct Activity {
+    under_way: Cell<u32>,
+    silent_us: Cell<u64>,
+}
+
+/// An operation, which ends when this is dropped.
+pub(crate) struct Operation<'a>(&'a Activity);
+
+impl Activity {
+    pub(crate) fn begin(&self) -> Operation<'_> {
+        self.under_way.update(|count| count + 1);
+        Operation(self)
+    }
+
+    pub(crate) fn on_tick(&self) {
+        if self.under_way.get() > 0 {
+            self.silent_us.update(|silent_us| silent_us + TICK_US);
+        }
+    }
+
+    pub(crate) fn hangs(&self) -> bool {
+        self.silent_us.get() >= DRIVE_HANGS_US
+    }
+}
+
+impl Drop for Operation<'_> {
+    fn drop(&mut self) {
+        self.0.under_way.update(|count| count - 1);
+        self.0.silent_us.set(0);
+    }
+}

@@ -1,0 +1,145 @@
+//! Drives that fail: retires them, stops waiting for those that hang, and reads the files that the start could not.
+
+use std::rc::Rc;
+use std::sync::mpsc::{self, SyncSender, TryRecvError};
+use std::thread;
+
+use disk::chunk_files::ChunkOpenError;
+use disk::chunk_scan::ChunkScan;
+
+use logic::seam::io::{ChunkFileStart, DiskError, DriveId, Input, Scanned, Ticket};
+
+use crate::core::Core;
+use crate::core::buffers::BufferUse;
+use crate::limits::{DRIVE_HANGS_US, SCAN_FILES_AHEAD};
+
+/// A write or sync has failed. That ends the node if the drive is its data directory, and retires any other drive.
+pub(crate) fn fail(core: &Core, drive: DriveId, why: &str) {
+    let Some(id) = core.dir.drive_id(drive) else {
+        return core.fail(format!(
+            "{why}; nothing after it was confirmed. Check the disk (`dmesg`), then start the node again"
+        ));
+    };
+    if core.writes.retire(drive) {
+        tracing::error!(
+            drive = %core.dir.drive_path(drive).display(),
+            "a drive has failed: {why}. It stores nothing more, and its images get new copies. Check the disk (`dmesg`). Restart the \
+             node when it works again, or replace it and start once with --forget-drive {id}"
+        );
+    }
+    tell_retired(core, drive);
+}
+
+fn tell_retired(core: &Core, id: DriveId) {
+    let drive = &core.drives[&id];
+    if !drive.is_retired.replace(true) {
+        drive.writes.take().values().flatten().for_each(BufferUse::set_stored);
+        core.inputs.push(Input::DriveFailed { drive: id });
+    }
+}
+
+/// Answers a read for a drive that hangs.
+pub(super) fn fail_read(core: &Core, ticket: Ticket) {
+    core.inputs.push(Input::ChunkRead { ticket, result: Err(DiskError::Unreadable) });
+}
+
+/// Notices further drives that hang, or that another core has retired.
+pub(crate) fn on_tick(core: &Core) {
+    for (&id, drive) in core.drives.iter().skip(1) {
+        // If the data directory hangs as well, the cause is not this drive.
+        if !core.writes.hang_on_data() {
+            drive.reading.on_tick();
+            drive.writing.on_tick();
+        }
+        if drive.reading.hangs() {
+            drive.reads.take().into_iter().for_each(|ticket| fail_read(core, ticket));
+        }
+        if core.writes.is_retired(id) {
+            tell_retired(core, id);
+        } else if drive.writing.hangs() {
+            fail(core, id, &format!("it has finished no write for {} s", DRIVE_HANGS_US / 1_000_000));
+        }
+    }
+}
+
+/// What the thread of a scan reports.
+enum Step {
+    Found(ChunkFileStart),
+    WriteFailed(String),
+    Done(Box<ChunkScan>),
+}
+
+/// `Effect::DriveScan`. It gets a thread of its own, because the log needs the blocking pool, and the drive may hang.
+pub(crate) fn scan(core: &Rc<Core>, drive: DriveId, skips_errors: bool) {
+    let mut scan = core.drives[&drive].scan.take().expect("logic asks for one scan at a time");
+    let is_retired = core.writes.is_retired(drive);
+    let (steps, reported) = mpsc::sync_channel(SCAN_FILES_AHEAD);
+    let spawned = thread::Builder::new().name("drive-scan".to_owned()).spawn(move || {
+        if let Err(error) = read_files(&mut scan, skips_errors, is_retired, &steps) {
+            tracing::error!("{error}");
+        }
+        // Nobody listens if the node has ended.
+        let _ = steps.send(Step::Done(Box::new(scan)));
+    });
+    if let Err(error) = spawned {
+        return core
+            .fail(format!("cannot start a thread: {error}; raise the limit of processes, then start the node again"));
+    }
+    let own = core.clone();
+    core.attend("drive scan", async move {
+        let next = || Some(reported.try_recv()).filter(|step| !matches!(step, Err(TryRecvError::Empty)));
+        loop {
+            match own.ticked.until(next).await.expect("the thread reports its end") {
+                Step::Found(found) => {
+                    if let Err(error) = own.chunks.add(found.file).await {
+                        fail(&own, drive, &format!("cannot open {}: {error}", own.chunks.path(found.file).display()));
+                    }
+                    own.inputs.push(Input::FileFound(found));
+                }
+                Step::WriteFailed(why) => fail(&own, drive, &why),
+                Step::Done(scan) => return end_scan(&own, drive, *scan),
+            }
+        }
+    });
+}
+
+fn end_scan(core: &Core, drive: DriveId, scan: ChunkScan) {
+    if let Some(error) = &scan.write_error {
+        fail(core, drive, &error.to_string());
+    }
+    let scanned = scan.scanned();
+    if scanned == Scanned::All {
+        tracing::info!(core = core.me.core.0, drive = %core.dir.drive_path(drive).display(), "all chunk files were read");
+    }
+    core.drives[&drive].scan.set(Some(scan));
+    core.inputs.push(Input::DriveScanned { drive, scanned });
+}
+
+/// Blocking.
+fn read_files(
+    scan: &mut ChunkScan,
+    skips_errors: bool,
+    is_retired: bool,
+    steps: &SyncSender<Step>,
+) -> Result<(), ChunkOpenError> {
+    let mut result = Ok(());
+    for file in scan.unread()? {
+        let found = scan.read(file, skips_errors).unwrap_or_else(|error| {
+            result = Err(error);
+            None
+        });
+        let Some(found) = found else { continue };
+        if found.is_open
+            && !is_retired
+            && let Err(error) = scan.mend(&found.start)
+        {
+            scan.write_error = Some(error);
+        }
+        // First, so that logic never writes to this file.
+        let failure = scan.write_error.as_ref().map(|error| Step::WriteFailed(error.to_string()));
+        if failure.into_iter().chain([Step::Found(found.start)]).any(|step| steps.send(step).is_err()) {
+            break;
+        }
+    }
+    result
+}
