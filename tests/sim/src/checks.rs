@@ -6,6 +6,7 @@
 //! - A record is on the disks of a majority before the first node applies it.
 //! - No node applies an uncommitted record.
 //! - Every holder that a record names has the bytes when the record is committed.
+//! - A holder with an intact copy gives it up only on an operator's order, or for lack of room while another one has it.
 //! - A node that restarts has every entry that was on its disk, or refuses to start.
 //! - A node finishes healing only when it has every committed entry that it had lost.
 //! - No node takes a message of the group from a link after one from a newer link.
@@ -302,7 +303,7 @@ impl Checks {
                     }
                 }
                 assert!(
-                    !gives_up || disks.is_spoiled(&lost.holder),
+                    !gives_up || disks.is_spoiled(&lost.holder) || self.may_yield(&lost, disks),
                     "record {index} says that {node} lost copies, but its disk was never damaged"
                 );
             }
@@ -313,6 +314,16 @@ impl Checks {
             RecordBody::Voters { .. } => self.elected += 1,
             _ => {}
         }
+    }
+
+    /// Whether a holder lacked room, and has left each of these images to another one.
+    fn may_yield(&self, lost: &Copies, disks: &Disks<'_>) -> bool {
+        let is_held = |&record: &LogIndex| {
+            let Some((image, fingerprint)) = self.state.image_at(record) else { return true };
+            let mut holders = self.state.holders_of(record).into_iter().flatten();
+            holders.any(|holder| disks.is_spoiled(holder) || disks.has(holder.address, image, fingerprint))
+        };
+        disks.was_full(lost.holder.address.node) && lost.records.iter().all(is_held)
     }
 
     /// No directory with which a member takes part, or is about to, has a floor below the enabled version.

@@ -4,7 +4,7 @@
 //! that were written but not synced may be on disk. A killed process loses less: what its way of flushing had already
 //! given to the kernel survives (`Tear`). Rot is garbage in a sector; a large sector of the log is lost as a whole.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use logic::group::log::layout::SEGMENT_FIRST;
 use logic::group::log::vote::Vote;
@@ -63,6 +63,10 @@ pub struct ChunkFile {
 pub struct CoreDisk {
     /// By number.
     pub files: BTreeMap<FileId, ChunkFile>,
+    /// How far its scrub has come.
+    pub bookmark: Option<Vec<u8>>,
+    /// The chunks that cannot be read until they are overwritten, by their first blocks.
+    pub bad_sectors: BTreeSet<(FileId, u32)>,
     fronts: BTreeMap<(FileId, u32), Slot>, // the slots in front of chunks, also of those that are gone
     copies: BTreeMap<(ObjectId, u32), Vec<Slot>>, // the same, by image and chunk
     extents: BTreeMap<(FileId, u32), (u32, Facts)>,
@@ -85,23 +89,21 @@ impl CoreDisk {
         (closed.is_open, closed.table) = (false, table);
     }
 
-    /// What a process finds when it starts. It closes all files.
-    pub fn start(&mut self) -> Vec<ChunkFileStart> {
-        for (&file, found) in &mut self.files {
-            if found.is_open || damaged_slots(&found.table, file, found.signature) > 0 {
-                for (&(_, block), slot) in self.fronts.range((file, 0)..=(file, u32::MAX)) {
-                    found.table[block as usize * SLOT_BYTES..][..SLOT_BYTES]
-                        .copy_from_slice(&slot.encode(found.signature));
-                }
-                found.is_open = false;
+    /// What a process finds when it first reads a file. It closes the file.
+    pub fn scan(&mut self, file: FileId) -> ChunkFileStart {
+        let found = self.files.get_mut(&file).expect("the file was listed");
+        if found.is_open || damaged_slots(&found.table, file, found.signature) > 0 {
+            for (&(_, block), slot) in self.fronts.range((file, 0)..=(file, u32::MAX)) {
+                found.table[block as usize * SLOT_BYTES..][..SLOT_BYTES].copy_from_slice(&slot.encode(found.signature));
             }
+            found.is_open = false;
         }
-        let start = |(&file, found): (&FileId, &ChunkFile)| ChunkFileStart {
-            file,
-            signature: found.signature,
-            table: found.table.clone(),
-        };
-        self.files.iter().map(start).collect()
+        ChunkFileStart { file, signature: found.signature, table: found.table.clone() }
+    }
+
+    /// Gives the chosen chunks a bad sector.
+    pub fn break_sectors(&mut self, mut is_chosen: impl FnMut(&Slot) -> bool) {
+        self.bad_sectors.extend(self.fronts.iter().filter(|(_, slot)| is_chosen(slot)).map(|(place, _)| *place));
     }
 
     /// A chunk was written.
@@ -127,18 +129,23 @@ impl CoreDisk {
 
     /// Whether all bytes of an object are durable.
     pub fn has(&self, object: ObjectId) -> bool {
-        let Fingerprint { length, checksum } = object.fingerprint;
-        self.durable_copy(object) == (length, checksum)
+        self.has_within(object, |_| true)
     }
 
-    fn durable_copy(&self, object: ObjectId) -> (u64, u64) {
+    /// The same, if only some extents count.
+    pub fn has_within(&self, object: ObjectId, counts: impl Fn(Extent) -> bool) -> bool {
+        let Fingerprint { length, checksum } = object.fingerprint;
+        self.durable_copy(object, counts) == (length, checksum)
+    }
+
+    fn durable_copy(&self, object: ObjectId, counts: impl Fn(Extent) -> bool) -> (u64, u64) {
         let is_there = |slot: &&Slot| {
             let facts = Facts { length: slot.length, crc32: slot.crc32, crc64: slot.crc64 };
             self.extents.get(&(slot.extent.file, slot.extent.block)).is_some_and(|&(_, found)| found == facts)
         };
         let chunks = (0..).map_while(|chunk| {
             let slots = self.copies.get(&(object, chunk))?;
-            slots.iter().find(is_there)
+            slots.iter().filter(|slot| counts(slot.extent)).find(is_there)
         });
         chunks.fold((0, CRC64_EMPTY), |(length, checksum), slot| {
             let part = u64::from(slot.length);
@@ -153,9 +160,11 @@ impl CoreDisk {
         format!("slots {slots:?}; on disk {facts:?}")
     }
 
-    /// The facts of the chunk at `extent`.
+    /// The facts of the bytes at `extent`; `None` if it has a bad sector.
     pub fn read(&self, extent: Extent) -> Option<Facts> {
-        self.extents.get(&(extent.file, extent.block)).map(|&(_, facts)| facts)
+        let place = (extent.file, extent.block);
+        let overwritten = Facts { length: 1, crc32: 0, crc64: 0 };
+        (!self.bad_sectors.contains(&place)).then(|| self.extents.get(&place).map_or(overwritten, |&(_, facts)| facts))
     }
 
     /// Corrupts some chunks. Returns how many.
@@ -209,6 +218,7 @@ impl CoreDisk {
     }
 
     fn forget_front(&mut self, place: (FileId, u32)) {
+        self.bad_sectors.remove(&place);
         let Some(slot) = self.fronts.remove(&place) else { return };
         if let Some(copies) = self.copies.get_mut(&(slot.object, slot.chunk)) {
             copies.retain(|other| *other != slot);

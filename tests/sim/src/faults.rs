@@ -69,6 +69,10 @@ faults! {
     Leave "leave" "An operator removes a node.",
     Pauses "pauses" "A process runs 20 ms of every 270, for some seconds.",
     DyingDisk "dying-disk" "A disk takes 100 ms for each write, for some seconds.",
+    ReadErrors "read-errors" "A drive fails all reads for a while.",
+    ReadErrorsAll "read-errors-all" "All drives of all nodes fail their reads for a while.",
+    BadSectors "bad-sectors" "Some chunks cannot be read.",
+    FailedDrive "failed-drive" "A further drive fails a write.",
 }
 
 /// How often each kind was drawn.
@@ -178,6 +182,10 @@ impl Phase {
                     | Fault::Leave
                     | Fault::Pauses
                     | Fault::DyingDisk
+                    | Fault::ReadErrors
+                    | Fault::ReadErrorsAll
+                    | Fault::BadSectors
+                    | Fault::FailedDrive
             ) {
                 &mut apart
             } else {
@@ -217,6 +225,8 @@ fn weight(fault: Fault) -> (u64, u64) {
         Fault::PowerAll | Fault::GivenUp => (5, 1),
         Fault::Pauses | Fault::DyingDisk => (8, 1),
         Fault::LastingCut => (5, 1),
+        Fault::ReadErrors | Fault::FailedDrive => (15, 2),
+        Fault::ReadErrorsAll | Fault::BadSectors => (8, 1),
         Fault::Reseat => (10, 2),
         Fault::Join | Fault::Leave => (5, 1),
         Fault::VoteRot => (5, 1),

@@ -1,7 +1,7 @@
 //! A deterministic simulation of whole clusters: the real logic and client sessions; everything else is simulated.
 //!
 //! Each run has one thread and one seed. `world` keeps time and events and carries out effects; `node` has the processes,
-//! `disk` their disks, `network` their connections, with `credit` and slow `lines`. `user` has senders and receivers, `crew` workers of pools, `clerk` an operator. `faults` go
+//! `disk` their disks, `drives` how those fail, `network` their connections, with `credit` and slow `lines`. `user` has senders and receivers, `crew` workers of pools, `clerk` an operator. `faults` go
 //! wrong, `checks` must hold after every step, and `scenario` is a whole run. `shrink` reduces a failing run. `mutants`
 //! are wrong decisions that must be caught.
 
@@ -14,6 +14,8 @@ mod credit;
 mod crew;
 pub mod cuts;
 mod disk;
+mod drive_runs;
+mod drives;
 pub mod faults;
 mod keyed;
 mod limit_checks;

@@ -50,6 +50,7 @@ pub fn focus(mutant: Mutant) -> Mask {
         Mutant::RejoinBeforeCommit => &[Fault::Emptied, Fault::Isolate],
         Mutant::AgeByWallClock | Mutant::GraceByWallClock | Mutant::SlipByLogTime => &[Fault::ClockJump],
         Mutant::SnapshotForgetsAttempts => &[Fault::Kill, Fault::Overload],
+        Mutant::ConfirmOnFailedDrive => &[Fault::FailedDrive, Fault::Overload],
         Mutant::AdmitOlder => &[Fault::Join],
         Mutant::DropIdleCopy => &[Fault::Clog],
         Mutant::MarkAheadOfAck => &[Fault::PowerAll],
@@ -129,6 +130,20 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
             Mutant::SlowLeaderStays => {
                 try_with(seed, scheduled, |run| run.one_node_is_slow(Fault::Pauses, true)).err()?
             }
+            Mutant::ErrorIsRot => try_with(seed, scheduled, |run| run.all_reads_fail(false)).err()?,
+            Mutant::UnscannedIsLost => try_with(seed, scheduled, |run| run.all_reads_fail(true)).err()?,
+            Mutant::ErrorIsNotHeld | Mutant::ForgetBadCopies => {
+                try_with(seed, scheduled, |run| run.one_copy_rots_while_others_are_unreadable()).err()?
+            }
+            Mutant::LogErrorIsRot => try_with(seed, scheduled, |run| run.log_is_unreadable()).err()?,
+            Mutant::GiveUpUnread => try_with(seed, scheduled, |run| run.operator_gives_up(true, true)).err()?,
+            Mutant::ScrubStartsOver => {
+                try_with(seed, scheduled, |run| run.node_restarts_more_often_than_it_scrubs()).err()?
+            }
+            // These seeds have two drives, and the last ones a single node.
+            Mutant::YieldUnproven => try_with(6 + 20 * seed, scheduled, |run| run.full_node_loses_a_drive()).err()?,
+            Mutant::StayOnFailedDrive => try_with(6 + 20 * seed, scheduled, |run| run.drive_is_retired(false)).err()?,
+            Mutant::FreeOlderSlot => try_with(61 + 320 * seed, scheduled, |run| run.drive_is_retired(true)).err()?,
             _ => try_run(seed, limits).err()?,
         };
         Some(Caught { seed, seeds: count as u64 + 1, failure })

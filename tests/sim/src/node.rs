@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use logic::group::consensus::Standing;
-use logic::image::store::layout::FILE_BYTES;
+use logic::image::store::layout::{FILE_BYTES, drive_of};
 use logic::image::store::slot::Slot;
-use logic::seam::io::{BufId, DiskError, Effect, Extent, FileId, Input, LogWrite, Now, Room, SegmentId, Ticket};
+use logic::seam::io::{
+    BufId, DiskError, DriveId, Effect, Extent, FileId, Input, LogWrite, Now, Room, SegmentId, Ticket,
+};
 use logic::seam::limits::{DISK_HANGS_US, TICK_US};
 use logic::seam::start::{Beginning, ShardConfig, ShardStart};
 use logic::shard::Shard;
@@ -15,6 +17,7 @@ use proto::versions::Version;
 use crate::clock::Clock;
 use crate::credit::Dues;
 use crate::disk::{CoreDisk, Facts, GroupDisk, Tear};
+use crate::drives::DriveFaults;
 use crate::faults::Fault;
 use crate::mutants::Mutant;
 use crate::rejoin::Lives;
@@ -41,6 +44,7 @@ pub(crate) enum Done {
     ChunkWrite { ticket: Ticket, chunks: Vec<(Slot, Facts)>, dues: Vec<Dues> },
     ChunkRead { ticket: Ticket, extent: Extent },
     File { file: FileId },
+    Scan { drive: DriveId },
     FileOpen { file: FileId },
     FileClose { file: FileId, table: Vec<u8> },
     Flush { ticket: Ticket, drop_from: Option<SegmentId>, writes: Vec<LogWrite> },
@@ -73,6 +77,7 @@ impl Done {
 pub(crate) struct Node {
     pub cores: Vec<CoreDisk>,
     pub group: GroupDisk,
+    pub drives: DriveFaults,
     pub process: Option<Vec<Core>>,
     /// The number of its current or last process.
     pub start: u64,
@@ -121,6 +126,7 @@ impl Node {
         Node {
             cores: (0..cores).map(|_| CoreDisk::default()).collect(),
             group: GroupDisk::default(),
+            drives: DriveFaults::default(),
             process: None,
             start: 0,
             version: Version::OWN,
@@ -150,7 +156,7 @@ impl Node {
 
     /// Whether the world has damaged its disk, so that copies may be missing there.
     pub fn is_spoiled(&self) -> bool {
-        self.has_rot || self.is_lost || self.group.is_damaged
+        self.has_rot || self.drives.is_given_up || self.is_lost || self.group.is_damaged
     }
 
     /// Notes entries that its log had and lost.
@@ -239,7 +245,6 @@ impl World {
         self.older_starts += u64::from(version < Version::OWN);
         let mut process = Vec::new();
         let mut effects = Vec::new();
-        let now = node.clock.now(self.now_us);
         for core in 0..self.plan.cores {
             let address = Address { node: id, core: CoreId(core) };
             let entropy = [0; 4].map(|_: u64| self.random.draw());
@@ -249,11 +254,8 @@ impl World {
                 _ => Beginning::Forms,
             };
             let config = ShardConfig { beginning, version, ..shard_config(&self.plan, address, &members, entropy) };
-            let files = node.cores[usize::from(core)].start();
-            let group = (core == 0).then(|| node.group.start());
-            let shard_start = ShardStart { files, room: room(node.room()), group };
             let mut out = Vec::new();
-            match Shard::new(config, shard_start, now, &mut out) {
+            match node.start_core(&config, self.plan.drives(), self.now_us, &mut out) {
                 Ok(shard) => process.push(Core { shard, buffers: BTreeMap::new(), is_turn_due: false }),
                 Err(error)
                     if node.group.is_damaged
@@ -482,6 +484,7 @@ impl World {
     pub fn fill(&mut self, id: NodeId, is_full: bool) {
         let node = self.nodes.get_mut(&id).expect("a known node");
         node.is_full = is_full;
+        node.drives.was_full |= is_full;
         if node.process.is_some() {
             let start = node.start;
             self.after(100, Event::Space { node: id, start });
@@ -507,6 +510,7 @@ impl World {
             (node.stopped_until_us, node.slow_until_us, node.fails_next_sync) = (0, 0, false);
             node.hangs_us = (0, 0);
             node.pace.heal();
+            node.heal_drives();
         }
     }
 
@@ -537,8 +541,12 @@ impl World {
             self.counts.add(Fault::FailedSync);
             return self.crash(at.node, Fault::FailedSync);
         }
+        let Some(done) = self.unless_drive_fails(at, done) else { return };
+        let node = self.nodes.get_mut(&at.node).expect("a known node");
+        let reads = |drive| node.drives.reads(drive, self.now_us);
         let core = &mut node.cores[usize::from(at.core.0)];
         let input = match done {
+            Done::Scan { drive } => return self.finish_scan(at, drive),
             Done::ChunkWrite { ticket, chunks, dues } => {
                 drop(dues);
                 chunks.into_iter().for_each(|(slot, facts)| core.write(slot, facts));
@@ -553,7 +561,7 @@ impl World {
                 Input::FileClosed { file }
             }
             Done::ChunkRead { ticket, extent } => {
-                let facts = core.read(extent).ok_or(DiskError::Unreadable);
+                let facts = core.read(extent).filter(|_| reads(drive_of(extent.file))).ok_or(DiskError::Unreadable);
                 let found = if is_refused(ticket) { Err(DiskError::Refused) } else { facts };
                 Input::ChunkRead { ticket, result: found.map(|facts| self.new_body(at, facts, None)) }
             }
@@ -564,6 +572,7 @@ impl World {
                 if result.is_ok() {
                     node.cores[usize::from(at.core.0)].create(file, signature);
                 } else {
+                    node.drives.was_full = true;
                     let start = node.start;
                     self.after(SPACE_INTERVAL_US, Event::Space { node: at.node, start });
                 }
@@ -596,7 +605,12 @@ impl World {
                 Input::SnapshotFinished { ticket, result: Ok(()) }
             }
             Done::SnapshotRead { ticket, index, offset, length } => {
-                let found = node.group.snapshots.read(index, offset, length).ok_or(DiskError::Unreadable);
+                let found = node
+                    .group
+                    .snapshots
+                    .read(index, offset, length)
+                    .filter(|_| reads(DriveId(0)))
+                    .ok_or(DiskError::Unreadable);
                 let result = if is_refused(ticket) { Err(DiskError::Refused) } else { found };
                 Input::SnapshotRead { ticket, result }
             }
@@ -614,7 +628,7 @@ impl World {
             Done::LogRead { ticket, segment, offset, length } => {
                 let bytes = node.group.segments.get(&segment);
                 let part = bytes.map(|bytes| bytes[offset as usize..(offset + length) as usize].to_vec());
-                let found = part.ok_or(DiskError::Unreadable);
+                let found = part.filter(|_| reads(DriveId(0))).ok_or(DiskError::Unreadable);
                 Input::LogRead { ticket, result: if is_refused(ticket) { Err(DiskError::Refused) } else { found } }
             }
             Done::Vote { ticket, sector } => {

@@ -339,6 +339,9 @@ impl Run {
             Fault::SlowDisk => self.world.slow(node, long_us),
             Fault::Pauses | Fault::DyingDisk => self.world.crawl(node, fault, 2_000_000 + 3 * long_us),
             Fault::HungDisk => self.world.hang(node, 2 * long_us),
+            Fault::ReadErrors | Fault::ReadErrorsAll | Fault::BadSectors | Fault::FailedDrive => {
+                return self.world.strike_drive(node, fault, 5 * long_us);
+            }
             Fault::FullDisk => {
                 self.world.fill(node, true);
                 self.endings.push((end_us, Ending::Full(node)));

@@ -160,6 +160,11 @@ impl Disks<'_> {
         self.nodes[&node].pace.was_slowed
     }
 
+    /// Whether that node has ever lacked room for a chunk file.
+    pub fn was_full(&self, node: NodeId) -> bool {
+        self.nodes[&node].drives.was_full
+    }
+
     /// Whether this world has damaged that node since it became a holder.
     pub fn is_spoiled(&self, holder: &Holder) -> bool {
         let node = &self.nodes[&holder.address.node];
@@ -357,7 +362,9 @@ impl World {
             Event::Space { node, .. } => {
                 let room = Room { free_bytes: self.nodes[&node].room(), files: u64::MAX };
                 for core in 0..self.plan.cores {
-                    self.input(Address { node, core: CoreId(core) }, Input::Space { drive: DriveId(0), room });
+                    for drive in (0..self.plan.drives()).map(DriveId) {
+                        self.input(Address { node, core: CoreId(core) }, Input::Space { drive, room });
+                    }
                 }
             }
             Event::Turn { at, .. } => {
@@ -538,6 +545,7 @@ impl World {
             None => {}
         }
         for effect in effects {
+            self.check_drives(at, &effect);
             if let Effect::Send { message: PeerMessage::Request { origin, request, body, .. }, .. } = &effect
                 && *origin == at
             {
@@ -597,6 +605,12 @@ impl World {
             Effect::FileClose { file, table, .. } => Done::FileClose { file, table },
             Effect::ChunkRead { ticket, extent, .. } => Done::ChunkRead { ticket, extent },
             Effect::FileCreate { file } => Done::File { file },
+            Effect::DriveScan { drive, .. } => Done::Scan { drive },
+            Effect::BookmarkWrite(bytes) => {
+                self.nodes.get_mut(&at.node).expect("a known node").cores[usize::from(at.core.0)].bookmark =
+                    Some(bytes);
+                return;
+            }
             Effect::LogFlush { ticket, drop_from, writes } => Done::Flush { ticket, drop_from, writes },
             Effect::SegmentsRetire { end } => Done::Retire { end },
             Effect::SnapshotWrite { ticket, index, offset, bytes } => {

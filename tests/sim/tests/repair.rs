@@ -1,7 +1,7 @@
-//! Stored bytes that rot, in whole worlds.
+//! Stored bytes that rot and drives that fail, in whole worlds.
 
 use sim::faults::Fault;
-use sim::scenario::Run;
+use sim::scenario::{Limits, Run, plan};
 use sim::world::Plan;
 
 fn world(seed: u64) -> Run {
@@ -54,4 +54,59 @@ fn an_image_without_a_good_copy_is_delivered_as_damaged() {
     }
     // Chunks in memory are still good.
     assert!(damaged > images / 2, "{damaged} of {images}");
+}
+
+/// One to five nodes, with one to three drives.
+const SEEDS: [u64; 5] = [1, 2, 3, 4, 61];
+
+fn check(seeds: &[u64], schedule: impl Fn(&mut Run)) {
+    for &seed in seeds {
+        println!("seed {seed}");
+        schedule(&mut Run::new(plan(seed, Limits { versions: false, ..Limits::FULL })));
+    }
+}
+
+#[test]
+fn read_errors_on_all_nodes_lose_nothing_and_are_reported_while_they_last() {
+    check(&SEEDS, |run| run.all_reads_fail(false));
+    check(&SEEDS, |run| run.all_reads_fail(true));
+}
+
+#[test]
+fn holder_with_wrong_bytes_waits_for_one_that_cannot_read() {
+    check(&SEEDS[..4], Run::one_copy_rots_while_others_are_unreadable);
+}
+
+#[test]
+fn holders_with_bad_sectors_in_different_chunks_repair_each_other() {
+    check(&SEEDS[..4], Run::holders_lack_different_chunks);
+}
+
+#[test]
+fn giving_up_hits_only_what_still_cannot_be_read() {
+    for restarts in [false, true] {
+        check(&[1, 4, 61], |run| run.operator_gives_up(restarts, true));
+        check(&[1, 4, 61], |run| run.operator_gives_up(restarts, false));
+    }
+}
+
+#[test]
+fn log_is_replaced_only_after_a_lasting_error() {
+    check(&SEEDS, Run::log_is_unreadable);
+}
+
+#[test]
+fn images_leave_a_failed_drive_and_survive_a_power_cut_meanwhile() {
+    check(&[26, 4, 61], |run| run.drive_is_retired(false));
+    check(&[1, 2, 3, 4, 5, 6, 7, 8].map(|number| 61 + 320 * number), |run| run.drive_is_retired(true));
+}
+
+#[test]
+fn full_holder_yields_only_to_a_whole_copy() {
+    check(&[26, 46], Run::full_node_loses_a_drive);
+}
+
+#[test]
+fn scrub_continues_across_restarts() {
+    check(&SEEDS[..4], Run::node_restarts_more_often_than_it_scrubs);
 }

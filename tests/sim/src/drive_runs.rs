@@ -1,0 +1,234 @@
+//! Drives that fail, by schedule: no image is lost to an error, and the status says what is wrong for as long as it is.
+
+use logic::seam::io::DriveId;
+use logic::seam::limits::CACHED_US;
+use proto::client::{ClientReply, ClientRequest, Target};
+use proto::condition::Condition;
+use proto::ids::{Address, CoreId, NodeId, ObjectId, RequestId};
+
+use crate::faults::Fault;
+use crate::node::{Done, Node};
+use crate::scenario::Run;
+use crate::user::hello;
+use crate::world::{Event, Heard};
+
+const SECOND_US: u64 = 1_000_000;
+/// Time within which a scrub has ended, and what it found is repaired.
+const PATIENCE_US: u64 = 90 * SECOND_US;
+
+impl Run {
+    /// No node can read anything for a while, perhaps from its start on.
+    pub fn all_reads_fail(&mut self, restarts: bool) {
+        let holder = self.keep_images(8);
+        self.fail_all_reads(restarts);
+        self.eventually("all images are reported", |run| run.condition_of(holder).stranded == 8);
+        assert!(!self.condition_of(holder).failed_drives.is_empty());
+        self.world.heal_nodes();
+        self.until_nothing_is_reported();
+        self.receive_all();
+    }
+
+    /// One holder's bytes are wrong while the others cannot read theirs. It waits for them, and still knows after a restart.
+    pub fn one_copy_rots_while_others_are_unreadable(&mut self) {
+        let holder = self.keep_images(8);
+        self.fail_all_reads(false);
+        self.world.fail_reads(holder, 0);
+        self.world.rot_all_chunks(holder);
+        self.pass(20 * SECOND_US);
+        self.restart_now(holder);
+        self.pass(SECOND_US / 5);
+        let ClientReply::Status { status, .. } = self.ask_node(holder, ClientRequest::Status { request: RequestId(1) })
+        else {
+            panic!("{holder} tells no status");
+        };
+        assert_eq!(status.cores.iter().map(|core| core.repairs).sum::<u64>(), 8, "repairs after a start");
+        self.receive_all();
+    }
+
+    /// Every holder has bad sectors in every image, but in different chunks.
+    pub fn holders_lack_different_chunks(&mut self) {
+        let holder = self.keep_images(8);
+        for (id, node) in &mut self.world.nodes {
+            node.cores.iter_mut().for_each(|core| core.break_sectors(|slot| (slot.chunk == 1) == (*id == holder)));
+        }
+        self.eventually("the chunks are replaced", |run| run.all_copies_are_sound());
+        self.until_nothing_is_reported();
+        self.receive_all();
+    }
+
+    /// An operator gives up what no node can read. That costs nothing if the drives have just come back.
+    pub fn operator_gives_up(&mut self, restarts: bool, is_back: bool) {
+        let holder = self.keep_images(8);
+        self.fail_all_reads(restarts);
+        self.pass(22 * SECOND_US);
+        let order = |node| ClientRequest::GiveUp { request: RequestId(1), node };
+        assert!(matches!(self.ask_node(holder, order(NodeId(99))), ClientReply::Failure { .. }));
+        if is_back {
+            self.world.heal_nodes();
+        }
+        for node in self.world.nodes() {
+            self.node(node).drives.is_given_up = !is_back;
+            assert!(matches!(self.ask_node(node, order(node)), ClientReply::ProbeDone { .. }));
+        }
+        self.send_away(false);
+        self.eventually("the receiver gets on", |run| run.is_settled());
+        assert_eq!(self.world.damaged, if is_back { 0 } else { 8 });
+    }
+
+    /// Log and snapshots cannot be read. They are replaced only when that lasts.
+    pub fn log_is_unreadable(&mut self) {
+        let node = self.keep_images(2);
+        let snapshots = self.world.snapshots;
+        let is_replaced =
+            |run: &mut Run| run.world.snapshots > snapshots || run.world.standing(node).is_some_and(|it| it.rotten);
+        self.fail_all_reads(false);
+        self.eventually("the log is reported", |run| run.condition_of(node).is_log_unreadable);
+        self.pass(6 * SECOND_US);
+        assert!(!is_replaced(self), "a passing error counts as corruption");
+        self.world.heal_nodes();
+        self.until_nothing_is_reported();
+        self.world.fail_reads(node, u64::MAX);
+        self.eventually("a lasting error has the part replaced", is_replaced);
+        self.receive_all();
+    }
+
+    /// A drive fails a write. Its images move to the node's other drives, or stay if the power fails meanwhile.
+    pub fn drive_is_retired(&mut self, loses_power: bool) {
+        let holder = self.keep_images(8);
+        self.world.retire_drive(holder, DriveId(1));
+        if loses_power {
+            let deadline_us = self.world.now_us + PATIENCE_US;
+            while !self
+                .world
+                .events
+                .values()
+                .any(|event| matches!(event, Event::Done { done: Done::ChunkWrite { .. }, .. }))
+            {
+                assert!(self.world.now_us < deadline_us, "nothing moves");
+                self.step();
+            }
+            self.world.crash(holder, Fault::Power);
+        } else {
+            self.eventually("the images have moved", |run| run.all_copies_are_sound() && run.world.repairs() == 0);
+            assert!(
+                matches!(&self.condition_of(holder).failed_drives[..], [drive] if drive.is_retired && drive.path == "/1")
+            );
+        }
+        self.receive_all();
+    }
+
+    /// A drive dies, and the node's other one is full. Another node gets the images, but only once a holder has shown all of each.
+    pub fn full_node_loses_a_drive(&mut self) {
+        let holder = self.keep_images(100);
+        let disks = self.world.nodes.values_mut().flat_map(|node| &mut node.cores);
+        disks.for_each(|disk| disk.break_sectors(|slot| slot.chunk == 2));
+        self.world.fill(holder, true);
+        self.node(holder).drives.away_until_us.insert(DriveId(1), u64::MAX);
+        self.world.retire_drive(holder, DriveId(1));
+        self.pass(30 * SECOND_US);
+        assert_eq!(self.world.checks.lost, 0, "a copy was left to a holder that cannot read its own");
+        self.world.nodes.values_mut().flat_map(|node| &mut node.cores).for_each(|disk| disk.bad_sectors.clear());
+        self.eventually("the images have new copies", |run| {
+            run.all_copies_are_sound() && !run.world.checks.lacks_copies()
+        });
+        assert!(self.world.checks.lost > 0, "the node had room");
+        self.send_away(false);
+        assert_eq!(self.settle().damaged, 0);
+    }
+
+    /// A node never runs for as long as a scrub waits, or takes. It finds its wrong chunks all the same.
+    pub fn node_restarts_more_often_than_it_scrubs(&mut self) {
+        let holder = self.keep_images(12);
+        self.world.rot_all_chunks(holder);
+        self.eventually("all chunks are repaired", |run| {
+            run.restart_now(holder);
+            let runs_us = run.weather.within(SECOND_US, 3 * SECOND_US);
+            run.pass(runs_us);
+            run.all_copies_are_sound()
+        });
+        self.receive_all();
+    }
+
+    /// Stores images of three chunks for a receiver that is away, until no cache has them. Returns a node that holds them.
+    fn keep_images(&mut self, count: u64) -> NodeId {
+        self.send_away(true);
+        self.pass(3 * SECOND_US); // Every drive has its first file.
+        (0..count).for_each(|_| self.submit_one(3 << 20));
+        self.eventually("the images are accepted", |run| run.book.open() == 0);
+        self.pass(CACHED_US + SECOND_US);
+        self.world.checks.fullest().0
+    }
+
+    fn receive_all(&mut self) {
+        self.send_away(false);
+        let done = self.settle();
+        assert_eq!((done.lost_copies, done.damaged), (0, 0), "copies given up, and images damaged");
+    }
+
+    fn fail_all_reads(&mut self, restarts: bool) {
+        for node in self.world.nodes() {
+            self.world.fail_reads(node, u64::MAX);
+            if restarts {
+                self.restart_now(node);
+            }
+        }
+        self.pass(SECOND_US);
+    }
+
+    fn restart_now(&mut self, node: NodeId) {
+        self.world.crash(node, Fault::Kill);
+        assert!(self.world.start(node));
+    }
+
+    fn all_copies_are_sound(&self) -> bool {
+        self.world.checks.holders.values().all(|&(image, fingerprint, ref holders)| {
+            holders.iter().all(|at| self.world.nodes[&at.node].has_sound(at.core, ObjectId { image, fingerprint }))
+        })
+    }
+
+    fn until_nothing_is_reported(&mut self) {
+        for node in self.world.nodes() {
+            self.eventually("the status is clear", |run| {
+                let Condition { failed_drives, unreadable, stranded, is_log_unreadable, .. } = run.condition_of(node);
+                failed_drives.is_empty() && !is_log_unreadable && unreadable + stranded + run.world.repairs() == 0
+            });
+        }
+    }
+
+    fn eventually(&mut self, what: &str, holds: impl Fn(&mut Run) -> bool) {
+        let deadline_us = self.world.now_us + PATIENCE_US;
+        while !holds(self) {
+            assert!(self.world.now_us < deadline_us, "not in time: {what}");
+            self.pass(SECOND_US / 2);
+        }
+    }
+
+    fn node(&mut self, id: NodeId) -> &mut Node {
+        self.world.nodes.get_mut(&id).expect("a known node")
+    }
+
+    fn condition_of(&mut self, node: NodeId) -> Condition {
+        match self.ask_node(node, ClientRequest::Status { request: RequestId(1) }) {
+            ClientReply::Status { condition: Some(condition), .. } => *condition,
+            other => panic!("{node} answers {other:?}"),
+        }
+    }
+
+    fn ask_node(&mut self, node: NodeId, request: ClientRequest) -> ClientReply {
+        let conn = self.world.connect(Address { node, core: CoreId(0) }, hello(Target::Any));
+        self.world.request(conn, request, None);
+        let deadline_us = self.world.now_us + PATIENCE_US;
+        while self.world.now_us < deadline_us {
+            for heard in self.step() {
+                if let Heard::Reply(from, reply, _) = heard
+                    && from == conn
+                    && !matches!(reply, ClientReply::Welcome { .. })
+                {
+                    self.world.hang_up(conn);
+                    return reply;
+                }
+            }
+        }
+        panic!("{node} does not answer");
+    }
+}

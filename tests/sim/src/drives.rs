@@ -1,0 +1,190 @@
+//! The drives of a node, and how they fail: reads for a while, single sectors, or a write.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use logic::group::snapshot::Preloaded;
+use logic::image::store::layout::drive_of;
+use logic::seam::io::{ChunkFileStart, DriveId, Effect, Extent, FileId, Input, Room, Scanned};
+use logic::seam::start::{DriveStart, ShardConfig, StartError};
+use logic::shard::{RecoveredGroup, RecoveredStore, Shard};
+use proto::ids::{Address, CoreId, NodeId, ObjectId};
+use proto::peer::PeerMessage;
+
+use crate::faults::Fault;
+use crate::node::{Done, Node};
+use crate::world::{Plan, World};
+
+/// What is wrong with the drives of one node.
+#[derive(Debug, Default)]
+pub(crate) struct DriveFaults {
+    pub away_until_us: BTreeMap<DriveId, u64>,
+    pub fails_next_write: BTreeSet<DriveId>,
+    pub was_full: bool,
+    pub is_given_up: bool,                            // by an operator, while its reads failed
+    retired: BTreeSet<(CoreId, DriveId)>,             // as the cores of this process were told
+    unread: BTreeMap<(CoreId, DriveId), Vec<FileId>>, // by this process, once they are listed
+}
+
+impl DriveFaults {
+    pub fn reads(&self, drive: DriveId, now_us: u64) -> bool {
+        self.away_until_us.get(&drive).is_none_or(|until_us| now_us >= *until_us)
+    }
+}
+
+impl Plan {
+    /// Drives of each node: two or three for two seeds in five.
+    pub fn drives(&self) -> u64 {
+        if self.nodes > 5 { 1 } else { [1, 2, 1, 1, 3][(self.seed % 5) as usize] }
+    }
+}
+
+impl Node {
+    /// Recovers a core as `engine/node` does.
+    pub fn start_core(
+        &mut self,
+        config: &ShardConfig,
+        drives: u64,
+        now_us: u64,
+        out: &mut Vec<Effect>,
+    ) -> Result<Shard, StartError> {
+        let core = config.address.core;
+        let now = self.clock.now(now_us);
+        let bookmark = self.cores[usize::from(core.0)].bookmark.clone();
+        let mut inputs: Vec<Input> = bookmark.map(Input::BookmarkFound).into_iter().collect();
+        let mut files = Vec::new();
+        let mut starts = Vec::new();
+        for drive in (0..drives).map(DriveId) {
+            self.drives.retired.remove(&(core, drive));
+            self.drives.unread.remove(&(core, drive));
+            let (found, scanned) = self.scan(core, drive, now_us);
+            files.extend(found);
+            inputs.push(Input::DriveScanned { drive, scanned });
+            let room = Room { free_bytes: self.room(), files: u64::MAX };
+            starts.push(DriveStart { drive, path: format!("/{}", drive.0), id: drive.0.to_string(), room });
+        }
+        let group = (core == CoreId(0)).then(|| {
+            let start = self.group.start();
+            let newest = Preloaded::new(start.snapshots.last().map(|(_, bytes)| bytes));
+            RecoveredGroup::new(config, &start, newest, now, out)
+        });
+        let mut shard = Shard::of(config, RecoveredStore::new(config, files, starts, now), group.transpose()?);
+        inputs.into_iter().for_each(|input| shard.step(now, input, out));
+        Ok(shard)
+    }
+
+    /// Reads the files that this process has not read yet. While a drive is away, every other process cannot even list them.
+    fn scan(&mut self, core: CoreId, drive: DriveId, now_us: u64) -> (Vec<ChunkFileStart>, Scanned) {
+        let reads = self.drives.reads(drive, now_us);
+        if !reads && drive != DriveId(0) && self.start.is_multiple_of(2) {
+            return (Vec::new(), Scanned::Nothing);
+        }
+        let disk = &mut self.cores[usize::from(core.0)];
+        let list = || disk.files.keys().copied().filter(|file| drive_of(*file) == drive).collect();
+        let unread = self.drives.unread.entry((core, drive)).or_insert_with(list);
+        let found = unread.extract_if(.., |_| reads).map(|file| disk.scan(file)).collect();
+        (found, unread.last().map_or(Scanned::All, |&last| Scanned::Partly { last }))
+    }
+
+    /// All reads and writes work again. A retired drive stays so until the next start.
+    pub fn heal_drives(&mut self) {
+        self.drives.away_until_us.clear();
+        self.drives.fails_next_write.clear();
+        self.cores.iter_mut().for_each(|core| core.bad_sectors.clear());
+    }
+
+    fn is_retired(&self, core: CoreId, file: FileId) -> bool {
+        self.drives.retired.contains(&(core, drive_of(file)))
+    }
+
+    /// Whether a core has an object without any retired drive or bad sector.
+    pub fn has_sound(&self, core: CoreId, object: ObjectId) -> bool {
+        let disk = &self.cores[usize::from(core.0)];
+        disk.has_within(object, |extent| !self.is_retired(core, extent.file) && disk.read(extent).is_some())
+    }
+}
+
+impl World {
+    /// One of the faults of drives happens now. Read errors last for `us`.
+    pub(crate) fn strike_drive(&mut self, id: NodeId, fault: Fault, us: u64) {
+        let drive = DriveId(self.random.within(0, self.plan.drives()));
+        let node = self.nodes.get_mut(&id).expect("a known node");
+        match fault {
+            Fault::ReadErrors => _ = node.drives.away_until_us.insert(drive, self.now_us + us),
+            Fault::ReadErrorsAll => self.nodes().into_iter().for_each(|id| self.fail_reads(id, self.now_us + us)),
+            Fault::BadSectors => node.cores.iter_mut().for_each(|core| core.break_sectors(|_| self.random.chance(20))),
+            // Counted when it happens.
+            _ => return node.drives.fails_next_write.extend((drive != DriveId(0)).then_some(drive)),
+        }
+        self.counts.add(fault);
+    }
+
+    /// All drives of a node fail their reads until then.
+    pub(crate) fn fail_reads(&mut self, id: NodeId, until_us: u64) {
+        let node = self.nodes.get_mut(&id).expect("a known node");
+        node.drives.away_until_us = (0..self.plan.drives()).map(|drive| (DriveId(drive), until_us)).collect();
+    }
+
+    /// Tells the cores that a drive has failed a write.
+    pub(crate) fn retire_drive(&mut self, id: NodeId, drive: DriveId) {
+        self.counts.add(Fault::FailedDrive);
+        for core in (0..self.plan.cores).map(CoreId) {
+            if self.is_up(id) && self.nodes.get_mut(&id).expect("a known node").drives.retired.insert((core, drive)) {
+                self.input(Address { node: id, core }, Input::DriveFailed { drive });
+            }
+        }
+    }
+
+    /// `None` if this is a write that fails. Any part of it may be on the drive.
+    pub(crate) fn unless_drive_fails(&mut self, at: Address, done: Done) -> Option<Done> {
+        let file = match &done {
+            Done::ChunkWrite { chunks, .. } => chunks[0].0.extent.file,
+            Done::File { file } | Done::FileOpen { file } | Done::FileClose { file, .. } => *file,
+            _ => return Some(done),
+        };
+        let node = self.nodes.get_mut(&at.node).expect("a known node");
+        let is_retired = node.is_retired(at.core, file);
+        if !is_retired && !node.drives.fails_next_write.remove(&drive_of(file)) {
+            return Some(done);
+        }
+        if let Done::ChunkWrite { chunks, .. } = done {
+            let disk = &mut node.cores[usize::from(at.core.0)];
+            chunks.into_iter().for_each(|(slot, facts)| disk.tear(slot, facts, &mut self.random));
+        }
+        if !is_retired {
+            self.retire_drive(at.node, drive_of(file));
+        }
+        None
+    }
+
+    pub(crate) fn finish_scan(&mut self, at: Address, drive: DriveId) {
+        let (found, scanned) = self.nodes.get_mut(&at.node).expect("a known node").scan(at.core, drive, self.now_us);
+        for input in found.into_iter().map(Input::FileFound).chain([Input::DriveScanned { drive, scanned }]) {
+            if self.is_up(at.node) {
+                self.input(at, input);
+            }
+        }
+    }
+
+    /// Nothing is written or confirmed on a drive that has failed, and no new file replaces one that was not read.
+    pub(crate) fn check_drives(&self, at: Address, effect: &Effect) {
+        let node = &self.nodes[&at.node];
+        let disk = &node.cores[usize::from(at.core.0)];
+        match *effect {
+            Effect::FileCreate { file } if disk.files.contains_key(&file) => panic!("{at} creates {file:?} again"),
+            Effect::ChunkWrite { extent: Extent { file, .. }, .. }
+            | Effect::FileCreate { file }
+            | Effect::FileOpen { file, .. }
+            | Effect::FileClose { file, .. } => {
+                assert!(!node.is_retired(at.core, file), "{at} writes to a drive that has failed")
+            }
+            Effect::Send { message: PeerMessage::Stored { image, fingerprint, .. }, .. }
+                if !node.drives.retired.is_empty() =>
+            {
+                let is_safe =
+                    disk.has_within(ObjectId { image, fingerprint }, |extent| !node.is_retired(at.core, extent.file));
+                assert!(is_safe || node.is_spoiled(), "{at} confirms {image} on a drive that has failed");
+            }
+            _ => {}
+        }
+    }
+}
