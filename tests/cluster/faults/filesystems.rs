@@ -116,7 +116,7 @@ fn live(case: &mut Case, kinds: &[(&str, Option<&str>)], flush: &str) -> Result<
 }
 
 /// Writes so much into the log that the nodes make snapshots, and one that is down needs one of theirs.
-fn outrun(cluster: &Cluster) -> Result<(), Problem> {
+pub fn outrun(cluster: &Cluster) -> Result<(), Problem> {
     let options = cluster.options(Routing::Any, PATIENCE);
     let mut client = client::Client::new(options.clone()).map_err(problem("client"))?;
     // Waits for a leader.

@@ -14,6 +14,7 @@
 
 mod case;
 mod clients;
+mod drives;
 mod filesystems;
 mod full;
 mod ground;
@@ -91,6 +92,9 @@ enum PartName {
     PowerCuts,
     FailedFlushes,
     HungDrives,
+    ReadErrors,
+    FailedDrives,
+    ScrubRestarts,
     Filesystems,
     SlowReceivers,
     Connections,
@@ -105,7 +109,7 @@ enum PartName {
 
 type Run = fn(&mut Case) -> Result<(), Problem>;
 
-const PARTS: [(PartName, &str, Run); 17] = [
+const PARTS: [(PartName, &str, Run); 20] = [
     (PartName::Kills, "kills", kills::kills),
     (PartName::Pauses, "pauses", kills::pauses),
     (PartName::Partitions, "partitions", partitions::partitions),
@@ -113,6 +117,9 @@ const PARTS: [(PartName, &str, Run); 17] = [
     (PartName::PowerCuts, "power-cuts", power::cuts),
     (PartName::FailedFlushes, "failed-flushes", power::failed_flushes),
     (PartName::HungDrives, "hung-drives", power::hung_drives),
+    (PartName::ReadErrors, "read-errors", drives::read_errors),
+    (PartName::FailedDrives, "failed-drives", drives::failed_drives),
+    (PartName::ScrubRestarts, "scrub-restarts", drives::scrub_restarts),
     (PartName::Filesystems, "filesystems", filesystems::filesystems),
     (PartName::SlowReceivers, "slow-receivers", clients::slow_receivers),
     (PartName::Connections, "connections", clients::connections),

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use disk::repair::lengthen;
 use disk::{BufferPool, ChunkFiles, DataDir, FlushMethod, LogDevice, LogFiles};
-use logic::seam::io::{DiskError, FileId, LogFile, LogWrite, SegmentId};
+use logic::seam::io::{DiskError, DriveId, FileId, LogFile, LogWrite, SegmentId};
 use proto::ids::{CoreId, NodeId};
 
 /// Room for three segments of 1 MiB and the rounds, but not for a fourth, and for no chunk file.
@@ -33,7 +33,7 @@ pub fn run(path: &Path) {
             let write = LogWrite { file: LogFile::Segment(SegmentId(3)), offset: 512, bytes: vec![7; 100_000] };
             device.flush(vec![write]).await.unwrap();
             assert_eq!(device.read(SegmentId(3), 512, 100_000).await.unwrap(), vec![7; 100_000]);
-            assert!(chunks.rooms().await.remove(0).1.unwrap().free_bytes < 1 << 20);
+            assert!(chunks.room(DriveId(0)).await.unwrap().free_bytes < 1 << 20);
             chunks.close().await.unwrap();
             device.close().await.unwrap();
         })

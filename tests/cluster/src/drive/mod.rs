@@ -68,6 +68,8 @@ struct State {
     hold: Hold,
     flushes: u64,
     flush_takes: Duration,
+    // Sectors that begin like this cannot be read.
+    unreadable: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +99,7 @@ impl Drive {
             hold: Hold::No,
             flushes: 0,
             flush_takes: Duration::ZERO,
+            unreadable: None,
         };
         Ok(Drive { shared: Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new() }) })
     }
@@ -185,6 +188,13 @@ impl Drive {
             let (from, to) = (at.max(offset), (at + SECTOR_BYTES as u64).min(end));
             out[(from - offset) as usize..(to - offset) as usize]
                 .copy_from_slice(&sector[(from - at) as usize..(to - at) as usize]);
+        }
+        if state
+            .unreadable
+            .as_ref()
+            .is_some_and(|start| out.chunks(SECTOR_BYTES).any(|sector| sector.starts_with(start)))
+        {
+            return Err(failed());
         }
         Ok(length)
     }

@@ -95,6 +95,13 @@ impl Volume {
         &self.drive
     }
 
+    /// From now on the sectors that begin with these bytes cannot be read: all of them if there are no bytes. `None` ends that.
+    pub fn fail_reads(&self, start: Option<&[u8]>) -> Result<(), Problem> {
+        self.drive.lock().unreadable = start.map(<[u8]>::to_vec);
+        // Opening a FUSE file drops what the kernel has cached of it.
+        File::open(self.point.join(fuse::FILE_NAME)).map(drop).map_err(problem("cannot open the drive"))
+    }
+
     /// Unmounts the filesystem, which nothing may use any more. This works without power, too.
     pub fn unmount(mut self) -> Result<(), Problem> {
         self.is_gone = true;

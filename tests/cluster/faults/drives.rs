@@ -1,0 +1,316 @@
+//! Drives that fail reads, fail writes or hang, with each remedy; and a scrub that is interrupted again and again.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use cluster::drive::Volume;
+use cluster::ledger::bytes_of;
+use cluster::nodes::Place;
+use cluster::{Cluster, Problem, problem};
+use proto::condition::Condition;
+use proto::ids::ClusterId;
+
+use crate::HELIO;
+use crate::case::Case;
+use crate::filesystems::outrun;
+use crate::load::{PATIENCE, Plan};
+
+const VOLUME_BYTES: u64 = 400 << 20;
+/// Pictures that are sent at once.
+const BATCH: u64 = 4;
+/// Three chunks, so that a picture is on both drives.
+const PICTURE_BYTES: usize = 2_200_000;
+const ALL_SECTORS: Option<&[u8]> = Some(&[]);
+const CHUNK_FILE_ON_DRIVE: &str = "core-0/0001000000000001.chk";
+
+/// A cluster whose node 1 has a further drive, or its data directory, on a volume of ours.
+struct Site {
+    cluster: Cluster, // first, so that it ends first
+    volume: Option<Volume>,
+    folder: PathBuf,
+    sent: u64,
+}
+
+impl Site {
+    fn new(case: &Case, name: &str, nodes: u64, has_data_there: bool) -> Result<Site, Problem> {
+        let folder = case.path(name);
+        fs::create_dir(&folder).map_err(problem(name))?;
+        let data = has_data_there.then(|| folder.join("mounted/node"));
+        let mut setup = case.setup(nodes, vec![Place { data, ..Place::default() }]);
+        setup.others.clear();
+        setup.settings.extend(["scrub_seconds = 1".to_owned(), format!("copies = {nodes}")]);
+        let mut site = Site { cluster: Cluster::prepare(setup)?, volume: None, folder, sent: 0 };
+        site.cluster.keep_folder();
+        site.mount(true)?;
+        (2..=nodes).try_for_each(|number| site.cluster.start_node(number))?;
+        site.start(&[])?;
+        helio(&site.cluster, &["register", "archive"])?;
+        Ok(site)
+    }
+
+    /// Ends node 1, and mounts the volume anew, so that nothing of it is cached.
+    fn mount(&mut self, is_empty: bool) -> Result<(), Problem> {
+        if self.cluster.is_running(1) {
+            self.cluster.kill(1)?;
+        }
+        self.volume.take().map(Volume::unmount).transpose()?;
+        let base = self.folder.join("base");
+        if is_empty {
+            Volume::format(&base, VOLUME_BYTES)?;
+        }
+        self.volume = Some(Volume::mount(&base, &self.folder.join("point"), &self.folder.join("mounted"))?);
+        Ok(())
+    }
+
+    fn volume(&self) -> &Volume {
+        self.volume.as_ref().expect("it is mounted")
+    }
+
+    fn path(&self) -> PathBuf {
+        self.folder.join("mounted/node")
+    }
+
+    fn start(&mut self, flags: &[&str]) -> Result<(), Problem> {
+        let drive = format!("--drive={}", self.path().display());
+        let mut flags = flags.to_vec();
+        flags.extend((self.cluster.data_path(1) != self.path()).then_some(drive.as_str()));
+        self.cluster.start_node_with(1, &flags)?;
+        self.cluster.wait_ready(PATIENCE).map(drop)
+    }
+
+    fn start_is_refused(&mut self, text: &str) {
+        let Problem(said) = self.start(&[]).expect_err("the node must not start");
+        assert!(said.contains(text), "{said}");
+    }
+
+    /// Makes the headers of all files of this kind unreadable. Ends node 1.
+    fn break_start_of(&mut self, file: &Path) -> Result<(), Problem> {
+        let mut start = [0; 8];
+        File::open(file).and_then(|file| file.read_exact_at(&mut start, 0)).map_err(problem(file.display()))?;
+        self.mount(false)?;
+        self.volume().fail_reads(Some(&start))
+    }
+
+    fn send(&mut self) -> Result<(), Problem> {
+        send(&self.cluster, self.sent)?;
+        self.sent += BATCH;
+        Ok(())
+    }
+
+    /// Sends until some pictures are on the further drive, whose first file may take a while.
+    fn fill(&mut self) -> Result<(), Problem> {
+        while self.cluster.status(1)?.drives[1].image_bytes == 0 {
+            assert!(self.sent < 25 * BATCH, "the drive is not used");
+            self.send()?;
+        }
+        Ok(())
+    }
+
+    fn receive_all(&self, case: &mut Case) -> Result<(), Problem> {
+        let out = self.folder.join("out");
+        helio(&self.cluster, &["inbox", "archive", "--out", &out.to_string_lossy()])?;
+        let files = fs::read_dir(&out).map_err(problem("the receiver's folder"))?;
+        let received: Vec<Vec<u8>> = files.flatten().filter_map(|file| fs::read(file.path()).ok()).collect();
+        for number in 0..self.sent {
+            assert!(received.contains(&bytes_of(number, PICTURE_BYTES)), "picture {number} is lost");
+        }
+        case.outcome.accepted += self.sent as usize;
+        case.outcome.findings.received += self.sent as usize;
+        Ok(())
+    }
+
+    /// Waits for the condition of node 1, and the number of its repairs.
+    fn wait(&mut self, what: &str, holds: impl Fn(&Condition, u64) -> bool) -> Result<Condition, Problem> {
+        self.cluster.wait_for(what, PATIENCE, |cluster| {
+            let report =
+                client::report_of(&cluster.address(1).client, None, ClusterId::UNKNOWN, Duration::from_secs(2));
+            let report = report.map_err(problem("status"))?;
+            let condition = report.condition.unwrap_or_default();
+            let repairs = report.status.cores.iter().map(|core| core.repairs).sum();
+            if holds(&condition, repairs) {
+                Ok(condition)
+            } else {
+                Err(Problem(format!("{condition:?}, {repairs} repairs")))
+            }
+        })
+    }
+
+    fn wait_stranded(&mut self) -> Result<(), Problem> {
+        let condition = self.wait("images are stranded", |it, repairs| it.stranded > 0 && it.stranded == repairs)?;
+        assert_eq!(Path::new(&condition.failed_drives[0].path), self.path());
+        Ok(())
+    }
+
+    fn wait_clear(&mut self) -> Result<(), Problem> {
+        self.wait("nothing is reported", |it, repairs| it.failed_drives.is_empty() && it.unreadable + repairs == 0)
+            .map(drop)
+    }
+
+    /// Returns the id of the drive.
+    fn wait_evacuated(&mut self) -> Result<String, Problem> {
+        let is_done = |it: &Condition, repairs| it.failed_drives.iter().any(|drive| drive.is_retired) && repairs == 0;
+        Ok(self.wait("the drive is retired, and its images have moved", is_done)?.failed_drives.remove(0).id)
+    }
+}
+
+/// A single node has the only copies, and cannot read them.
+pub fn read_errors(case: &mut Case) -> Result<(), Problem> {
+    if let Some(reason) = crate::power::forbidden(case) {
+        case.outcome.not_run.push(format!("read errors: {reason}"));
+        return Ok(());
+    }
+    let mut site = Site::new(case, "images", 1, false)?;
+    site.fill()?;
+    site.volume().fail_reads(ALL_SECTORS)?;
+    site.wait_stranded()?;
+    site.volume().fail_reads(None)?;
+    site.wait_clear()?;
+    case.count("drive that failed its reads, and came back");
+
+    site.break_start_of(&site.path().join(CHUNK_FILE_ON_DRIVE))?;
+    site.start(&[])?;
+    site.wait_stranded()?;
+    helio(&site.cluster, &["cluster", "give-up", "1", "--yes"])?;
+    site.wait_clear()?;
+    case.count("unreadable header that was given up, without its chunks");
+
+    site.mount(false)?;
+    site.volume().fail_reads(ALL_SECTORS)?;
+    site.start(&[])?;
+    site.wait_stranded()?;
+    site.send()?;
+    site.volume().fail_reads(None)?;
+    site.wait("the drive is read", |it, repairs| it.unreadable + repairs == 0)?;
+    site.receive_all(case)?;
+    case.count("drive that failed at a start, and came back");
+
+    site.mount(false)?;
+    site.start(&[])?;
+    site.cluster.wait_for("received images are freed", PATIENCE, |cluster| {
+        match cluster.status(1)?.drives[1].image_bytes {
+            0 => Ok(()),
+            bytes => Err(Problem(format!("{bytes} bytes"))),
+        }
+    })?;
+    site.fill()?;
+    site.volume().fail_reads(ALL_SECTORS)?;
+    site.wait_stranded()?;
+    assert_eq!(site.cluster.status(1)?.damaged, 0);
+    site.cluster.wait_for("the images are damaged", PATIENCE, |cluster| match cluster.status(1)?.damaged {
+        0 => helio(cluster, &["cluster", "give-up", "1", "--yes"]).and(Err(Problem("none is".into()))),
+        _ => Ok(()),
+    })?;
+    case.count("drive whose images were given up");
+    drop(site);
+    unreadable_log(case)
+}
+
+fn unreadable_log(case: &mut Case) -> Result<(), Problem> {
+    let mut site = Site::new(case, "log", 1, true)?;
+    site.send()?;
+    let view = disk::DataDirView::open(&site.path()).map_err(problem("the data directory"))?;
+    site.cluster.wait_for("the log needs a snapshot", PATIENCE, |cluster| {
+        outrun(cluster)?;
+        if view.segments().is_ok_and(|segments| segments[0].0 > 1) {
+            Ok(())
+        } else {
+            Err(Problem("it is whole".into()))
+        }
+    })?;
+    site.mount(false)?;
+    let snapshot = view.snapshot_path(view.snapshots().map_err(problem("snapshots"))?[0]);
+    let segment = view.segment_path(view.segments().map_err(problem("segments"))?[0]);
+    for file in [snapshot, segment] {
+        site.break_start_of(&file)?;
+        site.start_is_refused("may be intact");
+        site.volume().fail_reads(None)?;
+        case.count("start with unreadable snapshots or segments");
+    }
+    site.start(&[])?;
+    site.receive_all(case)
+}
+
+/// A further drive fails under load, and its node goes on.
+pub fn failed_drives(case: &mut Case) -> Result<(), Problem> {
+    if let Some(reason) = crate::power::forbidden(case) {
+        case.outcome.not_run.push(format!("further drives that fail: {reason}"));
+        return Ok(());
+    }
+    // Without another node, uploads must continue here, and the failed drive has the only copies.
+    let mut site = Site::new(case, "flushes", 1, false)?;
+    site.fill()?;
+    site.volume().drive().fail_flushes();
+    site.send()?;
+    let id = site.wait_evacuated()?;
+    site.mount(true)?;
+    site.start_is_refused(&format!("--forget-drive {id}"));
+    site.start(&["--forget-drive", &id])?;
+    site.wait_clear()?;
+    site.receive_all(case)?;
+    case.count("drive that failed a flush, and was replaced");
+    drop(site);
+
+    let mut site = Site::new(case, "hangs", 3, false)?;
+    site.fill()?;
+    let load = case.load(&site.cluster, Plan { bytes_max: 1 << 18, ..Plan::usual(20) })?;
+    site.volume().drive().hold_flush();
+    let went_on = site.wait_evacuated().and_then(|_| load.wait_accepted(10, "while a drive hangs"));
+    site.volume().drive().release(); // A process cannot end before its writes do.
+    went_on?;
+    case.settle(load, 30)?;
+    site.mount(false)?;
+    site.start(&[])?;
+    site.wait_clear()?;
+    case.count("drive that hung, and was used again after a restart");
+    site.receive_all(case)
+}
+
+/// A node that never runs for `scrub_seconds` finds a wrong byte.
+pub fn scrub_restarts(case: &mut Case) -> Result<(), Problem> {
+    let mut setup = case.setup(1, Vec::new());
+    setup.others.clear();
+    setup.settings.push("scrub_seconds = 4".to_owned());
+    let mut cluster = case.start(setup)?;
+    helio(&cluster, &["register", "archive"])?;
+    send(&cluster, 0)?;
+    cluster.kill(1)?;
+    let path = cluster.data_path(1).join("core-0/0000000000000001.chk");
+    // In one of the last chunks.
+    File::options()
+        .write(true)
+        .open(path)
+        .and_then(|file| file.write_all_at(b"wrong", 19 << 19))
+        .map_err(problem("a chunk"))?;
+    let begun = Instant::now();
+    loop {
+        cluster.start_node(1)?;
+        cluster.wait_ready(PATIENCE)?;
+        case.pass(1_000, 1_500)?;
+        case.count("restart before a scrub could end");
+        if cluster.status(1)?.damaged == 1 {
+            return Ok(());
+        }
+        assert!(begun.elapsed() < PATIENCE, "the wrong bytes are never found");
+        cluster.kill(1)?;
+    }
+}
+
+/// Sends a batch of pictures, numbered from `first`.
+fn send(cluster: &Cluster, first: u64) -> Result<(), Problem> {
+    let folder = cluster.folder().join(format!("pictures-{first}"));
+    fs::create_dir(&folder).map_err(problem("a folder"))?;
+    for number in first..first + BATCH {
+        fs::write(folder.join(format!("{number}.jpg")), &*bytes_of(number, PICTURE_BYTES))
+            .map_err(problem("a picture"))?;
+    }
+    helio(cluster, &["send", &folder.to_string_lossy(), "--to", "archive"])
+}
+
+fn helio(cluster: &Cluster, arguments: &[&str]) -> Result<(), Problem> {
+    let mut command = cluster::command(HELIO);
+    command.args(arguments).env("HELIO_NODES", cluster.client_addresses().join(","));
+    let output = command.output().map_err(problem("cannot run helio"))?;
+    if output.status.success() { Ok(()) } else { Err(Problem(format!("helio {arguments:?}: {output:?}"))) }
+}
