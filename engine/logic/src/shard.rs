@@ -677,7 +677,7 @@ impl Stages {
             image_bytes,
             chunk_files: space.file_count(),
             room_bytes: space.room_bytes(),
-            repairs: self.holder.repairs(),
+            repairs: if Mutant::RepairsUntold.is_planted() { 0 } else { self.holder.repairs() },
         };
         let store = self.holder.store_status();
         cx.tell(CoreId(0), CoreNote::Report(report, self.relays.statuses(), Box::new(cx.counts.clone()), store));

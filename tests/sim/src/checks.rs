@@ -142,6 +142,11 @@ impl Checks {
         }
     }
 
+    /// What the committed records make of the cluster.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
     /// Who votes, by the committed records. Before the first one, all nodes.
     pub fn voters(&self) -> BTreeSet<NodeId> {
         let members = self.state.ring().members();

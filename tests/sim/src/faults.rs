@@ -33,7 +33,6 @@ faults! {
     Clog "clog" "A link is slow for a while.",
     LinkBreak "link-break" "A connection between nodes breaks; messages under way are lost or arrive late, after newer ones.",
     OneWay "one-way" "A node does not hear another.",
-    LastingCut "lasting-cut" "A node does not hear another for many seconds.",
     Isolate "isolate" "A node is cut off from all others.",
     Kill "kill" "A process is killed.",
     End "end" "A process is asked to end, as for an upgrade.",
@@ -73,6 +72,7 @@ faults! {
     ReadErrorsAll "read-errors-all" "All drives of all nodes fail their reads for a while.",
     BadSectors "bad-sectors" "Some chunks cannot be read.",
     FailedDrive "failed-drive" "A further drive fails a write.",
+    LastingCut "lasting-cut" "A node does not hear another for many seconds.",
 }
 
 /// How often each kind was drawn.

@@ -107,6 +107,10 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
             Mutant::FollowUncompared | Mutant::OneContradicts => {
                 try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(30, 0)).err()?
             }
+            Mutant::RepairsUntold => try_with(seed, scheduled, |run| run.audit(Mask::of(&[Fault::ChunkRot]))).err()?,
+            Mutant::CopiesStayInZone => {
+                try_with(seed, scheduled, |run| run.zones_are_named_while_images_wait()).err()?
+            }
             Mutant::NoCheckpoints => try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(3, 300)).err()?,
             Mutant::CutLeaderStays | Mutant::StoreAcrossCut => {
                 try_with(seed, scheduled, |run| run.cut_lasts(Cut::FromLeader)).err()?

@@ -25,7 +25,8 @@ pub(crate) struct Network {
     lanes: BTreeMap<(Address, Address, Lane), u64>, // last arrival, to keep the order of a lane
     conns: BTreeMap<ConnId, Conn>,
     next_conn: u64,
-    cut: BTreeSet<(NodeId, NodeId)>,          // from, to: all messages are lost
+    cut: BTreeSet<(NodeId, NodeId)>, // from, to: all messages are lost
+    is_fetch_lane_cut: bool,
     is_holder_lane_cut: bool,                 // everywhere
     clogged: BTreeMap<(NodeId, NodeId), u64>, // from, to: extra delay
     told_unreachable: BTreeMap<(NodeId, NodeId), u64>,
@@ -80,6 +81,11 @@ impl World {
     /// Stops all bytes from homes to further holders, or lets them pass again.
     pub fn cut_holders(&mut self, is_cut: bool) {
         self.network.is_holder_lane_cut = is_cut;
+    }
+
+    /// The same for the bytes that nodes fetch from each other.
+    pub fn cut_fetches(&mut self, is_cut: bool) {
+        self.network.is_fetch_lane_cut = is_cut;
     }
 
     /// How many messages a node has sent to others.
@@ -143,7 +149,8 @@ impl World {
         if !self.is_up(to.node) {
             return self.tell_unreachable(from.node, to.node);
         }
-        let is_lane_cut = self.network.is_holder_lane_cut && lane == Lane::Store;
+        let is_lane_cut = self.network.is_holder_lane_cut && lane == Lane::Store
+            || self.network.is_fetch_lane_cut && lane == Lane::Fetch;
         if is_lane_cut || self.network.cut.contains(&(from.node, to.node)) {
             return;
         }

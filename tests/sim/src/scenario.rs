@@ -80,6 +80,8 @@ pub struct Done {
     pub told: u64,
     /// How often a sender was told that all receivers have an image.
     pub received: u64,
+    /// How often an image was found to survive any one node while the cluster was called healthy.
+    pub survivals: u64,
     /// Leases of images in pools.
     pub leases: u64,
     /// Results of workers that were accepted.
@@ -126,6 +128,7 @@ impl Done {
         self.images += done.images;
         self.told += done.told;
         self.received += done.received;
+        self.survivals += done.survivals;
         self.leases += done.leases;
         self.results += done.results;
         self.deliveries += done.deliveries;
@@ -166,6 +169,7 @@ pub struct Run {
     pub(crate) ask_us: u64, // when receivers ask next whether there is more
     pub(crate) told: u64,   // how often they were told that no more images wait
     pub(crate) received: u64,
+    pub(crate) survivals: u64,
     pub(crate) others: u64, // images that other users sent
     is_away: bool,          // the receivers
     hash: u64,
@@ -224,6 +228,7 @@ impl Run {
             ask_us,
             told,
             received,
+            survivals: 0,
             others: 0,
             is_away: false,
             hash,
@@ -524,6 +529,7 @@ impl Run {
             images: self.book.images(),
             told: self.told,
             received: self.received,
+            survivals: self.survivals,
             leases: self.world.checks.pools.leased,
             results: self.world.checks.pools.results,
             deliveries,
@@ -878,6 +884,8 @@ impl Run {
         self.crew = limits.pools.then(|| Crew::new(&mut self.world, seed));
         let drawn = 4 + seed % (PHASES_MAX - 3);
         self.torment(limits.mask, limits.focus, drawn.min(limits.phases));
-        self.settle()
+        let done = self.settle();
+        // It takes as long as the rest of a run.
+        if seed % 11 < 4 && limits.mutant == Mutant::None { self.audit(limits.mask) } else { done }
     }
 }

@@ -1,6 +1,7 @@
-//! Lasting cuts, and a node that is rolled back.
+//! Lasting cuts, a node that is rolled back, and what health says.
 
 use sim::cuts::Cut;
+use sim::faults::{Fault, Mask};
 use sim::scenario::{Limits, Run, plan};
 use sim::world::Plan;
 
@@ -38,4 +39,16 @@ fn node_that_a_majority_contradicts_ends_and_frees_nothing() {
             run.one_node_is_rolled_back(images, records);
         }
     }
+}
+
+#[test]
+fn cluster_that_is_called_healthy_survives_any_one_node() {
+    for mask in [Mask::of(&[Fault::ChunkRot]), Mask::ALL] {
+        assert!(runs(6).map(|mut run| run.audit(mask).survivals).sum::<u64>() > 0, "it was never healthy");
+    }
+}
+
+#[test]
+fn copies_follow_when_zones_are_named() {
+    runs(2).for_each(|mut run| _ = run.zones_are_named_while_images_wait());
 }

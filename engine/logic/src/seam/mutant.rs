@@ -57,6 +57,10 @@ mutants! {
     DeafReturns = "deaf-returns",
     /// A node that is cut off lets its clients wait for a leader (P9).
     CutOffKeepsClients = "cut-off-keeps-clients",
+    /// A node does not tell that it lacks images, so the cluster is called healthy (P11).
+    RepairsUntold = "repairs-untold",
+    /// Images whose copies are all in one zone stay there (P11).
+    CopiesStayInZone = "copies-stay-in-zone",
     /// Home and leader accept one holder fewer than `copies` (P1).
     CopyTooFew = "copy-too-few",
     /// A new copy counts when its last chunk has arrived, not when all are on disk (P1).

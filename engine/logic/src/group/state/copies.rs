@@ -149,6 +149,7 @@ impl State {
         let is_crowded =
             |holders: &Holders| matches!(self.lack(holders.whole.iter(), goal), Some(Lack::CopyOutside(_)));
         goal.is_spread
+            && !Mutant::CopiesStayInZone.is_planted()
             && name_several_zones(self.takers().filter(|member| member.up))
             && self.holder_sets.in_use().any(|(holders, _)| is_crowded(holders))
     }

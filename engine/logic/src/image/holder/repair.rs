@@ -157,7 +157,9 @@ impl Holder {
         };
         let others = holders.iter().map(|holder| holder.address).filter(|address| *address != cx.me);
         let mut others: Vec<Address> = others.collect();
-        others.sort_by_key(|other| cx.view.ring.member(other.node).map_or((true, true), |it| (!it.up, it.slow)));
+        others.sort_by_key(|other| {
+            cx.view.ring.member(other.node).map_or((true, true), |it| (!it.up || cx.is_suspect(it.node), it.slow))
+        });
         repair.holders = Some(others);
         self.fetch_next(cx, object);
     }
