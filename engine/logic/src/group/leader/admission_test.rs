@@ -1,11 +1,13 @@
 use proto::description::Description;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
-    Address, CoreId, Fingerprint, ImageId, Incarnation, LogIndex, NodeId, RequestId, Sequence, SessionId, Term,
+    Address, CoreId, Fingerprint, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId, Sequence,
+    SessionId, Term,
 };
 use proto::limits::GRANTS_MAX;
 use proto::members::ClusterChange;
 use proto::peer::{Intent, LeaderRequest};
+use proto::pools::{InboxAction, InboxChange};
 use proto::record::{Record, RecordBody};
 use proto::versions::Version;
 
@@ -57,6 +59,14 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
     // The name may have been removed meanwhile.
     let register = RecordBody::Register { name: "a".into(), seal: String::new() };
     assert_eq!(admit(LeaderRequest::Register { name: "a".into(), seal: String::new() }), (vec![register], 0));
+}
+
+#[test]
+fn leader_that_lacks_a_pool_lets_the_log_judge_its_worker() {
+    let body = InboxAction::Done { places: vec![InboxSeq(1)] };
+    let change = InboxChange { name: "detect".into(), inbox: InboxId(99), body };
+    let request = LeaderRequest::ChangeInbox(change.clone());
+    assert_eq!(admit(request), (vec![RecordBody::ChangeInbox(change)], 0));
 }
 
 /// Found by the simulator, seed 11069: a new node died before its log was complete, and got a vote that it could never use.
