@@ -1,0 +1,64 @@
+//! A node is rolled back to a copy of its directory, and the cluster gets two histories.
+
+use std::fs;
+
+use client::{Routing, Sender};
+use cluster::{Cluster, Ledger, Problem};
+
+use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send};
+
+/// Runs these nodes, which send each other so many images.
+fn write_history(cluster: &mut Cluster, nodes: [u64; 2], name: &str, images: usize) -> Ledger {
+    nodes.into_iter().for_each(|number| cluster.start_node(number).unwrap());
+    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let mut ledger = Ledger::new();
+    for image in 0..images {
+        send(&sender, &mut ledger, &format!("{name}-{image}"), &["gallery"], 20_000);
+    }
+    ledger
+}
+
+fn exit_code_of(cluster: &mut Cluster, number: u64) -> Option<i32> {
+    cluster.start_node(number).unwrap();
+    cluster.process(number).wait(PATIENCE).unwrap();
+    cluster.take_ended(number).unwrap().expect("it still runs").code()
+}
+
+fn wait_verdict(cluster: &mut Cluster, part: &str) {
+    let says = |cluster: &mut Cluster| match helio(&cluster.client_addresses().join(","), &["status", "--json"]).stdout {
+        text if text.contains(part) => Ok(()),
+        text => Err(Problem(text)),
+    };
+    cluster.wait_for(part, PATIENCE, says).unwrap();
+}
+
+#[test]
+fn contradicted_node_keeps_its_pictures_for_salvage_and_rejoins() {
+    let mut cluster = cluster();
+    register(&cluster, &["gallery"]);
+    cluster.stop_all().unwrap();
+    let copy = cluster.folder().join("copy");
+    assert!(cluster::command("cp").arg("-a").args([&cluster.data_path(1), &copy]).status().unwrap().success());
+    let first = write_history(&mut cluster, [1, 2], "first", 10);
+    cluster.kill_together(&[1, 2]).unwrap();
+    fs::remove_dir_all(cluster.data_path(1)).unwrap();
+    fs::rename(copy, cluster.data_path(1)).unwrap();
+    // Its acknowledgements name the places that the first images have at node 2.
+    let second = write_history(&mut cluster, [1, 3], "second", 30);
+    receive_and_check(&cluster, &second, "gallery");
+
+    for code in [8, 5] {
+        assert_eq!(exit_code_of(&mut cluster, 2), Some(code));
+        assert!(cluster.log_tail(2, 3).contains("helio salvage"), "{}", cluster.log_tail(2, 20));
+    }
+    wait_verdict(&mut cluster, "n2 has applied other log entries than n1");
+
+    let new = crate::setup::cluster();
+    let nodes = new.client_addresses().join(",");
+    let salvaged = helio("", &["salvage", cluster.data_path(2).to_str().unwrap(), "--nodes", &nodes]);
+    assert!([0, 12].contains(&salvaged.code), "{}", salvaged.stderr);
+    receive_and_check(&new, &first, "gallery");
+
+    cluster.start_node_with(2, &["--rejoin"]).unwrap();
+    wait_verdict(&mut cluster, "\"healthy\"");
+}
