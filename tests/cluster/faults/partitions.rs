@@ -159,7 +159,8 @@ fn wait_troubles(cluster: &mut Cluster, cut: &str, expected: &[&str]) -> Result<
         let output = output.map_err(|error| Problem(error.to_string()))?;
         let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         let troubles = status["health"]["troubles"].as_array().ok_or_else(|| Problem(status.to_string()))?;
-        let mut kinds: Vec<_> = troubles.iter().map(|trouble| trouble["kind"].clone()).filter(|kind| kind != "slow").collect();
+        let mut kinds: Vec<_> =
+            troubles.iter().map(|trouble| trouble["kind"].clone()).filter(|kind| kind != "slow").collect();
         kinds.dedup();
         if kinds == expected { Ok(()) } else { Err(Problem(status["health"].to_string())) }
     })

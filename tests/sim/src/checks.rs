@@ -31,7 +31,7 @@ use logic::seam::limits::{
 use logic::shard::Shard;
 use proto::checksum::{crc32, crc64};
 use proto::codec::decode_record;
-use proto::ids::{Address, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, RequestId};
+use proto::ids::{Address, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, RequestId, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::members::Leaving;
 use proto::peer::{LeaderAnswer, LeaderRequest, RaftMessage};
@@ -52,6 +52,8 @@ const BUFFERS_MAX: usize = 4096;
 /// See the top of this file. A violation panics.
 #[derive(Clone, Debug)]
 pub struct Checks {
+    /// The secret of each session that was opened.
+    pub secrets: BTreeMap<SessionId, u128>,
     /// Fewest copies that an image ever needed to be accepted.
     pub copies_min: usize,
     /// How often other nodes voted from then on.
@@ -112,6 +114,7 @@ impl Checks {
     pub fn new(voters: u64) -> Checks {
         Checks {
             copies_min: (voters as usize).div_ceil(2),
+            secrets: BTreeMap::new(),
             elected: 0,
             marked_down: 0,
             marked_slow: 0,
@@ -266,6 +269,9 @@ impl Checks {
         let gives_up = matches!(&record.body, RecordBody::Lost(lost) if was_holder(lost));
         let outcome = self.state.apply(LogIndex(index), &record);
         self.state.extend_chain(enabled, payload);
+        if let (RecordBody::OpenSession { key, .. }, Outcome::SessionOpened(session, ..)) = (&record.body, &outcome) {
+            self.secrets.insert(*session, *key);
+        }
         self.pools.after(&record, &outcome, &self.state);
         assert!(record.body.needs() <= self.state.enabled(), "record {index} needs a version that is not enabled");
         if matches!(record.body, RecordBody::Enable { .. } | RecordBody::RingChange { rejoin: Some(_), .. }) {

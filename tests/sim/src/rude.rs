@@ -25,6 +25,7 @@ const CONTENT: u64 = 1 << 50;
 
 /// See the top of this file.
 pub(crate) struct Rude {
+    foreign: BTreeSet<SessionId>, // in which it has begun images
     inbox: InboxId,
     /// Maximum number of images that they sent to it.
     pub images: u64,
@@ -42,6 +43,7 @@ impl Rude {
     pub fn new(world: &mut World) -> Rude {
         Rude {
             inbox: register(world, NAME),
+            foreign: BTreeSet::new(),
             images: 0,
             talkers: BTreeSet::new(),
             hasty: BTreeSet::new(),
@@ -144,6 +146,7 @@ impl Rude {
         if random.chance(10) {
             // One that perhaps belongs to somebody else, whose images would all count as finished.
             session.0 = random.within(1, 100);
+            self.foreign.insert(session);
             (sequence, low_water) = (Sequence(1 << 40), Sequence(1 << 40));
             self.images += 1;
         }
@@ -176,6 +179,11 @@ impl Rude {
             world.request(conn, ClientRequest::EndSession { session, key }, None);
         }
         conn
+    }
+
+    /// Bytes that were stored far ahead in another sender's session stay until that ends. `end_sessions` then ends those, too.
+    pub fn adopt_foreign_sessions(&mut self, world: &World) {
+        self.sessions.extend(world.checks.secrets.iter().filter(|(session, _)| self.foreign.contains(session)));
     }
 
     /// Reacts to a reply.

@@ -594,6 +594,11 @@ impl Run {
                 }
             }
             self.empty_inbox_of_the_rude();
+            if self.world.now_us + 10_000_000 >= deadline_us {
+                self.rude.adopt_foreign_sessions(&self.world);
+                let conn = self.rude.end_sessions(&mut self.world);
+                self.endings.push((self.world.now_us + 4_000_000, Ending::HangUp(conn)));
+            }
             if self.world.now_us >= deadline_us {
                 panic!(
                     "never released: {left:?}, credit: {credit:?}, no members: {strangers:?}, version {}\n{}",
