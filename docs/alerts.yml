@@ -1,7 +1,22 @@
-# Example alert rules for Prometheus. The times suit inboxes that are emptied within minutes.
+# Alert rules for Prometheus. They expect the nodes of one cluster in a job named heliograph.
 groups:
   - name: heliograph
     rules:
+      - alert: HeliographNoNodeAnswers
+        expr: absent(heliograph_has_leader)
+        for: 2m
+        annotations:
+          summary: No node serves metrics. Start the nodes, or check the targets and the token of Prometheus.
+      - alert: HeliographNodeSilent
+        expr: up{job="heliograph"} == 0
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} serves no metrics. Start it, or check the network to it."
+      - alert: HeliographStopped
+        expr: min(heliograph_health{state="stopped"}) == 1
+        for: 2m
+        annotations:
+          summary: No images are accepted. `helio status` says why.
       - alert: HeliographNoLeader
         expr: max(heliograph_has_leader) == 0
         for: 1m
@@ -12,6 +27,50 @@ groups:
         for: 5m
         annotations:
           summary: A node is down. `helio status` names it.
+      - alert: HeliographLittleRoom
+        # Less than a tenth of what the node can store, or less than 1 GiB.
+        expr: >-
+          heliograph_room_bytes < sum without (core) (heliograph_stored_bytes) / 9
+          or heliograph_room_bytes < 2^30
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} is running out of room. Receive or drop images, or give it a larger disk."
+      - alert: HeliographDriveFailed
+        expr: heliograph_drives_failed + heliograph_log_unreadable > 0
+        for: 1m
+        annotations:
+          summary: A drive of {{ $labels.instance }} fails. `helio status` names it.
+      - alert: HeliographImagesStranded
+        expr: heliograph_images_stranded > 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the last copies of images. Bring its drive back."
+      - alert: HeliographImagesDamaged
+        expr: max(heliograph_images_damaged) > 0
+        annotations:
+          summary: No node has the bytes of some images. `helio peek` shows them; have them sent again.
+      - alert: HeliographCopiesMissing
+        expr: >-
+          max(heliograph_images_with_few_copies) > 0
+          or max(heliograph_images_with_copy_down) > 0
+          or max(heliograph_repairs) > 0
+          or max(heliograph_images_unreadable) > 0
+        for: 15m
+        annotations:
+          summary: Images lack copies. Stop no node; `helio status` says what to do.
+      - alert: HeliographKeyExpires
+        expr: heliograph_key_expires_seconds - time() < 30 * 86400
+        annotations:
+          summary: The key of {{ $labels.instance }} expires within 30 days. Run `helio keys renew`.
+      - alert: HeliographNotHealthy
+        expr: max by (kind) (heliograph_troubles) > 0
+        for: 30m
+        annotations:
+          summary: The cluster reports {{ $labels.kind }}. `helio status` has the remedy.
+
+  # The times suit inboxes that are emptied within minutes. In a cluster with keys, these rules need the setting metrics_inboxes.
+  - name: heliograph-inboxes
+    rules:
       - alert: HeliographInboxStuck
         expr: max by (inbox) (heliograph_inbox_oldest_seconds) > 3600
         for: 5m

@@ -266,6 +266,10 @@ impl RequestSession {
             ) => check_inner_name(name).err().map(invalid),
             (Question::Preview(name, ..), _) => check_name(name).err().map(invalid),
             (Question::Search(search), _) => search.check().err().map(|error| (Refusal::BadRequest, error.to_string())),
+            (Question::ChangeCluster(change), _) => {
+                let request = ClientRequest::ChangeCluster { request: RequestId(1), change: change.clone() };
+                request.check().err().map(|error| (Refusal::BadRequest, error.to_string()))
+            }
             (Question::Inboxes(prefix, after), _) => check_prefix(prefix).and(check_prefix(after)).err().map(invalid),
             (Question::Received(records, _), _) if records.is_empty() || records.len() > RECEIVERS_MAX => {
                 Some((Refusal::BadRequest, format!("an image has 1 to {RECEIVERS_MAX} records")))

@@ -18,3 +18,4 @@ mod server;
 #[path = "../cases/setup.rs"]
 mod setup;
 mod tus;
+mod verdicts;

@@ -1,5 +1,6 @@
 //! The server under all routes: HTTPS, silent and slow clients, crowds, probes and pages of other sites.
 
+mod alerts;
 mod crowds;
 mod https;
 mod load;

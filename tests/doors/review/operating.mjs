@@ -125,6 +125,10 @@ export async function trouble() {
   await turns("Unknown", () => kill(1));
   [1, 2, 3].forEach(start);
   await summary(page, "Healthy");
+  await summary(page, "survives the loss of any 1 node.");
+  for (const [node, zone] of [[1, "north"], [2, "north"], [3, "south"]]) await helio("cluster", "set", `--node=${node}`, `--zone=${zone}`);
+  await summary(page, 'the zone "north" would stop the cluster');
+  await inspect(page, "cluster-zones");
   await page.context().close();
 }
 

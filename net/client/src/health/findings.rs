@@ -114,10 +114,9 @@ impl<'a> Findings<'a> {
         self.commits || self.voters().filter(|voter| self.runs(voter)).count() >= self.majority()
     }
 
-    /// Whether a node knows a leader of the newest term.
+    /// Nodes soon forget a leader that they do not hear. The newest term says nothing: a node that is cut off may have it.
     pub(super) fn has_leader(&self) -> bool {
-        let newest = self.statuses().map(|status| (status.term, status.leader)).max();
-        newest.is_some_and(|(_, leader)| leader.0 > 0)
+        self.statuses().any(|status| status.leader.0 > 0)
     }
 
     pub(super) fn runs(&self, member: &Member) -> bool {

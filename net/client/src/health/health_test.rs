@@ -175,3 +175,10 @@ fn nodes_that_were_not_asked_are_neither_blamed_nor_relied_on() {
     assert_eq!(health.troubles, [Trouble::Down { node: NodeId(5), images: 7 }]);
     assert_eq!(health.survives, Survives::default());
 }
+
+#[test]
+fn long_numbers_are_grouped_and_long_lists_are_cut() {
+    let counts = [1, 100, 1000, 123_456_789].map(|count| words::counted(count, "day"));
+    assert_eq!(counts, ["1 day", "100 days", "1,000 days", "123,456,789 days"]);
+    assert!(words::named(&(1..=20).map(NodeId).collect::<Vec<_>>()).ends_with("n8 and 12 more"));
+}

@@ -397,7 +397,7 @@ impl Trouble {
             Self::Unreadable { .. } => "wait while it fetches them from other nodes, and check its drives",
             Self::Repairing { .. } => "wait while it fetches them, and stop no other node meanwhile",
             Self::Healing { .. } => "keep the other nodes running, wait, and check its disk",
-            Self::LogCorrupt { .. } => "it replaces that by itself; check its disk",
+            Self::LogCorrupt { .. } => "it replaces that by itself as more images arrive; check its disk",
             Self::Behind { .. } => "wait; if that lasts, check its disk and the network to it",
             Self::FewCopies { .. } => "wait while the nodes copy them; if the number stays, give the nodes more room",
             Self::FewNodes { .. } => "give a node a weight with `helio cluster set --node ID --weight 1`",

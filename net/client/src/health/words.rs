@@ -5,9 +5,11 @@ use proto::ids::NodeId;
 /// Nodes that a sentence names.
 const NAMES_MAX: usize = 8;
 
-/// "1 image", "2 images".
+/// "1 image", "2,000 images".
 pub(super) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+    let mut digits = count.to_string();
+    (1..digits.len()).rev().skip(2).step_by(3).for_each(|place| digits.insert(place, ','));
+    format!("{digits} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// "n1 n2".

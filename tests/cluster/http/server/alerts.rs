@@ -1,0 +1,59 @@
+//! What the alert rules need is served to the key that the manual makes for Prometheus.
+
+use std::fs;
+
+use serde_json::Value;
+
+use super::site::{Site, until};
+
+const RULES: &str = include_str!("../../../../docs/alerts.yml");
+
+/// Makes that key, and returns how to get a page of node 1 with it.
+fn prometheus(site: &Site) -> impl Fn(&str) -> String + use<> {
+    let file = site.file("prometheus.pem");
+    site.helio(&["keys", "client", "prometheus", "--receive", "prometheus", "--out", &file]).ok();
+    let text = fs::read_to_string(file).unwrap();
+    let bearer = format!("Bearer {}", text.lines().find_map(|line| line.strip_prefix("Token: ")).unwrap());
+    let door = site.doors[0];
+    move |path| {
+        let answer = cluster::http::ask(door, &format!("GET {path}"), &[("Authorization", &bearer)], b"").unwrap();
+        String::from_utf8(answer.body).unwrap()
+    }
+}
+
+#[test]
+fn every_metric_of_the_alert_rules_is_served() {
+    for has_inboxes in [false, true] {
+        let site = Site::start(1, |site| {
+            site.keys(&["renew", "--days", "9"]).ok(); // So that there is a trouble.
+            Vec::from_iter(has_inboxes.then(|| "--metrics-inboxes=100".to_owned()))
+        });
+        let page = prometheus(&site)("/metrics");
+        let served: Vec<&str> = page.lines().filter_map(|line| line.split([' ', '{']).next()).collect();
+        let words = RULES.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+        let used: Vec<&str> = words.filter(|word| word.starts_with("heliograph_")).collect();
+        assert!(used.len() > 10, "{used:?}");
+        for name in used {
+            assert_eq!(served.contains(&name), has_inboxes || !name.starts_with("heliograph_inbox_"), "{name}: {page}");
+        }
+    }
+}
+
+#[test]
+fn command_http_and_metrics_show_an_expiring_key_until_it_is_renewed() {
+    let site = Site::start(3, |site| {
+        site.keys(&["node", "3", "--days", "9"]).ok();
+        Vec::new()
+    });
+    let get = prometheus(&site);
+    let health = |json: &str| serde_json::from_str::<Value>(json).unwrap()["health"].take();
+    let all_show = |state: &str, line: &str| {
+        let told = health(&site.helio(&["status", "--json"]).stdout);
+        let page = get("/metrics");
+        let lines = [&format!("heliograph_health{{state=\"{state}\"}} 1\n"), line];
+        told["state"] == state && told == health(&get("/v1/cluster")) && lines.iter().all(|line| page.contains(line))
+    };
+    until("the key expires", || all_show("degraded", "heliograph_troubles{kind=\"key_expires\"} 1\n"));
+    site.keys(&["renew"]).ok();
+    until("it is renewed", || all_show("healthy", "heliograph_survives_nodes 1\n"));
+}

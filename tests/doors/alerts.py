@@ -1,0 +1,103 @@
+"""Runs `promtool test rules` on docs/alerts.yml. In each situation exactly the named alerts fire, and none before or after it."""
+
+import json
+import re
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+RULES = Path(__file__).resolve().parents[2] / "docs/alerts.yml"
+GIB = 1 << 30
+DAY = 86400
+#: The series of a node that is well, without their prefix. None is a series that is missing.
+WELL = {
+    "up": 1,
+    "has_leader": 1,
+    "health state=healthy": 1,
+    "health state=stopped": 0,
+    "troubles kind=cut": None,
+    "nodes_down": 0,
+    "room_bytes": 20 * GIB,
+    "stored_bytes core=0": 50 * GIB,
+    "stored_bytes core=1": 50 * GIB,
+    "drives_failed": 0,
+    "log_unreadable": 0,
+    "images_stranded": 0,
+    "images_unreadable": 0,
+    "images_damaged": 0,
+    "images_with_few_copies": 0,
+    "images_with_copy_down": 0,
+    "repairs core=0": 0,
+    "key_expires_seconds": 31 * DAY,
+    "inbox_images inbox=a": 5,
+    "inbox_oldest_seconds inbox=a": 60,
+    "inbox_failed inbox=a": 0,
+    "inbox_receivers inbox=a": 1,
+    "inbox_expired_total inbox=a": 0,
+    "inbox_dropped_total inbox=a": 0,
+}
+DEAD = {**dict.fromkeys(WELL), "up": 0}
+LEADERLESS = {"has_leader": 0, "health state=stopped": 1}
+#: The alerts, and what differs on each node from minute 10 to minute 50.
+SITUATIONS = [
+    ("NoNodeAnswers NodeSilent", [DEAD]),
+    ("NoNodeAnswers NodeSilent", [DEAD] * 3),
+    ("NoNodeAnswers", [dict.fromkeys(WELL)]),
+    ("NodeDown NodeSilent", [DEAD, {"nodes_down": 1}]),
+    ("NoLeader Stopped", [LEADERLESS] * 2),
+    ("", [LEADERLESS, {}]),
+    ("LittleRoom", [{"room_bytes": 10 * GIB}, {}]),
+    ("LittleRoom", [{"room_bytes": 0, "stored_bytes core=0": 0, "stored_bytes core=1": 0}, {}]),
+    ("DriveFailed", [{"drives_failed": 1}, {}]),
+    ("DriveFailed", [{"log_unreadable": 1}, {}]),
+    ("ImagesStranded", [{"images_stranded": 1}, {}]),
+    ("ImagesDamaged", [{"images_damaged": 1}, {}]),
+    ("CopiesMissing", [{"images_with_few_copies": 1}, {}]),
+    ("CopiesMissing", [{"images_with_copy_down": 1}, {}]),
+    ("CopiesMissing", [{"images_unreadable": 1}, {}]),
+    ("CopiesMissing", [{"repairs core=0": 1}, {}]),
+    ("KeyExpires", [{"key_expires_seconds": 29 * DAY}, {}]),
+    ("", [{"key_expires_seconds": None}]),
+    ("NotHealthy", [{"troubles kind=cut": 1}, {}]),
+    ("InboxStuck", [{"inbox_oldest_seconds inbox=a": 4000}]),
+    ("NobodyReceives", [{"inbox_receivers inbox=a": 0}] * 2),
+    ("", [{"inbox_receivers inbox=a": 0}, {}]),
+    ("ImagesFailed", [{"inbox_failed inbox=a": 1}]),
+    ("ImagesDeleted", [{"inbox_expired_total inbox=a": "0+1"}]),
+    ("ImagesDeleted", [{"inbox_dropped_total inbox=a": "0+1"}]),
+]
+
+
+def lasting(value, minutes):
+    return f"stale _x{minutes - 1}" if value is None else f"{value}x{minutes - 1}"
+
+
+def series(node, key, changes):
+    name, *labels = key.split()
+    prefix = "" if name == "up" else "heliograph_"
+    pairs = [label.replace("=", '="') + '"' for label in ["job=heliograph", f"instance=n{node}", *labels]]
+    values = [lasting(WELL[key], 10), lasting(changes.get(key, WELL[key]), 40), lasting(WELL[key], 50)]
+    return {"series": f"{prefix}{name}{{{','.join(pairs)}}}", "values": " ".join(values)}
+
+
+def firing(minute, alerts):
+    samples = [{"labels": f'{{alertname="Heliograph{alert}"}}', "value": 1} for alert in alerts.split()]
+    return {"expr": 'group by (alertname) (ALERTS{alertstate="firing"})', "eval_time": f"{minute}m", "exp_samples": samples}
+
+
+def test(alerts, nodes):
+    return {
+        "name": f"{alerts}: {nodes}",
+        "interval": "1m",
+        "input_series": [series(node, key, changes) for node, changes in enumerate(nodes) for key in WELL],
+        "promql_expr_test": [firing(9, ""), firing(45, alerts), firing(95, "")],
+    }
+
+
+tested = {alert for alerts, _ in SITUATIONS for alert in alerts.split()}
+assert tested == set(re.findall(r"alert: Heliograph(\w+)", RULES.read_text())), "each alert needs a situation"
+with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
+    json.dump({"rule_files": [str(RULES)], "tests": [test(*situation) for situation in SITUATIONS]}, file)
+    file.flush()
+    sys.exit(subprocess.call(["promtool", "test", "rules", file.name]))
