@@ -95,6 +95,8 @@ def single_node(alone: Machine) -> None:
     assert "gallery" in follow(alone, "helio list")
 
     follow_block(alone, "tar --create")
+    alone.run("mkdir copy; tar --extract --file backup.tar -C copy")
+    follow(alone, "helio salvage DIR --out FOLDER", "; cmp cat.png saved/gallery/cat.png", {"DIR": "copy/node", "FOLDER": "saved"})
     follow(alone, "helio drop NAME PLACE --yes", put=put)
     alone.run(f"systemctl stop heliograph; rm -r {DATA}")
     follow(alone, "tar --extract --file backup.tar -C /var/lib/heliograph", f"; chown -R root {DATA}")
@@ -246,6 +248,8 @@ def failures(own: Machine, nodes: list[Machine]) -> None:
     nodes[0].run("systemctl kill --signal KILL heliograph")
     nodes[0].until("systemctl show --property NRestarts heliograph | grep =1 && systemctl is-active heliograph")
     wait_until_up(own, 3)
+    follow(own, "helio cluster give-up ID", "--yes", {"ID": "2"})
+    own.until(filled("helio cluster can-stop ID", put={"ID": "2"}))
     nodes[1].run("systemctl stop heliograph")
     follow(nodes[1], "helio log verify DIR", put={"DIR": DATA})
     follow(nodes[1], "helio trace", f"{image} --data {DATA}; rm -r {DATA}")

@@ -35,7 +35,7 @@ pub enum Cause {
     File = 10,
     /// `log verify`: the last round was never finished.
     Torn = 11,
-    /// `log verify`: entries are missing that may have been acknowledged. `migrate`: accepted images may be unknown.
+    /// `log verify`: entries are missing that may have been acknowledged. `migrate`, `salvage`: accepted images may be unknown.
     Uncertain = 12,
     /// `log verify`: entries that were durable are missing or damaged; `snapshot inspect`: a snapshot is.
     Rot = 13,
@@ -43,7 +43,7 @@ pub enum Cause {
     Refuses = 14,
     /// `trace`: no directory knows the image.
     Untraced = 15,
-    /// `inbox`: an image came without bytes, because no node has them any more. `migrate`: no directory has them.
+    /// `inbox`: an image came without bytes, because no node has them any more. `migrate`, `salvage`: no directory has them.
     Damaged = 16,
     /// `send --wait received`: the images are accepted, and not everybody has received them yet.
     Unreceived = 17,
@@ -78,9 +78,9 @@ Exit codes:
   16  some of the received images are lost: no node has their bytes any more
   18  a sealed image cannot be opened with the keys on this machine
  130  interrupted before the inbox was empty
-`migrate`:
+`migrate`, `salvage`:
   12  the directories are too few or too damaged to know every accepted image
-  16  some images are in none of the directories; all others are migrated
+  16  some images are in none of the directories; all others are migrated or saved
 `send --wait received`:
   17  the images are accepted, and not yet received by all";
 

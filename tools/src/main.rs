@@ -120,6 +120,8 @@ enum Command {
     Trace(command::trace::TraceArguments),
     /// Move names and waiting images from a stopped cluster of format 1 to a running one
     Migrate(command::migrate::MigrateArguments),
+    /// Save the waiting pictures from what is left of stopped nodes, into a folder or a new cluster
+    Salvage(command::salvage::SalvageArguments),
     /// Check whether this machine can run a node, and say what to change if not
     Doctor(command::doctor::DoctorArguments),
     /// Run a demo: start three nodes on this machine, kill one of them, and compare every byte
@@ -169,6 +171,7 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Snapshot(which) => command::snapshot::run(&which),
         Command::Trace(arguments) => command::trace::run(&arguments),
         Command::Migrate(arguments) => command::migrate::run(&arguments),
+        Command::Salvage(arguments) => command::salvage::run(&arguments),
         Command::Doctor(arguments) => command::doctor::run(&arguments),
         Command::Demo(arguments) => command::demo::run(&arguments, log),
         Command::Completions(arguments) => command::completions::run(&arguments, Arguments::command()),

@@ -3,28 +3,26 @@
 //! Each inbox is migrated by itself (`transfer`), several at a time. So an image for three receivers becomes three images, and a
 //! receiver that is refused stops nobody else.
 
-mod arguments;
+pub(super) mod arguments;
 mod progress;
-mod transfer;
+pub(super) mod sending;
+pub(super) mod transfer;
 
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
-use std::thread;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use client::{Client, Options, Routing};
+use client::{Description, ImageSource};
+use proto::ids::{ClusterId, Fingerprint};
 use serde_json::json;
 
 pub use self::arguments::MigrateArguments;
-use self::progress::Progress;
-use self::transfer::{Outcome, Transfer, bytes_of, place, title, unread};
-use crate::connect::{self, Watch};
+use self::transfer::{OldImage, OldInbox, Outcome, Source};
 use crate::exit::{Cause, Failure};
-use crate::format1::OldCluster;
+use crate::format1::{self, Bytes, Image, Inbox, OldCluster};
 use crate::table::{Table, counted, grouped};
 
-/// Inboxes that are migrated at a time. Each has one image under way, and one chunk in memory.
-const INBOXES_AT_ONCE: usize = 8;
 /// Time between two lines about the progress.
 const TELL_EVERY: Duration = Duration::from_secs(5);
 
@@ -43,18 +41,12 @@ pub fn run(arguments: &MigrateArguments) -> Result<(), Failure> {
     old.warnings.iter().for_each(|warning| note!("warning: {warning}"));
     check_gaps(&old, arguments.incomplete)?;
     let report = Report::new(&old, arguments.json);
-    let failures = if arguments.dry_run { rehearse(&old, &report)? } else { migrate(&old, arguments, &report)? };
+    let failures = migrate(&old, arguments, &report)?;
     let tally = report.tally.into_inner().unwrap_or_else(PoisonError::into_inner);
     if !arguments.json {
         say!("{}", tally.table(&old, if arguments.dry_run { "intact" } else { "migrated" }).render());
     }
-    if let Some(first) = failures.first() {
-        failures.iter().for_each(|failure| note!("{failure}"));
-        return Err(Failure::new(
-            first.cause,
-            "the migration is not finished, for the reasons above; run it again to go on",
-        ));
-    }
+    sending::check_finished("the migration", &failures)?;
     match (arguments.dry_run, arguments.json) {
         (true, _) => {}
         (false, true) => note!("{FOR_RECEIVERS}"),
@@ -84,72 +76,62 @@ fn check_gaps(old: &OldCluster, is_allowed: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-fn rehearse(old: &OldCluster, report: &Report<'_>) -> Result<Vec<Failure>, Failure> {
-    for (number, inbox) in old.inboxes.iter().enumerate() {
-        for (position, image) in inbox.waiting.iter().enumerate() {
-            report.on_image(
-                number,
-                position,
-                if bytes_of(old, image)?.is_some() { Outcome::Intact } else { Outcome::Lost },
-            );
-        }
-    }
-    Ok(Vec::new())
-}
-
 /// Returns why inboxes are unfinished.
 fn migrate(old: &OldCluster, arguments: &MigrateArguments, report: &Report<'_>) -> Result<Vec<Failure>, Failure> {
-    let folder = progress_folder(old, arguments)?;
-    let watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
-    // Each image has a connection of its own, so looking for the best node would cost more than it saves.
-    let mut options = Options { routing: Routing::Any, ..connect::options(&arguments.nodes)? };
-    let status = Client::new(options.clone()).and_then(|mut client| client.probe(&[]).and_then(|_| client.status()));
-    options.cluster = status?.cluster;
-    drop(watch);
-    let progress = Progress::open(&folder.join(format!("{:032x}-{}", old.id, options.cluster)))?;
-    options.seals.kept = Some(progress.sealed_folder());
-    let (inboxes, failures) = (Mutex::new(old.inboxes.iter().enumerate()), Mutex::new(Vec::<Failure>::new()));
-    let failed = || failures.lock().unwrap_or_else(PoisonError::into_inner);
-    let next = || {
-        // Without a cluster, every further inbox would only wait for its timeout.
-        let is_hopeless = failed().iter().any(|failure| failure.cause == Cause::Unreachable);
-        inboxes.lock().unwrap_or_else(PoisonError::into_inner).next().filter(|_| !is_hopeless)
+    let paths: Vec<&Path> = old.paths().map(PathBuf::as_path).collect();
+    let source = Source {
+        cluster: ClusterId(old.id),
+        paths: &paths,
+        inboxes: old.inboxes.iter().map(old_inbox).collect(),
+        has_sealed: false,
+        bytes_of: Box::new(|number, position| {
+            let bytes = bytes_of(old, &old.inboxes[number].waiting[position])?;
+            Ok(bytes.map(|bytes| Arc::new(bytes) as Arc<dyn ImageSource>))
+        }),
+        on_image: Box::new(|number, position, outcome| report.on_image(number, position, outcome)),
     };
-    let work = || {
-        while let Some((number, inbox)) = next() {
-            let on_image = |position, outcome| report.on_image(number, position, outcome);
-            let transfer = Transfer::begin(old, inbox, arguments, &options, &progress);
-            if let Err(failure) = transfer.and_then(|transfer| transfer.run(on_image)) {
-                failed().push(Failure::new(failure.cause, format!("{}: {failure}", inbox.name)));
-            }
-        }
-    };
-    thread::scope(|scope| {
-        for _ in 0..INBOXES_AT_ONCE {
-            scope.spawn(work);
-        }
-    });
-    Ok(std::mem::take(&mut *failed()))
+    if arguments.dry_run { sending::rehearse(&source) } else { sending::send(&source, &arguments.destination) }
 }
 
-fn progress_folder(old: &OldCluster, arguments: &MigrateArguments) -> Result<PathBuf, Failure> {
-    let usual = || Some(connect::own_folder("XDG_STATE_HOME", ".local/state")?.join("migrations"));
-    let Some(folder) = arguments.progress.clone().or_else(usual) else {
-        return Err(Failure::new(Cause::Usage, "you have no home folder: name a folder with --progress"));
-    };
-    let real = |path: &Path| std::path::absolute(path).ok()?.ancestors().find_map(|part| part.canonicalize().ok());
-    let is_inside = |old: &&PathBuf| real(&folder).zip(real(old)).is_some_and(|(folder, old)| folder.starts_with(old));
-    match old.paths().find(is_inside) {
-        Some(old) => Err(Failure::new(
-            Cause::Usage,
-            format!(
-                "{} is in {}, which must not change: name another folder with --progress",
-                folder.display(),
-                old.display()
-            ),
-        )),
-        None => Ok(folder),
+fn old_inbox(inbox: &Inbox) -> OldInbox {
+    let images = inbox.waiting.iter().enumerate().map(|(position, image)| OldImage {
+        label: format!("{}.{}-{:016x}", image.id.0, image.id.1, image.checksum),
+        title: title(inbox, position),
+        sender: image.sender.to_string(),
+        description: Description::named(&image.name),
+        // Both formats have the same checksum, so the new cluster checks the bytes against what the first sender had.
+        fingerprint: Fingerprint { length: image.length, checksum: image.checksum },
+    });
+    OldInbox { id: inbox.id, name: inbox.name.clone(), seal: String::new(), pool: None, images: images.collect() }
+}
+
+impl ImageSource for Bytes {
+    fn length(&self) -> u64 {
+        Bytes::length(self)
     }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        Bytes::read_at(self, offset, buffer)
+    }
+}
+
+/// The bytes that the receiver is to get, if they exist.
+fn bytes_of(old: &OldCluster, image: &Image) -> Result<Option<Bytes>, Failure> {
+    if image.is_notice { Ok(None) } else { old.bytes_of(image).map_err(unread) }
+}
+
+/// Names an image for people.
+fn title(inbox: &Inbox, position: usize) -> String {
+    let Image { name, sender, length, .. } = &inbox.waiting[position];
+    format!("{name:?} from {sender} ({} bytes, old place {})", grouped(*length), place(inbox, position))
+}
+
+fn place(inbox: &Inbox, position: usize) -> u64 {
+    inbox.acked + 1 + position as u64
+}
+
+fn unread(error: format1::Error) -> Failure {
+    Failure::new(if matches!(error, format1::Error::System { .. }) { Cause::File } else { Cause::Data }, error)
 }
 
 /// Prints and counts what becomes of the images.
@@ -193,7 +175,7 @@ impl<'a> Report<'a> {
         if self.is_json {
             let outcome = match outcome {
                 Outcome::Intact => "intact",
-                Outcome::Migrated => "migrated",
+                Outcome::Moved => "migrated",
                 Outcome::Lost => "lost",
             };
             let line = json!({ "receiver": inbox.name, "old_place": place(inbox, position), "sender": *image.sender,

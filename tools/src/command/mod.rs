@@ -20,6 +20,7 @@ pub mod peek;
 pub mod register;
 pub mod retry;
 pub mod rules;
+pub mod salvage;
 pub mod send;
 pub mod service;
 pub mod snapshot;

@@ -9,7 +9,7 @@ use disk::DataDir;
 use node::config::Flags;
 use node::{ErrorKind, NodeConfig, NodeError, StopHandle};
 
-use super::{gateway, service};
+use super::{gateway, salvage, service};
 use crate::exit::{Cause, Failure};
 use crate::signals::{Second, on_stop};
 
@@ -63,12 +63,20 @@ pub fn run(arguments: &NodeArguments) -> Result<(), Failure> {
         end_with_parent();
     }
     let data = config.data.clone();
+    let was_used = config
+        .drives
+        .iter()
+        .chain([&data])
+        .any(|path| ["core-0", "identity"].iter().any(|part| path.join(part).exists()));
     let http = gateway::beside(&config)?;
     let guests = http.as_ref().map(|http| node::Guests { mark: ::gateway::RELAY_MARK, take: http.entrance() });
     service::tell_when_ready(&config);
     node::run_beside(config, stop, guests).map_err(|error| match (&error, DataDir::in_use(&data)) {
         // Most likely the same node was started twice, so the directory is the better explanation.
         (NodeError::Listen { .. }, Some(in_use)) => Failure::new(Cause::Data, format!("{in_use} (and {error})")),
+        (NodeError::Data { .. } | NodeError::Recovery { .. } | NodeError::Fatal { .. }, _) if was_used => {
+            salvage::with_remedy(failure(&error), &data)
+        }
         _ => failure(&error),
     })
 }

@@ -9,7 +9,7 @@ use node::forecast;
 use serde_json::json;
 
 use super::arguments::RepairArguments;
-use super::verify::cause;
+use super::verify::{cause, refusal};
 use crate::exit::{Cause, Failure, printed};
 
 /// Lists the repairs, or makes them.
@@ -21,7 +21,7 @@ pub fn run(arguments: &RepairArguments) -> Result<(), Failure> {
     let outlook = || forecast(path).map(|found| found.outlook).map_err(|error| Failure::new(Cause::File, error));
     let before = outlook()?;
     if let Outlook::Refuses(_) = before {
-        return Err(Failure::new(Cause::Refuses, format!("{}: {before}", path.display())));
+        return Err(refusal(path, &before));
     }
     let steps = if *yes { node::repair::repair(path) } else { node::repair::plan(path) };
     let steps = steps.map_err(|error| Failure::new(Cause::Data, error))?;

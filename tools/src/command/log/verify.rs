@@ -13,6 +13,7 @@ use node::{Forecast, forecast};
 use serde_json::{Value, json};
 
 use super::arguments::VerifyArguments;
+use crate::command::salvage;
 use crate::exit::{Cause, Failure, printed};
 use crate::table::{counted, grouped};
 
@@ -37,8 +38,14 @@ pub fn run(arguments: &VerifyArguments) -> Result<(), Failure> {
     })?;
     match cause(&forecast.outlook) {
         None => Ok(()),
+        Some(Cause::Refuses) => Err(refusal(&arguments.path, &forecast.outlook)),
         Some(cause) => Err(Failure::new(cause, format!("{}: {}", arguments.path.display(), forecast.outlook))),
     }
+}
+
+/// The failure for a node that would not start.
+pub(super) fn refusal(path: &Path, outlook: &Outlook) -> Failure {
+    salvage::with_remedy(Failure::new(Cause::Refuses, format!("{}: {outlook}", path.display())), path)
 }
 
 /// The changes that the next start makes to the files, in order, as `helio log repair` lists them.

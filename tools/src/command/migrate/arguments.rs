@@ -22,26 +22,33 @@ pub struct MigrateArguments {
     /// Read and check every image, and send nothing. It needs no new cluster.
     #[arg(long)]
     pub dry_run: bool,
-    /// The folder that records what was migrated [default: ~/.local/state/heliograph/migrations]
-    #[arg(long, value_name = "DIR")]
-    pub progress: Option<PathBuf>,
-    /// Also migrate into inboxes that have got other images already. The old images come after those.
-    #[arg(long)]
-    pub append: bool,
     /// Migrate what can be found, although the directories are too few or too damaged to know every accepted image.
     #[arg(long)]
     pub incomplete: bool,
-    /// What to do with an image that may have arrived, if the command stops and asks for this.
-    #[arg(long, value_name = "WHAT")]
-    pub in_doubt: Option<InDoubt>,
     #[command(flatten)]
-    pub nodes: Nodes,
+    pub destination: Destination,
     /// Print one JSON object for each image.
     #[arg(long)]
     pub json: bool,
 }
 
-/// `helio migrate --in-doubt`.
+/// The new cluster, and how to go on there. `helio salvage` has these flags, too.
+#[derive(Args, Debug)]
+pub struct Destination {
+    /// The folder that records what was sent [default: ~/.local/state/heliograph/migrations]
+    #[arg(long, value_name = "DIR")]
+    pub progress: Option<PathBuf>,
+    /// Also send into inboxes that have got other images already. The old images come after those.
+    #[arg(long)]
+    pub append: bool,
+    /// What to do with an image that may have arrived, if the command stops and asks for this.
+    #[arg(long, value_name = "WHAT")]
+    pub in_doubt: Option<InDoubt>,
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
+
+/// The values of `--in-doubt`.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InDoubt {
     /// The receiver does not have it.

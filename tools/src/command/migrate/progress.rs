@@ -49,7 +49,7 @@ impl Progress {
             Err(TryLockError::WouldBlock) => {
                 return Err(Failure::new(
                     Cause::Refused,
-                    "another `helio migrate` is migrating this cluster: wait until it has ended",
+                    "another `helio migrate` or `helio salvage` is sending these images: wait until it has ended",
                 ));
             }
             Err(TryLockError::Error(error)) => return Err(failure(path)(error)),

@@ -1,37 +1,72 @@
-//! Migrates one inbox: one image after the other, each exactly once, however often the command is killed.
+//! Sends one inbox of a stopped cluster: one image after the other, each exactly once, however often the command is killed.
 //!
 //! Each image has an idempotency key, so the new cluster recognises a repetition. It forgets keys after `session_idle_seconds`, so a
 //! journal also records what was accepted. That leaves the image that was under way when a run ended, if the next run comes after
 //! its key is forgotten: see `has_arrived`.
 
-use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
-use client::{Client, ClientError, ImageSource, Options, Sender};
+use client::{Client, ClientError, Description, ImageSource, Options, Rules, Sender};
 use proto::error::Refusal;
-use proto::ids::{Fingerprint, InboxSeq};
+use proto::ids::{ClusterId, Fingerprint, InboxSeq};
 use proto::inboxes::InboxStatus;
+use proto::links::is_remote;
 
-use super::arguments::{InDoubt, MigrateArguments};
+use super::arguments::{Destination, InDoubt};
 use super::progress::{Attempt, Journal, Progress};
 use crate::exit::{Cause, Failure, send_failure};
-use crate::format1::{self, Bytes, Image, Inbox, OldCluster};
-use crate::table::{counted, grouped};
+use crate::table::counted;
+
+/// The checked bytes of an image, if they exist.
+type Reading = Result<Option<Arc<dyn ImageSource>>, Failure>;
+
+/// A stopped cluster. Its functions take the number of an inbox, and the position of an image in it.
+pub struct Source<'a> {
+    pub cluster: ClusterId,
+    pub paths: &'a [&'a Path],
+    pub inboxes: Vec<OldInbox>,
+    /// Whether it knew sealed images. Those are not sealed again.
+    pub has_sealed: bool,
+    pub bytes_of: Box<dyn Fn(usize, usize) -> Reading + Sync + 'a>,
+    pub on_image: Box<dyn Fn(usize, usize, Outcome) + Sync + 'a>,
+}
+
+pub struct OldInbox {
+    /// Part of its journal's name.
+    pub id: u64,
+    pub name: String,
+    /// Its public key, or empty.
+    pub seal: String,
+    pub pool: Option<Rules>,
+    pub images: Vec<OldImage>,
+}
+
+pub struct OldImage {
+    /// One word that identifies it in the journal. Not its place: that may differ if a later run is given other directories.
+    pub label: String,
+    /// For people.
+    pub title: String,
+    pub sender: String,
+    pub description: Description,
+    pub fingerprint: Fingerprint,
+}
 
 /// What became of an image.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// A dry run found all its bytes.
     Intact,
-    /// The new cluster has accepted it.
-    Migrated,
+    /// It is safe in its new place.
+    Moved,
     /// No directory has all its bytes.
     Lost,
 }
 
 pub struct Transfer<'a> {
-    old: &'a OldCluster,
-    source: &'a Inbox,
+    old: &'a Source<'a>,
+    number: usize,
+    source: &'a OldInbox,
     target: InboxStatus,
     in_doubt: Option<InDoubt>,
     options: &'a Options,
@@ -42,54 +77,48 @@ pub struct Transfer<'a> {
 impl<'a> Transfer<'a> {
     /// Registers the name, unless the new cluster has it.
     pub fn begin(
-        old: &'a OldCluster,
-        source: &'a Inbox,
-        arguments: &MigrateArguments,
+        old: &'a Source<'a>,
+        number: usize,
+        arguments: &Destination,
         options: &'a Options,
         progress: &Progress,
     ) -> Result<Transfer<'a>, Failure> {
         let mut client = Client::new(options.clone())?;
-        let target = match client.inbox(&source.name) {
-            Err(ClientError::Refused { refusal: Refusal::UnknownReceiver, .. }) => {
-                client.register(&source.name).and_then(|_| client.inbox(&source.name))
-            }
-            found => found,
-        };
-        let target = target?;
+        let source = &old.inboxes[number];
+        let target = register(&mut client, source)?;
         let journal = progress.journal(source.id, target.inbox)?;
-        if journal.is_empty() && end_of(&target) > 0 && !source.waiting.is_empty() && !arguments.append {
+        if journal.is_empty() && end_of(&target) > 0 && !source.images.is_empty() && !arguments.append {
             let text = format!(
-                "has got {} in the new cluster already, and {} has no record of them. If an earlier migration sent them, name its \
+                "has got {} in the new cluster already, and {} has no record of them. If an earlier run sent them, name its \
                  folder with --progress. Otherwise add --append: the old images then come after those",
                 counted(end_of(&target), "image"),
                 progress.parent().display()
             );
             return Err(Failure::new(Cause::Refused, text));
         }
-        Ok(Transfer { old, source, target, in_doubt: arguments.in_doubt, options, client, journal })
+        Ok(Transfer { old, number, source, target, in_doubt: arguments.in_doubt, options, client, journal })
     }
 
     /// Stops at the first image that the cluster does not accept, so that no later one overtakes it.
-    pub fn run(mut self, on_image: impl Fn(usize, Outcome)) -> Result<(), Failure> {
-        for (position, image) in self.source.waiting.iter().enumerate() {
-            let named =
-                |failure: Failure| Failure::new(failure.cause, format!("{}: {failure}", title(self.source, position)));
-            on_image(position, self.migrate(image).map_err(named)?);
+    pub fn run(mut self) -> Result<(), Failure> {
+        for (position, image) in self.source.images.iter().enumerate() {
+            let named = |failure: Failure| Failure::new(failure.cause, format!("{}: {failure}", image.title));
+            let outcome = self.send(position, image).map_err(named)?;
+            (self.old.on_image)(self.number, position, outcome);
         }
         self.journal.sync()
     }
 
-    fn migrate(&mut self, image: &Image) -> Result<Outcome, Failure> {
-        // Not its place: that may differ if a later run is given other directories.
-        let label = format!("{}.{}-{:016x}", image.id.0, image.id.1, image.checksum);
-        if self.journal.is_done(&label) {
-            return Ok(Outcome::Migrated);
+    fn send(&mut self, position: usize, image: &OldImage) -> Result<Outcome, Failure> {
+        let label = &image.label;
+        if self.journal.is_done(label) {
+            return Ok(Outcome::Moved);
         }
-        let Some(bytes) = bytes_of(self.old, image)? else { return Ok(Outcome::Lost) };
-        let key = format!("migrate {:032x} {} {label}", self.old.id, self.target.inbox.0);
+        let Some(bytes) = (self.old.bytes_of)(self.number, position)? else { return Ok(Outcome::Lost) };
+        let key = format!("migrate {} {} {label}", self.old.cluster, self.target.inbox.0);
         let options = Options { idempotency_key: Some(key), ..self.options.clone() };
         let sender = Sender::connect(options, &image.sender)?;
-        if image.length > sender.image_bytes_max() {
+        if image.fingerprint.length > sender.image_bytes_max() {
             let text = format!(
                 "is too large for the new cluster: run `helio cluster set --image-bytes-max {}`",
                 self.largest()
@@ -97,42 +126,46 @@ impl<'a> Transfer<'a> {
             return Err(Failure::new(Cause::Refused, text));
         }
         let session = sender.session().0;
-        match self.journal.attempt(&label) {
+        match self.journal.attempt(label) {
             Some(earlier) if earlier.session == session => {}
             Some(earlier) if self.has_arrived(image, earlier)? => {
-                return self.journal.finish(&label).map(|()| Outcome::Migrated);
+                return self.journal.finish(label).map(|()| Outcome::Moved);
             }
             _ => {
                 let inbox_end = end_of(&self.client.inbox(&self.source.name)?);
-                self.journal.begin(&label, Attempt { session, inbox_end })?;
+                self.journal.begin(label, Attempt { session, inbox_end })?;
             }
         }
-        let (source, receivers) = (Arc::new(bytes), [self.source.name.clone()]);
-        let pending = match self.target.seal.is_empty() {
-            true => sender.submit_known(source, fingerprint_of(image), &image.name, &receivers),
-            false => sender.submit(source, &image.name, &receivers),
+        let receivers = [self.source.name.clone()];
+        let pending = match self.target.seal.is_empty() || self.old.has_sealed && is_sealed(&*bytes) {
+            true => sender.submit_known_described(bytes, image.fingerprint, &image.description, &receivers),
+            false => sender.submit_described(bytes, &image.description, &receivers),
         };
         pending.and_then(|pending| pending.wait()).map_err(|error| send_failure(&error))?;
-        self.journal.finish(&label).map(|()| Outcome::Migrated)
+        self.journal.finish(label).map(|()| Outcome::Moved)
     }
 
     /// Whether an attempt succeeded that the cluster has forgotten. If so, the image got a place after `inbox_end`.
-    fn has_arrived(&mut self, image: &Image, attempt: Attempt) -> Result<bool, Failure> {
-        let (mut after, mut is_hidden) = (InboxSeq(attempt.inbox_end), false);
-        loop {
+    fn has_arrived(&mut self, image: &OldImage, attempt: Attempt) -> Result<bool, Failure> {
+        let mut after = InboxSeq(attempt.inbox_end);
+        let mut seen = 0;
+        // Images for another cluster wait in an outbox.
+        let mut is_hidden = is_remote(&self.source.name);
+        let end = loop {
             let page = self.client.waiting(&self.source.name, after, true)?;
-            is_hidden |= page.inbox.acked > after;
-            for found in page.images.iter().filter(|found| found.sender == *image.sender) {
-                if found.fingerprint == fingerprint_of(image) && found.name == *image.name {
+            seen += page.images.len() as u64;
+            for found in page.images.iter().filter(|found| found.sender == image.sender) {
+                if found.fingerprint == image.fingerprint && found.name == image.description.name() {
                     return Ok(true);
                 }
                 is_hidden |= found.name == seal::OUTER_NAME;
             }
             match page.images.last().filter(|_| page.has_more()) {
                 Some(last) => after = last.seq,
-                None => break,
+                None => break end_of(&page.inbox),
             }
-        }
+        };
+        is_hidden |= attempt.inbox_end + seen < end;
         match (is_hidden, self.in_doubt) {
             (false, _) | (true, Some(InDoubt::Send)) => Ok(false),
             (true, Some(InDoubt::Skip)) => Ok(true),
@@ -145,45 +178,31 @@ impl<'a> Transfer<'a> {
     }
 
     fn largest(&self) -> u64 {
-        self.old.inboxes.iter().flat_map(|inbox| &inbox.waiting).map(|image| image.length).max().unwrap_or(0)
+        self.old.inboxes.iter().flat_map(|inbox| &inbox.images).map(|image| image.fingerprint.length).max().unwrap_or(0)
     }
 }
 
-impl ImageSource for Bytes {
-    fn length(&self) -> u64 {
-        Bytes::length(self)
+fn register(client: &mut Client, inbox: &OldInbox) -> Result<InboxStatus, ClientError> {
+    let OldInbox { name, seal, pool, .. } = inbox;
+    match client.inbox(name) {
+        // `helio register` asks the other cluster about a name behind a link.
+        Err(ClientError::Refused { refusal: Refusal::UnknownReceiver, .. }) if !is_remote(name) => {}
+        found => return found,
     }
-
-    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        Bytes::read_at(self, offset, buffer)
-    }
+    match pool {
+        Some(rules) => client.configure(name, true, *rules, seal)?,
+        None if seal.is_empty() => client.register(name)?,
+        None => client.register_sealed(name, seal)?,
+    };
+    client.inbox(name)
 }
 
-/// The bytes that the receiver is to get, if they exist.
-pub fn bytes_of(old: &OldCluster, image: &Image) -> Result<Option<Bytes>, Failure> {
-    if image.is_notice { Ok(None) } else { old.bytes_of(image).map_err(unread) }
-}
-
-/// Names an image for people.
-pub fn title(inbox: &Inbox, position: usize) -> String {
-    let Image { name, sender, length, .. } = &inbox.waiting[position];
-    format!("{name:?} from {sender} ({} bytes, old place {})", grouped(*length), place(inbox, position))
-}
-
-pub fn place(inbox: &Inbox, position: usize) -> u64 {
-    inbox.acked + 1 + position as u64
-}
-
-pub fn unread(error: format1::Error) -> Failure {
-    Failure::new(if matches!(error, format1::Error::System { .. }) { Cause::File } else { Cause::Data }, error)
+fn is_sealed(bytes: &dyn ImageSource) -> bool {
+    let mut start = [0; seal::MAGIC.len()];
+    bytes.read_at(0, &mut start).is_ok() && start == seal::MAGIC
 }
 
 /// The last place that the inbox has given to an image.
 fn end_of(inbox: &InboxStatus) -> u64 {
     inbox.acked.0 + inbox.images
-}
-
-/// Both formats have the same checksum, so the new cluster checks the bytes against what the first sender had.
-fn fingerprint_of(image: &Image) -> Fingerprint {
-    Fingerprint { length: image.length, checksum: image.checksum }
 }

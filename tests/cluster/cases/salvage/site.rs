@@ -1,0 +1,197 @@
+//! Real nodes with known pictures, and what `helio salvage` makes of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use client::{Client, Description, Details, MemorySource, Routing, Sender};
+use cluster::random::Random;
+use cluster::{Cluster, Setup};
+use serde_json::Value;
+
+use crate::setup::{HELIO, PATIENCE, Ran, helio, names, run, wait_enabled, wait_settled};
+
+pub const MODIFIED_NS: i64 = 1_500_000_000_123_456_789;
+
+/// Receivers and paths.
+pub type Pictures = BTreeSet<(String, String)>;
+
+pub struct Site {
+    pub cluster: Cluster,
+    /// By path.
+    pub sent: BTreeMap<String, Vec<u8>>,
+    pub waiting: Pictures,
+}
+
+impl Site {
+    /// Has the receivers `gallery` and `album`, and the pool `detect`.
+    pub fn new(nodes: u64) -> Site {
+        let site = Site::bare(nodes);
+        site.helio(&["register", "gallery", "album"]).ok();
+        site.helio(&["register", "detect", "--pool"]).ok();
+        site
+    }
+
+    pub fn bare(nodes: u64) -> Site {
+        let mut cluster = Cluster::start(Setup { nodes, ..Setup::new(HELIO) }).unwrap();
+        (1..=nodes).for_each(|number| wait_enabled(&mut cluster, number));
+        Site { cluster, sent: BTreeMap::new(), waiting: Pictures::new() }
+    }
+
+    pub fn nodes(&self) -> String {
+        self.cluster.client_addresses().join(",")
+    }
+
+    /// Runs a command whose home is in the cluster's folder.
+    pub fn helio(&self, arguments: &[&str]) -> Ran {
+        let mut command = cluster::command(HELIO);
+        command.args(arguments).env("HELIO_NODES", self.nodes()).current_dir(self.cluster.folder());
+        command.env("XDG_STATE_HOME", self.path("state")).env("XDG_CONFIG_HOME", self.path("config"));
+        run(command)
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.cluster.folder().join(name)
+    }
+
+    pub fn directories(&self) -> Vec<PathBuf> {
+        self.cluster.numbers().into_iter().map(|number| self.cluster.data_path(number)).collect()
+    }
+
+    /// Sends `BATCH/0.png` and so on, in one session.
+    pub fn send(&mut self, batch: &str, receivers: &[&str], lengths: &[usize]) {
+        let sender = self.sender();
+        for (number, &length) in lengths.iter().enumerate() {
+            let path = format!("{batch}/{number}.png");
+            let mut random = Random::new(0, &path);
+            let bytes: Vec<u8> = (0..length).map(|_| random.number() as u8).collect();
+            send_as(&sender, &path, receivers, &bytes);
+            self.waiting.extend(names(receivers).into_iter().map(|receiver| (receiver, path.clone())));
+            self.sent.insert(path, bytes);
+        }
+    }
+
+    pub fn sender(&self) -> Sender {
+        Sender::connect(self.cluster.options(Routing::Any, PATIENCE), "camera").unwrap()
+    }
+
+    /// Receives all that waits for a name, and compares it with what was sent.
+    pub fn receive(&mut self, name: &str) {
+        self.helio(&["inbox", name, "--out", name, "--keep-paths"]).ok();
+        let folder = self.path(name);
+        for (_, path) in self.waiting.extract_if(.., |(receiver, _)| receiver == name) {
+            assert!(fs::read(folder.join(&path)).unwrap() == self.sent[&path], "{path}");
+        }
+    }
+
+    /// Writes about a segment of the log, so that a snapshot follows.
+    pub fn fill_log(&self) {
+        std::thread::scope(|scope| {
+            for _ in 0..8 {
+                let mut client = Client::new(self.cluster.options(Routing::Any, PATIENCE)).unwrap();
+                scope.spawn(move || (0..128).for_each(|_| _ = client.probe(&[7; 1024]).unwrap()));
+            }
+        });
+    }
+
+    pub fn stop(&mut self) {
+        wait_settled(&mut self.cluster);
+        self.cluster.stop_all().unwrap();
+    }
+
+    pub fn start(&mut self, numbers: &[u64]) {
+        numbers.iter().for_each(|number| self.cluster.start_node(*number).unwrap());
+        self.cluster.wait_ready(PATIENCE).unwrap();
+    }
+
+    /// Salvages into a new folder, and checks that each file is a picture that was sent, with its details.
+    pub fn salvage(&self, directories: &[PathBuf], more: &[&str]) -> Saved {
+        let out = tempfile::tempdir().unwrap();
+        let ran = salvage(directories, &[&["--out", text(out.path())], more].concat());
+        let mut all = Pictures::new();
+        let mut certain = Pictures::new();
+        for line in lines(&ran.stdout).iter().filter(|line| line["outcome"] == "saved") {
+            let bytes = fs::read(out.path().join(line["file"].as_str().unwrap())).unwrap();
+            let (path, _) =
+                self.sent.iter().find(|(_, sent)| **sent == bytes).unwrap_or_else(|| panic!("wrong bytes: {line}"));
+            let receiver = line["receiver"].as_str().unwrap().to_owned();
+            if receiver != "unknown" {
+                assert!(line["file"] == format!("{receiver}/{path}") && line["labels"]["of"] == **path, "{line}");
+            }
+            if line["maybe_received"] == false {
+                certain.insert((receiver.clone(), path.clone()));
+            }
+            assert!(all.insert((receiver, path.clone())), "twice: {line}");
+        }
+        assert_eq!(files(out.path()).iter().filter(|file| !file.ends_with("@salvaged.jsonl")).count(), all.len());
+        Saved { ran, all, certain }
+    }
+}
+
+#[derive(Debug)]
+pub struct Saved {
+    pub ran: Ran,
+    pub all: Pictures,
+    /// Those that are said to have waited.
+    pub certain: Pictures,
+}
+
+impl Saved {
+    /// Whether a picture was saved for this receiver, or for one whose name is lost.
+    pub fn has(&self, (receiver, path): &(String, String)) -> bool {
+        self.all.iter().any(|(name, saved)| saved == path && (name == receiver || name.starts_with("unknown")))
+    }
+}
+
+pub fn send_as(sender: &Sender, path: &str, receivers: &[&str], bytes: &[u8]) {
+    let details = Details::default().with_modified_ns(MODIFIED_NS).with_path(path).unwrap();
+    let description = Description::new("", details.with_label("of", path).unwrap()).unwrap();
+    let source = Arc::new(MemorySource(Arc::new(bytes.to_vec())));
+    sender.submit_described(source, &description, &names(receivers)).unwrap().wait().unwrap();
+}
+
+pub fn salvage(directories: &[PathBuf], more: &[&str]) -> Ran {
+    let directories: Vec<&str> = directories.iter().map(|path| text(path)).collect();
+    helio("", &[&["salvage", "--json"], &directories[..], more].concat())
+}
+
+pub fn lines(text: &str) -> Vec<Value> {
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+pub fn text(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+/// All files below a folder, sorted.
+pub fn files(folder: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let mut all: Vec<_> = paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect();
+    all.sort();
+    all
+}
+
+/// Flips a bit wherever a file has these bytes, at a distance from their start. Returns how often.
+pub fn flip(folder: &Path, bytes: &[u8], distance: isize) -> usize {
+    let mut count = 0;
+    for path in files(folder) {
+        let content = fs::read(&path).unwrap();
+        for at in memchr::memmem::find_iter(&content, bytes).map(|at| at.strict_add_signed(distance)) {
+            overwrite(&path, at, &[content[at] ^ 1]);
+            count += 1;
+        }
+    }
+    count
+}
+
+pub fn overwrite(path: &Path, at: usize, bytes: &[u8]) {
+    let file = fs::File::options().write(true).open(path).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&file, bytes, at as u64).unwrap();
+}
+
+pub fn shell(folder: &Path, script: &str) {
+    let mut command = cluster::command("sh");
+    command.args(["-ec", script]).current_dir(folder);
+    run(command).ok();
+}

@@ -1,0 +1,167 @@
+//! `helio salvage`: gets the waiting pictures out of whatever is left of stopped nodes. It only reads their files.
+//!
+//! ```text
+//! directory, files           what is there; reading past errors
+//! chunks, log, snapshots     what is intact in those files, by the parsers of `logic` and `disk`
+//! replay, estimate, history  what the records of one directory mean, before and after a gap
+//! remains                    the pictures of all directories
+//! folder, report             where they go, unless `migrate::transfer` sends them
+//! ```
+
+mod chunks;
+mod directory;
+mod estimate;
+mod files;
+mod folder;
+mod history;
+mod log;
+mod remains;
+mod replay;
+mod report;
+mod snapshots;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+use client::{Description, Details, ImageSource};
+use proto::limits::NAME_BYTES_MAX;
+
+use self::directory::Directory;
+use self::folder::Folder;
+use self::history::Standing;
+use self::remains::{Inbox, Remains, UNKNOWN, label_of, title_of};
+use self::report::Report;
+use super::migrate::arguments::Destination;
+use super::migrate::sending::{self, check_outside};
+use super::migrate::transfer::{OldImage, OldInbox, Outcome, Source};
+use crate::exit::{Cause, Failure};
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Stop the nodes, and name every data directory, drive and folder before-rejoin-N that is left, however damaged. The command only \
+reads them. With --out it writes each waiting picture to FOLDER/INBOX/PATH. Without, it sends them to a new cluster, in order; \
+if that has keys, use an administrator's. Pictures whose record is lost go to the inbox `unknown`. If it is interrupted, run it again.
+
+It saves all that it can, and then ends with code 16 if some pictures have no intact copy, or 12 if some may be unknown.
+
+Examples:
+  helio salvage d1 d3 --dry-run
+  helio salvage d1 /mnt/drive --out saved
+  helio salvage d1 d3 --nodes 10.0.0.1:7400")]
+pub struct SalvageArguments {
+    /// Data directories and drives of one cluster.
+    #[arg(required = true, value_name = "DIR")]
+    directories: Vec<PathBuf>,
+    /// Write the pictures into this folder, instead of sending them to a cluster.
+    #[arg(long, value_name = "FOLDER", conflicts_with_all = ["progress", "append", "in_doubt", "cluster"])]
+    out: Option<PathBuf>,
+    /// Read and check every picture, and write or send nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Also save pictures that count as received, deleted or refused, if their bytes are still there.
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    destination: Destination,
+    /// Print one JSON object for each picture and receiver.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Saves what it can, and says what it could not.
+pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
+    let directories = directory::open_all(&arguments.directories)?;
+    let paths: Vec<&Path> = directories.iter().map(|directory| directory.path.as_path()).collect();
+    if let Some(out) = &arguments.out {
+        check_outside(out, "--out", &paths)?;
+    }
+    let remains = Remains::read(&directories, arguments.all)?;
+    let report = Report::new(&remains, arguments.json);
+    let source = || Source {
+        cluster: remains.cluster,
+        paths: &paths,
+        inboxes: remains.inboxes.iter().map(old_inbox).collect(),
+        has_sealed: true,
+        bytes_of: Box::new(|number, position| {
+            let bytes = remains.chunks.verify(&remains.inboxes[number].pictures[position].image.object);
+            Ok(bytes.map(|bytes| Arc::new(bytes) as Arc<dyn ImageSource>))
+        }),
+        on_image: Box::new(|number, position, outcome| _ = report.on_picture(number, position, outcome, None)),
+    };
+    let failures = match &arguments.out {
+        _ if arguments.dry_run => sending::rehearse(&source())?,
+        Some(out) => write(&remains, &directories, out, &report).map(|()| Vec::new())?,
+        None => sending::send(&source(), &arguments.destination)?,
+    };
+    let verdict = report.finish(if arguments.dry_run { "intact" } else { "saved" });
+    sending::check_finished("the salvage", &failures).and(verdict)
+}
+
+/// Adds the last remedy to the failure of a node that cannot use its directory.
+pub fn with_remedy(failure: Failure, data: &Path) -> Failure {
+    if ["helio salvage", "helio migrate"].iter().any(|command| failure.text.contains(command)) {
+        return failure;
+    }
+    let limit = if failure.text.contains("with --rejoin") { "The only node of a cluster cannot rejoin. " } else { "" };
+    let remedy = format!("If nothing else helps, `helio salvage {} --out FOLDER` saves the pictures", data.display());
+    Failure::new(failure.cause, format!("{}. {limit}{remedy}", failure.text.trim_end_matches('.')))
+}
+
+fn write(remains: &Remains, directories: &[Directory], out: &Path, report: &Report<'_>) -> Result<(), Failure> {
+    // Senders choose the paths in an inbox's folder.
+    for inbox in
+        remains.inboxes.iter().filter_map(|inbox| out.join(folder::name_of(&inbox.receiver.name)).canonicalize().ok())
+    {
+        if let Some(input) = directories.iter().find(|directory| directory.path.starts_with(&inbox)) {
+            let text = format!(
+                "pictures could land in {}, which must not change: name another folder with --out",
+                input.path.display()
+            );
+            return Err(Failure::new(Cause::Usage, text));
+        }
+    }
+    let mut folder = Folder::open(out, remains.cluster)?;
+    for (number, Inbox { receiver, pictures }) in remains.inboxes.iter().enumerate() {
+        for (position, Standing { image, .. }) in pictures.iter().enumerate() {
+            let mut file = folder.find(&receiver.name, image);
+            if file.is_none()
+                && let Some(bytes) = remains.chunks.verify(&image.object)
+            {
+                file = folder.save(&receiver.name, image, &bytes)?;
+            }
+            match file {
+                Some(file) => folder.record(&report.on_picture(number, position, Outcome::Moved, Some(&file)))?,
+                None => _ = report.on_picture(number, position, Outcome::Lost, None),
+            }
+        }
+    }
+    folder.close()
+}
+
+fn old_inbox(Inbox { receiver, pictures }: &Inbox) -> OldInbox {
+    OldInbox {
+        // Two histories may have two ids for a name, so only the new inbox tells journals apart.
+        id: 0,
+        name: receiver.name.clone(),
+        seal: receiver.seal.clone(),
+        // Limits would delete or refuse what is being saved.
+        pool: receiver.is_pool.then(|| receiver.rules.without_limits()),
+        images: pictures.iter().map(old_image).collect(),
+    }
+}
+
+fn old_image(Standing { image, .. }: &Standing) -> OldImage {
+    // Only a link may send as `camera@west`.
+    let sender = image.sender.as_deref().unwrap_or(UNKNOWN).replace('@', ".").chars().take(NAME_BYTES_MAX).collect();
+    // This leaves out the ETag, by which the new cluster would refuse a second upload of a file as a retry.
+    let details = Details::from_fields(&image.description.details().to_fields());
+    let description = details.and_then(|details| Description::new(image.description.name(), details));
+    OldImage {
+        label: label_of(image),
+        title: title_of(image),
+        sender,
+        description: description.unwrap_or_else(|_| image.description.clone()),
+        fingerprint: image.object.fingerprint,
+    }
+}

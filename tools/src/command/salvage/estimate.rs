@@ -1,0 +1,160 @@
+//! Follows a log past its gaps, where the state machine would go wrong.
+//!
+//! Acknowledgements name places, and places are only counted. Each lost entry may have taken one in every inbox. So an image has a
+//! highest possible place, and is finished only once that is acknowledged. A pool finishes single places, so there nothing is certain.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use logic::group::state::State;
+use proto::ids::{ImageId, InboxId, Sequence};
+use proto::pools::InboxAction;
+use proto::record::{Record, RecordBody};
+
+use super::history::{History, Key, Need, Standing};
+use super::log::Log;
+
+/// What was counted for one inbox.
+#[derive(Default)]
+struct Count {
+    /// The last place, if no lost entry took one.
+    last: u64,
+    /// Index and place of each acknowledgement, ascending in both.
+    acked: Vec<(u64, u64)>,
+    /// The last record that may have removed any image.
+    changed: u64,
+}
+
+/// An image that was not finished before the first gap.
+struct Open {
+    index: u64,
+    place: u64,
+    place_max: u64,
+}
+
+struct Estimate<'a> {
+    state: &'a State,
+    inboxes: BTreeMap<InboxId, Count>,
+    open: BTreeMap<Key, Open>,
+    /// Up to each of these indices, how many entries may have taken a place unseen.
+    unseen: BTreeMap<u64, u64>,
+    gap_upto: u64,
+    /// Images since the last gap whose senders have not moved on.
+    under_way: BTreeSet<ImageId>,
+    /// Those that were under way at a gap. Their record may have been ignored, and repeated there.
+    unplaced: BTreeSet<ImageId>,
+}
+
+/// Continues `history` with the entries after those that `state` has applied.
+pub fn run(history: &mut History, state: &State, log: &Log) {
+    let mut estimate = Estimate {
+        state,
+        inboxes: BTreeMap::new(),
+        open: BTreeMap::new(),
+        unseen: BTreeMap::new(),
+        gap_upto: 0,
+        under_way: BTreeSet::new(),
+        unplaced: BTreeSet::new(),
+    };
+    let mut last = state.applied().0;
+    for (key, standing) in &history.images {
+        estimate.open.extend(standing.place.map(|place| (*key, Open { index: last, place, place_max: place })));
+    }
+    for (&index, entry) in log.entries.range(last + 1..) {
+        if index > last + 1 {
+            estimate.on_gap(index - 1, index - 1 - last);
+        }
+        last = index;
+        if let Some(record) = entry.record() {
+            history.learn_record(index, &record);
+            estimate.on_record(history, index, &record);
+        }
+    }
+    if !log.has_end {
+        estimate.on_gap(last + 1, 1);
+    }
+    for (key, open) in &estimate.open {
+        let standing = history.images.get_mut(key).expect("an open image has its standing");
+        standing.need = estimate.need_of(key, open, log.fork.unwrap_or(u64::MAX));
+        standing.upto = last;
+    }
+}
+
+impl Estimate<'_> {
+    fn on_gap(&mut self, upto: u64, count: u64) {
+        self.add_unseen(upto, count);
+        self.gap_upto = upto;
+        self.unplaced.append(&mut self.under_way);
+    }
+
+    fn on_record(&mut self, history: &mut History, index: u64, record: &Record) {
+        match &record.body {
+            RecordBody::Ready(ready) => {
+                let image = history.image_of(index, record, ready);
+                for &inbox in &ready.receivers {
+                    self.count(inbox).last += 1;
+                    let place = self.count(inbox).last;
+                    let place_max = place + self.unseen_upto(index) - self.unseen_upto(inbox.0.min(index));
+                    self.open.insert(image.key(inbox), Open { index, place, place_max });
+                    history.images.insert(image.key(inbox), Standing::new(&image, Need::Doubtful));
+                }
+                self.move_on(ImageId { sequence: ready.low_water, ..ready.image });
+                self.under_way.insert(ready.image);
+                if let Some((pool, _)) = ready.input {
+                    self.count(pool).changed = index;
+                }
+            }
+            RecordBody::EndSession { session } => {
+                self.move_on(ImageId { session: *session, sequence: Sequence(u64::MAX) })
+            }
+            RecordBody::Acked { upto } => {
+                for &(inbox, place) in upto {
+                    let acked = &mut self.count(inbox).acked;
+                    if acked.last().is_none_or(|(_, known)| *known < place.0) {
+                        acked.push((index, place.0));
+                    }
+                }
+            }
+            RecordBody::Dropped { inbox, .. } => self.count(*inbox).changed = index,
+            RecordBody::ChangeInbox(change) if !matches!(change.body, InboxAction::Configure { .. }) => {
+                self.count(change.inbox).changed = index;
+            }
+            // It may put a notice into the sender's inbox.
+            RecordBody::Lost(_) => self.add_unseen(index, 1),
+            _ => {}
+        }
+    }
+
+    /// Acknowledgements from `fork` on may mean the images of another history.
+    fn need_of(&self, key: &Key, open: &Open, fork: u64) -> Need {
+        let nothing = Count::default();
+        let count = self.inboxes.get(&key.inbox).unwrap_or(&nothing);
+        let since = &count.acked[count.acked.partition_point(|(index, _)| *index < open.index)..];
+        let proven = since[..since.partition_point(|(index, _)| *index < fork)].last();
+        let (told_at, acked) = since.last().copied().unwrap_or((open.index, 0));
+        if proven.is_some_and(|(_, place)| *place >= open.place_max) && !self.unplaced.contains(&key.object.image) {
+            Need::Finished
+        } else if acked >= open.place || self.gap_upto > told_at || count.changed > open.index {
+            Need::Doubtful
+        } else {
+            Need::Waiting
+        }
+    }
+
+    /// The images of a session before `next` are never sent again.
+    fn move_on(&mut self, next: ImageId) {
+        self.under_way.extract_if(ImageId { sequence: Sequence(0), ..next }..next, |_| true).for_each(drop);
+    }
+
+    fn count(&mut self, inbox: InboxId) -> &mut Count {
+        let last = self.state.last_of(inbox).unwrap_or_default().0;
+        self.inboxes.entry(inbox).or_insert_with(|| Count { last, ..Count::default() })
+    }
+
+    fn add_unseen(&mut self, index: u64, count: u64) {
+        self.unseen.insert(index, self.unseen_upto(index) + count);
+    }
+
+    fn unseen_upto(&self, index: u64) -> u64 {
+        self.unseen.range(..=index).next_back().map_or(0, |(_, count)| *count)
+    }
+}

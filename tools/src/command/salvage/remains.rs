@@ -1,0 +1,197 @@
+//! Joins what all directories know into one list of pictures.
+//!
+//! A picture is left out only on evidence: a record of these very bytes is finished, or the snapshot of each node that has them is
+//! done with their id. Another node's snapshot proves nothing, since it may be of another history.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto::description::Description;
+use proto::ids::{ClusterId, InboxId, ObjectId};
+use proto::links::{is_outbox, is_remote, link_of};
+use proto::ring::Member;
+
+use super::chunks::Chunks;
+use super::directory::{self, Directory};
+use super::history::{History, Image, Key, Need, Receiver, Standing};
+use super::log::{self, Log};
+use super::replay::replay;
+use super::snapshots;
+use crate::exit::Failure;
+use crate::table::grouped;
+
+/// Stands for a sender or receiver whose record is lost.
+pub const UNKNOWN: &str = "unknown";
+
+pub struct Remains {
+    pub cluster: ClusterId,
+    /// By name.
+    pub inboxes: Vec<Inbox>,
+    /// Why accepted images may be unknown.
+    pub gap: Option<String>,
+    pub chunks: Chunks,
+}
+
+pub struct Inbox {
+    pub receiver: Receiver,
+    /// In the order in which they were accepted.
+    pub pictures: Vec<Standing>,
+}
+
+impl Remains {
+    /// With `wants_all`, finished pictures are listed, too, if they are intact.
+    pub fn read(directories: &[Directory], wants_all: bool) -> Result<Remains, Failure> {
+        let cluster = directory::cluster_of(directories)?;
+        let chunks = Chunks::find(directories);
+        let objects = chunks.held.iter().flatten().copied().collect();
+        let mut logs: Vec<Log> = directories.iter().map(Log::read).collect();
+        log::compare(&mut logs);
+        let mut histories = Vec::new();
+        for (directory, log) in directories.iter().zip(&mut logs) {
+            let (base, pieces) = snapshots::read(directory, log, cluster);
+            histories.push(replay(&base, &pieces, log, &objects));
+        }
+        let snapshots = directories.iter().flat_map(|directory| &directory.snapshots).map(|part| part.number);
+        let last = logs.iter().map(Log::last).chain(snapshots).max().unwrap_or(0);
+        let gap = gap(directories, &logs, &histories, last);
+
+        let mut pictures = recorded(&histories, last);
+        let unknown = Receiver { name: UNKNOWN.to_owned(), ..Receiver::default() };
+        pictures.extend(unrecorded(directories, &histories, &chunks).map(|picture| (unknown.clone(), picture)));
+        let mut inboxes = registered(&histories);
+        for (receiver, picture) in pictures {
+            let is_intact = || chunks.verify(&picture.image.object).is_some();
+            let is_listed = match picture.need {
+                Need::Finished => wants_all && is_intact(),
+                // If every record is known, the rest of an image that never had a place is no loss.
+                Need::Doubtful => gap.is_some() || picture.place.is_some() || is_intact(),
+                Need::Waiting => true,
+            };
+            if is_listed {
+                let inbox = inboxes.entry(receiver.name.clone()).or_insert(Inbox { receiver, pictures: Vec::new() });
+                inbox.pictures.push(picture);
+            }
+        }
+        for inbox in inboxes.values_mut() {
+            inbox.pictures.sort_by_key(|picture| picture.image.index);
+        }
+        Ok(Remains { cluster, inboxes: inboxes.into_values().collect(), gap, chunks })
+    }
+}
+
+/// Identifies a picture in its inbox, whichever directories a run is given.
+pub fn label_of(image: &Image) -> String {
+    format!("{}-{:016x}", id_of(&image.object), image.key(InboxId(0)).content)
+}
+
+/// Names a picture for people.
+pub fn title_of(image: &Image) -> String {
+    let sender = image.sender.as_deref().unwrap_or(UNKNOWN);
+    let bytes = grouped(image.object.fingerprint.length);
+    format!("{:?} from {sender} ({bytes} bytes, {})", image.description.shown(), image.object.image)
+}
+
+fn id_of(object: &ObjectId) -> String {
+    format!("{}-{:016x}", object.image, object.fingerprint.checksum)
+}
+
+/// The local names, as the longest history knows them.
+fn registered(histories: &[History]) -> BTreeMap<String, Inbox> {
+    let mut inboxes = BTreeMap::new();
+    let Some(history) = histories.iter().max_by_key(|history| history.exact_upto) else { return inboxes };
+    for (id, receiver) in &history.receivers {
+        if !history.unregistered.contains(id) && link_of(&receiver.name).is_none() {
+            let empty = Inbox { receiver: receiver.clone(), pictures: Vec::new() };
+            let inbox = inboxes.entry(receiver.name.clone()).or_insert(empty);
+            if !receiver.seal.is_empty() {
+                inbox.receiver.seal.clone_from(&receiver.seal);
+            }
+        }
+    }
+    inboxes
+}
+
+/// Every image with a record, for each of its receivers. The history that knows it for longest decides.
+fn recorded(histories: &[History], last: u64) -> Vec<(Receiver, Standing)> {
+    let mut known: BTreeMap<Key, Vec<(&History, &Standing)>> = BTreeMap::new();
+    for history in histories {
+        for (key, standing) in &history.images {
+            known.entry(*key).or_default().push((history, standing));
+        }
+    }
+    let mut pictures = Vec::new();
+    for (key, mut views) in known {
+        views.sort_by_key(|(_, view)| (view.need != Need::Doubtful, view.upto, view.place.is_some(), view.need));
+        views.reverse();
+        let mut picture = views[0].1.clone();
+        if picture.need == Need::Waiting && picture.upto < last {
+            picture.need = Need::Doubtful;
+        }
+        if let Some((_, named)) = views.iter().find(|(_, view)| view.image.sender.is_some()) {
+            picture.image = named.image.clone();
+        }
+        // Only a history that has this image can say what its ids mean.
+        let receiver_of = |inbox: &InboxId| views.iter().find_map(|(history, _)| history.receivers.get(inbox));
+        let unknown = || Receiver { name: format!("{UNKNOWN}-{}", key.inbox.0), ..Receiver::default() };
+        let receivers = match receiver_of(&key.inbox) {
+            None => vec![unknown()],
+            // Its images wait in an outbox.
+            Some(remote) if is_remote(&remote.name) => Vec::new(),
+            Some(outbox) if is_outbox(&outbox.name) => {
+                let is_behind =
+                    |other: &&Receiver| is_remote(&other.name) && link_of(&other.name) == link_of(&outbox.name);
+                let behind: Vec<_> =
+                    picture.image.receivers.iter().filter_map(receiver_of).filter(is_behind).cloned().collect();
+                if behind.is_empty() { vec![unknown()] } else { behind }
+            }
+            Some(local) => vec![local.clone()],
+        };
+        pictures.extend(receivers.into_iter().map(|receiver| (receiver, picture.clone())));
+    }
+    pictures
+}
+
+/// Every image of which there are only chunks.
+fn unrecorded(directories: &[Directory], histories: &[History], chunks: &Chunks) -> impl Iterator<Item = Standing> {
+    let recorded: BTreeSet<ObjectId> =
+        histories.iter().flat_map(|history| history.images.keys()).map(|key| key.object).collect();
+    let mut needs = BTreeMap::new();
+    for (holder, held) in chunks.held.iter().enumerate() {
+        let mut owners =
+            Vec::from_iter((0..directories.len()).filter(|at| directories[*at].has_drive(&directories[holder].path)));
+        if owners.is_empty() {
+            owners.push(holder);
+        }
+        for object in held.difference(&recorded) {
+            let need = needs.entry(*object).or_insert(Need::Finished);
+            if owners.iter().any(|owner| !histories[*owner].decided.contains(object)) {
+                *need = Need::Doubtful;
+            }
+        }
+    }
+    needs.into_iter().map(|(object, need)| {
+        let image = Image { object, description: Description::named(&id_of(&object)), ..Image::default() };
+        Standing::new(&Arc::new(image), need)
+    })
+}
+
+fn gap(directories: &[Directory], logs: &[Log], histories: &[History], last: u64) -> Option<String> {
+    if logs.iter().any(|log| log.fork.is_some()) {
+        return Some("the cluster had two histories".to_owned());
+    }
+    let Some(longest) = histories.iter().max_by_key(|history| history.exact_upto).filter(|_| last > 0) else {
+        return Some("no log or snapshot can be read".to_owned());
+    };
+    if longest.exact_upto < last {
+        return Some(format!("log entry {} is damaged or missing", longest.exact_upto + 1));
+    }
+    // Every committed entry is in the logs of a majority of the voters, so any other majority has it at least once.
+    let whole =
+        || directories.iter().zip(logs).filter(|(_, log)| log.has_end).filter_map(|(dir, _)| dir.identity.as_ref());
+    let is_here =
+        |voter: &&Arc<Member>| whole().any(|own| own.node == voter.node && own.incarnation() == voter.incarnation);
+    let voters = || longest.ring.members().iter().filter(|member| member.voter);
+    let found = voters().filter(is_here).count();
+    let all = voters().count();
+    (found * 2 <= all).then(|| format!("the logs of only {found} of {all} voters are here with an intact end"))
+}
