@@ -15,6 +15,7 @@ mod fanout;
 mod garbage;
 mod handlers;
 mod healing;
+mod histories;
 mod inboxes;
 mod inspector;
 mod key_files;

@@ -7,6 +7,7 @@ mod drives;
 mod files;
 mod mounts;
 mod nodes;
+mod remedies;
 #[allow(dead_code)] // The other process tests use the rest.
 #[path = "../cases/setup.rs"]
 mod setup;
@@ -25,7 +26,8 @@ const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
 /// A name, the bytes of the filesystem, and what runs on it.
 type Test = (&'static str, u64, fn(&Path));
 
-const TESTS: [Test; 5] = [
+const TESTS: [Test; 6] = [
+    ("dropping_images_or_enlarging_the_filesystem_makes_room", remedies::FILESYSTEM_BYTES, remedies::make_room),
     ("nothing_is_received_into_a_folder_whose_mount_has_changed", mounts::FILESYSTEM_BYTES, mounts::changed),
     ("bare_mount_point_is_refused_until_the_user_accepts_it", mounts::FILESYSTEM_BYTES, mounts::bare),
     ("full_drive_does_not_stop_the_others", drives::FILESYSTEM_BYTES, drives::run),
