@@ -7,7 +7,7 @@ use cluster::{Cluster, Ledger, Problem};
 
 use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send};
 
-/// Runs these nodes, which send each other so many images.
+/// Starts these nodes, and has them accept so many images.
 fn write_history(cluster: &mut Cluster, nodes: [u64; 2], name: &str, images: usize) -> Ledger {
     nodes.into_iter().for_each(|number| cluster.start_node(number).unwrap());
     let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
@@ -25,7 +25,8 @@ fn exit_code_of(cluster: &mut Cluster, number: u64) -> Option<i32> {
 }
 
 fn wait_verdict(cluster: &mut Cluster, part: &str) {
-    let says = |cluster: &mut Cluster| match helio(&cluster.client_addresses().join(","), &["status", "--json"]).stdout {
+    let says = |cluster: &mut Cluster| match helio(&cluster.client_addresses().join(","), &["status", "--json"]).stdout
+    {
         text if text.contains(part) => Ok(()),
         text => Err(Problem(text)),
     };

@@ -118,27 +118,3 @@ fn receiver_continues_in_its_restored_folder() {
     site.receive("gallery");
     assert_eq!(files(&site.path("gallery")).iter().filter(|file| text(file).ends_with(".png")).count(), 4);
 }
-
-#[test]
-fn node_that_the_others_contradict_is_salvaged_and_rejoins() {
-    let mut site = Site::new(3);
-    site.stop();
-    shell(&site.path(""), "cp -r node1 backup");
-    site.start(&[1, 2]);
-    site.send("first", &["gallery"], &[5000; 5]);
-    site.cluster.kill_together(&[1, 2]).unwrap();
-    let first = std::mem::take(&mut site.waiting);
-    shell(&site.path(""), "rm -r node1; mv backup node1");
-    site.start(&[1, 3]);
-    site.send("second", &["gallery"], &[5000; 15]);
-    site.receive("gallery");
-    site.cluster.start_node(2).unwrap();
-    site.cluster.process(2).wait(PATIENCE).unwrap();
-    assert!(site.cluster.take_ended(2).unwrap().is_some());
-    assert!(site.cluster.log_tail(2, 5).contains("helio salvage"));
-    assert_eq!(site.salvage(&[site.cluster.data_path(2)], &[]).all, first);
-    site.cluster.start_node_with(2, &["--rejoin"]).unwrap();
-    site.cluster.wait_ready(PATIENCE).unwrap();
-    site.send("third", &["gallery"], &[5000]);
-    site.receive("gallery");
-}

@@ -16,6 +16,7 @@ use crate::HELIO;
 use crate::case::Case;
 use crate::filesystems::outrun;
 use crate::load::{PATIENCE, Plan};
+use crate::verdict::wait_troubles;
 
 const VOLUME_BYTES: u64 = 400 << 20;
 /// Pictures that are sent at once.
@@ -140,12 +141,11 @@ impl Site {
     fn wait_stranded(&mut self) -> Result<(), Problem> {
         let condition = self.wait("images are stranded", |it, repairs| it.stranded > 0 && it.stranded == repairs)?;
         assert_eq!(Path::new(&condition.failed_drives[0].path), self.path());
-        Ok(())
+        wait_troubles(&mut self.cluster, "reads fail", &["stranded", "failed_drive"])
     }
 
     fn wait_clear(&mut self) -> Result<(), Problem> {
-        self.wait("nothing is reported", |it, repairs| it.failed_drives.is_empty() && it.unreadable + repairs == 0)
-            .map(drop)
+        wait_troubles(&mut self.cluster, "after the remedy", &[])
     }
 
     /// Returns the id of the drive.
@@ -209,6 +209,11 @@ pub fn read_errors(case: &mut Case) -> Result<(), Problem> {
 
 fn unreadable_log(case: &mut Case) -> Result<(), Problem> {
     let mut site = Site::new(case, "log", 1, true)?;
+    site.volume().fail_reads(ALL_SECTORS)?;
+    wait_troubles(&mut site.cluster, "reads of the log fail", &["log_unreadable"])?;
+    site.volume().fail_reads(None)?;
+    site.wait_clear()?;
+    case.count("log that could not be read for a while");
     site.send()?;
     let view = disk::DataDirView::open(&site.path()).map_err(problem("the data directory"))?;
     site.cluster.wait_for("the log needs a snapshot", PATIENCE, |cluster| {
@@ -244,6 +249,7 @@ pub fn failed_drives(case: &mut Case) -> Result<(), Problem> {
     site.volume().drive().fail_flushes();
     site.send()?;
     let id = site.wait_evacuated()?;
+    wait_troubles(&mut site.cluster, "a flush failed", &["failed_drive"])?;
     site.mount(true)?;
     site.start_is_refused(&format!("--forget-drive {id}"));
     site.start(&["--forget-drive", &id])?;

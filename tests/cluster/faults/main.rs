@@ -27,6 +27,7 @@ mod power;
 mod receivers;
 mod report;
 mod rot;
+mod verdict;
 mod watched;
 mod writers;
 

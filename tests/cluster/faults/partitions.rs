@@ -6,11 +6,10 @@ use std::time::Duration;
 use cluster::network::Network;
 use cluster::{Cluster, Problem};
 use proto::client::RoleKind;
-use serde_json::Value;
 
-use crate::HELIO;
 use crate::case::{Case, Rights};
 use crate::load::{PATIENCE, Plan};
+use crate::verdict::wait_troubles;
 
 const NODES: u64 = 5;
 
@@ -148,20 +147,5 @@ fn wait_deposed(cluster: &mut Cluster, leader: u64, cut: &str) -> Result<(), Pro
             RoleKind::Leader => Err(Problem(format!("node {leader} says that it leads"))),
             _ => Ok(()),
         }
-    })
-}
-
-/// Waits until `helio status` names these kinds of troubles and no others. A node may be slow on a busy machine.
-fn wait_troubles(cluster: &mut Cluster, cut: &str, expected: &[&str]) -> Result<(), Problem> {
-    cluster.wait_for(&format!("{cut}: the troubles are {expected:?}"), PATIENCE, |cluster| {
-        let nodes = cluster.client_addresses().join(",");
-        let output = cluster::command(HELIO).args(["status", "--json", "--nodes", &nodes]).output();
-        let output = output.map_err(|error| Problem(error.to_string()))?;
-        let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-        let troubles = status["health"]["troubles"].as_array().ok_or_else(|| Problem(status.to_string()))?;
-        let mut kinds: Vec<_> =
-            troubles.iter().map(|trouble| trouble["kind"].clone()).filter(|kind| kind != "slow").collect();
-        kinds.dedup();
-        if kinds == expected { Ok(()) } else { Err(Problem(status["health"].to_string())) }
     })
 }
