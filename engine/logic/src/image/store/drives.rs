@@ -3,15 +3,13 @@
 //!
 //! The id of a chunk file tells its drive. Promises and birth numbers are those of the whole store.
 
-mod faults;
-
 use std::collections::BTreeMap;
 
 use proto::client::DriveStatus;
 use proto::ids::ObjectId;
 use proto::limits::BLOCK_BYTES;
 
-use self::faults::{Faults, Unreadable};
+use crate::image::store::drive::{Drive, Faults, Unreadable};
 use crate::image::store::layout::{SLOT_BYTES, drive_of, first_file};
 use crate::image::store::slot::Slot;
 use crate::image::store::space::{FileStep, Space};
@@ -21,26 +19,11 @@ use crate::seam::start::{ChunkFileStart, DriveStart};
 /// Free and used space of one core's store.
 #[derive(Debug)]
 pub(crate) struct Drives {
-    drives: Vec<Drive>, // ascending, at least one
-    turns: Vec<usize>,  // places in `drives`; the one that got a chunk last is at the end
-    next_birth: u64,
-    promised_blocks: u64,                            // to uploads begun, not yet allocated
-    unreadable: BTreeMap<ObjectId, Vec<Unreadable>>, // the chunks whose last read failed
-}
-
-#[derive(Debug)]
-struct Drive {
-    id: DriveId,
-    path: String,
-    marker_id: String,
-    space: Space,
-    faults: Faults,
-}
-
-impl Drive {
-    fn writable(&mut self) -> Option<&mut Space> {
-        self.faults.takes_writes().then_some(&mut self.space)
-    }
+    pub(super) drives: Vec<Drive>, // ascending, at least one
+    turns: Vec<usize>,             // places in `drives`; the one that got a chunk last is at the end
+    pub(super) next_birth: u64,
+    promised_blocks: u64, // to uploads begun, not yet allocated
+    pub(super) unreadable: BTreeMap<ObjectId, Vec<Unreadable>>, // the chunks whose last read failed
 }
 
 impl Drives {
@@ -203,11 +186,11 @@ impl Drives {
         self.drives.iter().filter(|drive| drive.faults.takes_writes()).map(|drive| &drive.space)
     }
 
-    fn place(&self, id: DriveId) -> usize {
+    pub(super) fn place(&self, id: DriveId) -> usize {
         self.drives.binary_search_by_key(&id, |drive| drive.id).expect("only the drives of the start are named")
     }
 
-    fn space_of(&mut self, file: FileId) -> &mut Space {
+    pub(super) fn space_of(&mut self, file: FileId) -> &mut Space {
         let at = self.place(drive_of(file));
         &mut self.drives[at].space
     }

@@ -2,7 +2,9 @@
 
 pub mod cache;
 pub(crate) mod chunks;
+mod drive;
 pub(crate) mod drives;
+mod faults;
 pub mod layout;
 pub mod slot;
 pub mod space;

@@ -8,69 +8,14 @@
 
 use proto::condition::FailedDrive;
 
-use super::{Drive, Drives};
+use crate::image::store::drive::{Drive, Faults, Order, Unreadable};
+use crate::image::store::drives::Drives;
 use crate::image::store::layout::drive_of;
 use crate::image::store::slot::Slot;
 use crate::seam::context::Context;
 use crate::seam::io::{ChunkFileStart, DriveId, Effect, Extent, FileId, Scanned};
 use crate::seam::limits::{PROBE_READS, REREAD_US, RESCAN_US_MAX};
 use crate::seam::mutant::Mutant;
-
-/// Those of one drive.
-#[derive(Debug, Default)]
-pub(super) struct Faults {
-    is_retired: bool,
-    unreadable: usize, // chunks
-    probe: Option<Probe>,
-    rescan: Option<Rescan>,
-}
-
-/// A chunk whose last read failed.
-#[derive(Debug)]
-pub(super) struct Unreadable {
-    extent: Extent,
-    is_given_up: bool, // if the next read fails, too
-}
-
-/// Reads a drive's chunks in batches, for as long as each batch has a failure.
-#[derive(Debug, Default)]
-struct Probe {
-    file: FileId,
-    block: u32,
-    reads: usize,  // under way
-    is_over: bool, // no read has failed since the last batch began
-}
-
-/// Some files of the drive have not been read.
-#[derive(Debug, Default)]
-struct Rescan {
-    is_listed: bool,
-    due_us: Option<u64>, // `None` during a scan
-    wait_us: u64,
-    order: Order,
-    found: Vec<Slot>, // by the scan under way
-}
-
-/// How far an operator's order to give up these files is carried out.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Order {
-    #[default]
-    None,
-    Given,
-    Scanning,
-    Done,
-}
-
-impl Faults {
-    /// Without a list of its files, a new one could take the name of an old one.
-    pub fn takes_writes(&self) -> bool {
-        !self.is_retired && self.rescan.as_ref().is_none_or(|rescan| rescan.is_listed)
-    }
-
-    pub fn fails_reads(&self) -> bool {
-        self.unreadable > 0
-    }
-}
 
 impl Drives {
     /// Whether a chunk may stay where it is.

@@ -1,0 +1,77 @@
+//! What a core knows about one of its drives. `drives` chooses among them, and `faults` handles those that fail.
+
+use crate::image::store::slot::Slot;
+use crate::image::store::space::Space;
+use crate::seam::io::{DriveId, Extent, FileId};
+
+/// See the top of this file.
+#[derive(Debug)]
+pub(super) struct Drive {
+    pub id: DriveId,
+    pub path: String,
+    pub marker_id: String,
+    pub space: Space,
+    pub faults: Faults,
+}
+
+impl Drive {
+    pub fn writable(&mut self) -> Option<&mut Space> {
+        self.faults.takes_writes().then_some(&mut self.space)
+    }
+}
+
+/// What fails on it.
+#[derive(Debug, Default)]
+pub(super) struct Faults {
+    pub is_retired: bool,
+    pub unreadable: usize, // chunks
+    pub probe: Option<Probe>,
+    pub rescan: Option<Rescan>,
+}
+
+/// A chunk whose last read failed.
+#[derive(Debug)]
+pub(super) struct Unreadable {
+    pub extent: Extent,
+    pub is_given_up: bool, // if the next read fails, too
+}
+
+/// Reads a drive's chunks in batches, for as long as each batch has a failure.
+#[derive(Debug, Default)]
+pub(super) struct Probe {
+    pub file: FileId,
+    pub block: u32,
+    pub reads: usize,  // under way
+    pub is_over: bool, // no read has failed since the last batch began
+}
+
+/// Some files of the drive have not been read.
+#[derive(Debug, Default)]
+pub(super) struct Rescan {
+    pub is_listed: bool,
+    pub due_us: Option<u64>, // `None` during a scan
+    pub wait_us: u64,
+    pub order: Order,
+    pub found: Vec<Slot>, // by the scan under way
+}
+
+/// How far an operator's order to give up these files is carried out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Order {
+    #[default]
+    None,
+    Given,
+    Scanning,
+    Done,
+}
+
+impl Faults {
+    /// Without a list of its files, a new one could take the name of an old one.
+    pub fn takes_writes(&self) -> bool {
+        !self.is_retired && self.rescan.as_ref().is_none_or(|rescan| rescan.is_listed)
+    }
+
+    pub fn fails_reads(&self) -> bool {
+        self.unreadable > 0
+    }
+}
