@@ -5,6 +5,7 @@ use logic::seam::limits::CACHED_US;
 use proto::client::{ClientReply, ClientRequest, Target};
 use proto::condition::Condition;
 use proto::ids::{Address, CoreId, NodeId, ObjectId, RequestId};
+use proto::members::ClusterChange;
 
 use crate::faults::Fault;
 use crate::node::{Done, Node};
@@ -134,6 +135,22 @@ impl Run {
         assert!(self.world.checks.lost > 0, "the node had room");
         self.send_away(false);
         assert_eq!(self.settle().damaged, 0);
+    }
+
+    /// A holder is given up, and a node that may get its images writes slowly. With five nodes, no record waits for that one.
+    pub fn new_holder_has_a_slow_drive(&mut self) {
+        let holder = self.keep_images(4);
+        let stored = self.world.checks.state().stored();
+        let empty = self.world.nodes().into_iter().find(|node| stored.iter().all(|(other, _)| other != node));
+        self.world.crash(holder, Fault::Kill);
+        self.restarts.insert(holder, u64::MAX);
+        self.pass(2 * SECOND_US);
+        self.world.crawl(empty.expect("there are more nodes than copies"), Fault::DyingDisk, 5 * SECOND_US);
+        self.eventually("the images have new copies", |run| {
+            run.change(ClusterChange::Gone(holder));
+            run.world.checks.state().is_gone(holder) && !run.world.checks.lacks_copies()
+        });
+        self.receive_all();
     }
 
     /// A node never runs for as long as a scrub waits, or takes. It finds its wrong chunks all the same.

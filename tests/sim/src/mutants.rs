@@ -54,7 +54,6 @@ pub fn focus(mutant: Mutant) -> Mask {
         Mutant::AdmitOlder => &[Fault::Join],
         Mutant::DropIdleCopy => &[Fault::Clog],
         Mutant::MarkAheadOfAck => &[Fault::PowerAll],
-        Mutant::CopiedBeforeSync => &[Fault::GivenUp, Fault::DyingDisk],
         Mutant::AnswerFromOldState => &[Fault::Reopen],
         _ => &[],
     })
@@ -110,6 +109,9 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
             Mutant::RepairsUntold => try_with(seed, scheduled, |run| run.audit(Mask::of(&[Fault::ChunkRot]))).err()?,
             Mutant::CopiesStayInZone => {
                 try_with(seed, scheduled, |run| run.zones_are_named_while_images_wait()).err()?
+            }
+            Mutant::CopiedBeforeSync => {
+                try_with(3 + 4 * seed, scheduled, |run| run.new_holder_has_a_slow_drive()).err()?
             }
             Mutant::NoCheckpoints => try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(3, 300)).err()?,
             Mutant::CutLeaderStays | Mutant::StoreAcrossCut => {

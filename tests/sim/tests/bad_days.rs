@@ -52,3 +52,8 @@ fn cluster_that_is_called_healthy_survives_any_one_node() {
 fn copies_follow_when_zones_are_named() {
     runs(2).for_each(|mut run| _ = run.zones_are_named_while_images_wait());
 }
+
+#[test]
+fn new_copy_counts_only_once_its_slow_drive_has_it() {
+    runs(10).filter(|run| run.world.nodes().len() == 5).for_each(|mut run| run.new_holder_has_a_slow_drive());
+}
