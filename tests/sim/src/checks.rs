@@ -164,7 +164,7 @@ impl Checks {
 
     /// Whether images have too few copies, by the committed records.
     pub fn lacks_copies(&self) -> bool {
-        self.state.few_copies() > 0
+        self.state.few_copies() > 0 || self.state.has_copies_to_move()
     }
 
     /// Members that do not leave, by the committed records.

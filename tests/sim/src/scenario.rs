@@ -398,6 +398,12 @@ impl Run {
                     (self.weather.within(0, 4) as u8, ["", "cellar", "roof"][self.weather.within(0, 3) as usize]);
                 let seat = Seat { node, weight: Some(weight), zone: Some(zone.to_owned()) };
                 self.endings.push((self.world.now_us, Ending::Change(ClusterChange::Seat(seat))));
+                // One new zone seldom leaves all copies of an image in the same.
+                for node in self.world.checks.voters() {
+                    let zone = ["cellar", "roof"][self.weather.within(0, 2) as usize];
+                    let seat = Seat { node, weight: None, zone: Some(zone.to_owned()) };
+                    self.endings.push((self.world.now_us, Ending::Change(ClusterChange::Seat(seat))));
+                }
             }
             Fault::ChangedFile => {
                 let sender = self.weather.within(0, self.senders.len() as u64) as usize;
