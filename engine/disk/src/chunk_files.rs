@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use glommio::allocate_dma_buffer_global;
 use glommio::io::{DmaBuffer, DmaFile, ReadResult};
 use logic::image::store::layout::{
-    DATA_OFFSET, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES, TABLE_OFFSET, drive_of,
+    DATA_OFFSET, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES, TABLE_OFFSET, drive_of, first_file,
 };
 use logic::image::store::slot::{Slot, damaged_slots, signature_at};
 use logic::seam::io::{DiskError, DriveId, Extent, FileId, Room};
@@ -53,6 +53,8 @@ const SCAN_PIECE_BYTES: usize = 1 << 20;
 pub(crate) const SKIPS_MAX: u32 = 1024;
 /// Least time between two messages about failed reads, which are tried again and again.
 const COMPLAINT_PAUSE: Duration = Duration::from_secs(10);
+/// Files whose names are checked at a time.
+const CHECKED_FILES_MAX: usize = 64;
 
 /// Why the chunk files of a core could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -301,6 +303,26 @@ impl ChunkFiles {
     #[must_use]
     pub fn path(&self, file: FileId) -> PathBuf {
         self.inner.dir.chunk_path(self.inner.core, file)
+    }
+
+    /// A folder or open file of this core on a drive that has lost its name. Writes to it still succeed, and end with the process.
+    /// Each call checks a few files from `next` on, and advances that.
+    pub async fn missing(&self, drive: DriveId, next: &mut FileId) -> Option<PathBuf> {
+        let dir = &self.inner.dir;
+        let from = first_file(drive).max(*next);
+        let files: Vec<FileId> = {
+            let open = self.inner.open.borrow();
+            open.range(from..)
+                .map(|(file, _)| *file)
+                .take_while(|file| drive_of(*file) == drive)
+                .take(CHECKED_FILES_MAX)
+                .collect()
+        };
+        *next = files.get(CHECKED_FILES_MAX - 1).copied().unwrap_or_default();
+        let folders = dir.core_dirs(self.inner.core).filter(|(other, _)| *other == drive).map(|(_, path)| path);
+        let mut paths: Vec<PathBuf> = folders.chain(files.into_iter().map(|file| self.path(file))).collect();
+        paths.extend((drive == DriveId(0)).then(|| dir.log_dir()));
+        executor::blocking(move || paths.into_iter().find(|path| matches!(path.try_exists(), Ok(false)))).await
     }
 
     /// Room for new files on a drive.

@@ -254,12 +254,16 @@ pub(crate) async fn write_bookmarks(core: Rc<Core>) {
     }
 }
 
-/// Measures the free space of a drive regularly.
+/// Measures the free space of a drive regularly, and checks that its files are still there.
 pub(crate) async fn watch_space(core: Rc<Core>, drive: DriveId) {
     let mut lacks_descriptors = false;
+    let mut next = FileId::default();
     while !core.writes.is_retired(drive) {
         let due_us = core.clock.now().mono_us + SPACE_INTERVAL_US;
         core.ticked.until(|| (core.clock.now().mono_us >= due_us).then_some(())).await;
+        if let Some(path) = core.chunks.missing(drive, &mut next).await {
+            return drives::fail(&core, drive, &format!("{} was deleted, moved or unmounted", path.display()));
+        }
         match core.chunks.room(drive).await {
             Ok(room) => {
                 let has_none = room.files == 0;

@@ -197,6 +197,8 @@ pub fn read_errors(case: &mut Case) -> Result<(), Problem> {
     site.fill()?;
     site.volume().fail_reads(ALL_SECTORS)?;
     site.wait_stranded()?;
+    let Problem(said) = helio(&site.cluster, &["cluster", "give-up", "1"]).expect_err("nobody has confirmed it");
+    assert!(said.contains("--yes"), "{said}");
     assert_eq!(site.cluster.status(1)?.damaged, 0);
     site.cluster.wait_for("the images are damaged", PATIENCE, |cluster| match cluster.status(1)?.damaged {
         0 => helio(cluster, &["cluster", "give-up", "1", "--yes"]).and(Err(Problem("none is".into()))),

@@ -74,6 +74,7 @@ impl Run {
         self.send_away(false);
         self.eventually("the receiver gets on", |run| run.is_settled());
         assert_eq!(self.world.damaged, if is_back { 0 } else { 8 });
+        assert!(is_back || !self.condition_of(holder).failed_drives.is_empty(), "giving up has mended a drive");
     }
 
     /// Log and snapshots cannot be read. They are replaced only when that lasts.

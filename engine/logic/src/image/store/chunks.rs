@@ -252,7 +252,7 @@ impl Chunks {
                 return Err(if is_given_up { Unread::Rotten } else { Unread::Failed });
             }
         };
-        self.space.forget_unreadable(slot.extent);
+        self.space.note_readable(slot.extent);
         let is_sent_on = purpose != ReadPurpose::Verify;
         let is_right = (body.length, body.crc32, body.crc64) == (slot.length, slot.crc32, slot.crc64);
         if is_right || is_sent_on && Mutant::SkipChunkChecksum.is_planted() {

@@ -52,7 +52,7 @@ impl Drives {
     /// For the node's status.
     pub fn failed(&self) -> Vec<FailedDrive> {
         let describe = |Drive { path, marker_id, faults, .. }: &Drive| {
-            (faults.is_retired || faults.fails_reads() || faults.rescan.is_some()).then(|| {
+            (faults.is_retired || faults.is_given_up || faults.fails_reads() || faults.rescan.is_some()).then(|| {
                 let mut failed = FailedDrive::default();
                 failed.path.clone_from(path);
                 failed.id.clone_from(marker_id);
@@ -72,13 +72,21 @@ impl Drives {
     pub fn note_unreadable(&mut self, slot: &Slot) -> bool {
         let chunks = self.unreadable.entry(slot.object).or_default();
         if let Some(known) = chunks.iter().find(|chunk| chunk.extent == slot.extent) {
-            return known.is_given_up;
+            let is_given_up = known.is_given_up;
+            self.faults_mut(drive_of(slot.extent.file)).is_given_up |= is_given_up;
+            return is_given_up;
         }
         chunks.push(Unreadable { extent: slot.extent, is_given_up: false });
         let faults = self.faults_mut(drive_of(slot.extent.file));
         faults.unreadable += 1;
         faults.probe.get_or_insert_default();
         false
+    }
+
+    /// A read has succeeded.
+    pub fn note_readable(&mut self, extent: Extent) {
+        self.faults_mut(drive_of(extent.file)).is_given_up = false;
+        self.forget_unreadable(extent);
     }
 
     /// The extent was read, or is being freed.
