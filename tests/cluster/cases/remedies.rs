@@ -118,3 +118,44 @@ fn receiver_continues_in_its_restored_folder() {
     site.receive("gallery");
     assert_eq!(files(&site.path("gallery")).iter().filter(|file| text(file).ends_with(".png")).count(), 4);
 }
+
+/// Restarts a single node with a further drive, and sends until that has pictures.
+fn fill_drive(site: &mut Site) {
+    site.stop();
+    let drive = site.path("drive");
+    site.cluster.start_node_with(1, &["--drive", text(&drive)]).unwrap();
+    site.cluster.wait_ready(PATIENCE).unwrap();
+    let is_used = (0..200).any(|batch| {
+        site.send(&format!("batch-{batch}"), &["gallery"], &[5000; 4]);
+        site.cluster.status(1).unwrap().drives[1].image_bytes > 0
+    });
+    assert!(is_used);
+}
+
+#[test]
+fn node_confirms_nothing_in_deleted_files_and_rescues_what_they_had() {
+    let mut site = Site::new(1);
+    fill_drive(&mut site);
+    shell(&site.path(""), "rm drive/core-0/*.chk");
+    wait_status(&mut site, |status| {
+        status["health"]["troubles"][0]["kind"] == "failed_drive" && status["nodes"][0]["repairs"] == 0
+    });
+    site.send("later", &["gallery"], &[5000; 4]);
+
+    shell(&site.path(""), "mv node1 moved");
+    let ended = site.cluster.process(1).wait(PATIENCE).unwrap();
+    assert_eq!(ended.and_then(|status| status.code()), Some(8));
+    assert_eq!(site.salvage(&[site.path("moved")], &[]).all, site.waiting);
+}
+
+#[test]
+fn pictures_that_were_delivered_as_damaged_are_salvaged_when_their_files_turn_up() {
+    let mut site = Site::new(1);
+    site.send("card", &["gallery"], &[5000; 3]);
+    site.stop();
+    shell(&site.path(""), "mkdir -p found/core-0; mv node1/core-0/*.chk found/core-0");
+    site.start(&[1]);
+    assert_eq!(site.helio(&["inbox", "gallery", "--out", "gallery"]).code, 16);
+    site.stop();
+    assert_eq!(site.salvage(&[site.path("node1"), site.path("found")], &[]).all, site.waiting);
+}

@@ -92,8 +92,16 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
     let failures = match &arguments.out {
         _ if arguments.dry_run => sending::rehearse(&source())?,
         Some(out) => write(&remains, &directories, out, &report).map(|()| Vec::new())?,
-        None => sending::send(&source(), &arguments.destination)?,
+        None => sending::send(&source(), &arguments.destination).map_err(|failure| {
+            Failure::new(
+                failure.cause,
+                format!("{failure}. To save the pictures into a folder instead, add --out FOLDER"),
+            )
+        })?,
     };
+    if !arguments.all && remains.inboxes.iter().all(|inbox| inbox.pictures.is_empty()) {
+        note!("No picture waits here. --all also saves those that count as received or deleted.");
+    }
     let verdict = report.finish(if arguments.dry_run { "intact" } else { "saved" });
     sending::check_finished("the salvage", &failures).and(verdict)
 }

@@ -183,7 +183,9 @@ impl fmt::Display for Obstacle {
         match self {
             Self::Stopped(trouble) => write!(out, "{}", trouble.reason()),
             Self::NoMember => write!(out, "the cluster has no such node; see `helio cluster list`"),
-            Self::Votes { left, needed } => write!(out, "{} can vote, and a majority is {needed}", others(left)),
+            Self::Votes { left, needed } => {
+                write!(out, "the votes of {} can be relied on, and a majority is {needed}", others(left))
+            }
             Self::Room { left, needed } => write!(out, "{} can store a new image, which needs {needed}", others(left)),
             Self::SoleCopies(images) => write!(out, "it has the only available copy of {}", counted(*images, "image")),
             Self::OneCopy => write!(out, "images get only one copy, and it is not drained"),

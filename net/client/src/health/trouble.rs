@@ -387,7 +387,7 @@ impl Trouble {
             }
             Self::Gone { node } => &format!("start it again, or remove it with `helio cluster remove {}`", node.0),
             Self::Down { node, .. } => &format!(
-                "start it again. If its machine is lost, `helio cluster remove {}` makes new copies at once",
+                "start it again, or read its log if it runs. If its machine is lost, `helio cluster remove {}` makes new copies at once",
                 node.0
             ),
             Self::Silent { .. } => "start it again, or check the network to it",
@@ -395,7 +395,7 @@ impl Trouble {
             Self::Cut { .. } => "check the network between their peer ports, in both directions",
             Self::Full { .. } => "receive or drop images, or give it a larger disk",
             Self::Unreadable { .. } => "wait while it fetches them from other nodes, and check its drives",
-            Self::Repairing { .. } => "wait while it fetches them, and stop no other node meanwhile",
+            Self::Repairing { .. } => "wait while it looks for other copies, and stop no other node meanwhile",
             Self::Healing { .. } => "keep the other nodes running, wait, and check its disk",
             Self::LogCorrupt { .. } => "it replaces that by itself as more images arrive; check its disk",
             Self::Behind { .. } => "wait; if that lasts, check its disk and the network to it",

@@ -70,7 +70,7 @@ pub fn open_all(paths: &[PathBuf]) -> Result<Vec<Directory>, Failure> {
     if all.iter().all(Directory::is_empty) {
         return Err(Failure::new(
             Cause::Data,
-            "nothing to read: name data directories or drives, which contain `core-0`",
+            "nothing to read: name data directories or drives, which contain `core-0`; for all in one folder, FOLDER/*",
         ));
     }
     Ok(all)

@@ -68,6 +68,8 @@ pub struct History {
     pub senders: BTreeMap<SessionId, Arc<str>>,
     /// Objects whose ids the snapshot had decided, and refused ones. Nobody needs them unless `images` says so.
     pub decided: BTreeSet<ObjectId>,
+    /// Objects that lost their last holder. Their receivers acknowledged only a notice.
+    pub damaged: BTreeSet<ObjectId>,
     /// No record up to this index is missing.
     pub exact_upto: u64,
     pub ring: Ring,
@@ -118,8 +120,10 @@ impl History {
         }
     }
 
-    /// Takes the names in a piece of a snapshot.
+    /// Takes the names and the damaged images in a piece of a snapshot.
     pub fn learn_piece(&mut self, piece: &Piece) {
+        let damaged = piece.undelivered.iter().filter(|item| item.holders.is_empty());
+        self.damaged.extend(damaged.map(|item| ObjectId { image: item.image, fingerprint: item.fingerprint }));
         self.senders.extend(piece.sessions.iter().map(|item| (item.session, item.sender.clone())));
         for item in &piece.inboxes {
             let extra = item.extra.unwrap_or_default();

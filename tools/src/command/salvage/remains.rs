@@ -61,8 +61,9 @@ impl Remains {
         let mut inboxes = registered(&histories);
         for (receiver, picture) in pictures {
             let is_intact = || chunks.verify(&picture.image.object).is_some();
+            let was_damaged = histories.iter().any(|history| history.damaged.contains(&picture.image.object));
             let is_listed = match picture.need {
-                Need::Finished => wants_all && is_intact(),
+                Need::Finished => (wants_all || was_damaged) && is_intact(),
                 // If every record is known, the rest of an image that never had a place is no loss.
                 Need::Doubtful => gap.is_some() || picture.place.is_some() || is_intact(),
                 Need::Waiting => true,

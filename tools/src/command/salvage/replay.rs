@@ -55,6 +55,11 @@ fn apply_exactly(history: &mut History, state: &mut State, log: &Log) -> bool {
             Some(record) => {
                 let counts = state.apply(LogIndex(index), &record) != Outcome::Ignored;
                 note_record(history, index, &record, if counts { Need::Finished } else { Need::Doubtful });
+                if let RecordBody::Lost(lost) = &record.body {
+                    let damaged = lost.records.iter().filter(|index| state.holders_of(**index) == Some(&[]));
+                    let images = damaged.filter_map(|index| state.image_at(*index));
+                    history.damaged.extend(images.map(|(image, fingerprint)| ObjectId { image, fingerprint }));
+                }
                 if counts && let RecordBody::Refused { image, fingerprint, .. } = record.body {
                     history.decided.insert(ObjectId { image, fingerprint });
                 }
