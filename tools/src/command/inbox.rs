@@ -110,6 +110,9 @@ pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {
     bar.finish_and_clear();
     // Stored images are acknowledged, whatever ended the loop.
     let is_flushed = inbox.flush(FLUSH_PATIENCE);
+    if matches!(outcome, Err(ClientError::TimedOut { .. })) && inbox.is_connected() {
+        note!("helio: the next image does not come; `helio status` shows whether a node or drive is at fault");
+    }
     outcome?;
     if !is_flushed? {
         return Err(Failure::new(

@@ -45,6 +45,18 @@ fn nodes_that_do_not_run_are_started() {
 }
 
 #[test]
+fn node_that_is_not_at_its_address_for_clients_gets_it_back() {
+    let mut operator = Operator::start(3);
+    let known = operator.cluster.address(3).client.clone();
+    let other = operator.cluster.address(4).client.clone();
+    operator.restart(3, &["--client", &other, "--advertise-client", &known]);
+    operator.sees("silent", "check the network");
+    assert_eq!(health_of(&known)["troubles"][0]["kind"], "no_answer");
+    operator.restart(3, &[]);
+    operator.healthy();
+}
+
+#[test]
 fn node_that_the_others_cannot_reach_gets_its_port_back() {
     let mut operator = Operator::start(3);
     let known = operator.cluster.address(3).peer.clone();
@@ -129,4 +141,10 @@ fn other_cluster_is_told_apart_and_its_failing_link_is_explained() {
     assert!(listed.contains("refused"), "{listed}");
     east.start_all();
     west.healthy();
+
+    // What was sent there outlives this site.
+    west.helio(&format!("send {} --to gallery@east --wait received", west.cluster.config_path(1).display())).ok();
+    drop(west);
+    let out = east.cluster.folder().join("out");
+    assert_eq!(east.helio(&format!("inbox gallery --out {} --json", out.display())).ok().stdout.lines().count(), 2);
 }

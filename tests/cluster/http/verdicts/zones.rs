@@ -50,3 +50,17 @@ fn images_that_were_accepted_while_the_other_zones_were_down_move_there() {
     operator.cluster.kill_together(&[1, 2, 3]).unwrap();
     operator.receive_all();
 }
+
+#[test]
+fn five_voters_are_spread_once_another_zone_gets_a_node() {
+    let mut operator = Operator::start(5);
+    operator.set("--voters 5");
+    name(&mut operator, "north", &[1, 2, 3]);
+    name(&mut operator, "south", &[4]);
+    name(&mut operator, "west", &[5]);
+    operator.sees("voters_in_one_zone", "add nodes in other zones");
+    operator.cluster.join_node(6).unwrap();
+    operator.sees("no_zone", "--zone");
+    name(&mut operator, "west", &[6]);
+    assert_eq!(operator.healthy()["survives"]["zone"], true);
+}
