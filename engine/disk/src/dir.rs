@@ -12,7 +12,7 @@
 //! snapshots/ballast         space for the next snapshot: given up when the disk is full
 //! core-<n>/<16 digits>.chk  chunk files of core n
 //! core-<n>/scrub            how far its scrub has come
-//! before-rejoin-<n>/        old contents, moved there when the node rejoined the cluster (`set_aside`); never read
+//! before-rejoin-<n>/        old contents, moved there when the node rejoined the cluster (`set_aside`); only `helio salvage` reads it
 //! ```
 //! Invariants:
 //! - The marker is written last, durably: a directory with a marker has all its parts; one without is empty or not ours.

@@ -4,7 +4,7 @@
 //! LOCK                      as in the data directory
 //! HELIOGRAPH-DRIVE          marker: format, node, id (text, see `Marker`)
 //! core-<n>/<16 digits>.chk  chunk files of core n
-//! before-rejoin-<n>/        old chunk files (`set_aside`); never read
+//! before-rejoin-<n>/        old chunk files (`set_aside`); only `helio salvage` reads it
 //! ```
 //! Invariants:
 //! - The marker of the data directory lists the drives by their random ids. So a drive may move to another path, and nothing else is

@@ -414,7 +414,7 @@ impl Trouble {
                 "add nodes in other zones, or use three zones and `helio cluster set --voters 3`"
             }
             Self::Slow { .. } => "check its disks and the load on its machine",
-            Self::LateScrub { .. } => "raise its scrub_seconds, or add drives",
+            Self::LateScrub { .. } => "raise its scrub_seconds",
             Self::LinkFails { .. } => "`helio link list` says why",
             Self::KeyExpires { .. } => "make new ones with `helio keys renew`, and copy them over the nodes' key files",
         };
