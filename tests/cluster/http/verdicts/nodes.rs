@@ -48,7 +48,7 @@ fn nodes_that_do_not_run_are_started() {
 fn node_that_is_not_at_its_address_for_clients_gets_it_back() {
     let mut operator = Operator::start(3);
     let known = operator.cluster.address(3).client.clone();
-    let other = operator.cluster.address(4).client.clone();
+    let other = operator.cluster.address(4).peer.clone(); // A free port that the operator does not know.
     operator.restart(3, &["--client", &other, "--advertise-client", &known]);
     operator.sees("silent", "check the network");
     assert_eq!(health_of(&known)["troubles"][0]["kind"], "no_answer");
