@@ -103,6 +103,7 @@ fn changes_of_the_cluster_are_only_for_administrators() {
             ClientRequest::Probe { payload, .. } => !payload.is_empty(),
             ClientRequest::ChangeCluster { .. }
             | ClientRequest::ChangeLink { .. }
+            | ClientRequest::GiveUp { .. }
             | ClientRequest::Links { .. }
             | ClientRequest::Grants { .. } => true,
             _ => false,
