@@ -42,7 +42,8 @@ pub(super) fn give_up(nodes: &Nodes, node: NodeId, is_confirmed: bool) -> Result
     let Some(condition) = survey.conditions.get(&node) else {
         return refused(&format!("this needs version {}: upgrade {node}", Version::HEALTH));
     };
-    if condition.unreadable == 0 {
+    // A file that its start could not read stays a fault after all images were repaired.
+    if condition.unreadable == 0 && condition.failed_drives.iter().all(|drive| drive.is_retired) {
         say!("node {node} knows of no image that it cannot read; nothing was given up");
         return Ok(());
     }
