@@ -89,8 +89,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
         members: members.collect(),
         voters: vec![NodeId(1), NodeId(3)],
     };
-    let identities = [IdentityState::Empty, IdentityState::Member(membership)]
-        .map(|state| Identity { node: NodeId(2), cores: 4, nonce: 0xfeed_beef, state, is_contradicted: false, floor: Version::FIRST }.encode());
+    let identities = [IdentityState::Empty, IdentityState::Member(membership)].map(|state| {
+        Identity { node: NodeId(2), cores: 4, nonce: 0xfeed_beef, state, is_contradicted: false, floor: Version::FIRST }
+            .encode()
+    });
     let raw = identities.iter().map(|bytes| [&[0], &bytes[..]].concat());
     let forged = identities.iter().map(|bytes| [&[0], &bytes[..bytes.len() - 4]].concat());
     let made = [vec![1], vec![1, 2, 3, 4, 5, 1, 3, 1, 1, 2, 2, 3, 3, 1, 0, 1, 5, 1, 0, 0, 0, 77]];
