@@ -174,7 +174,7 @@ fn remarks(survey: &Survey) -> Vec<String> {
         }
         if status.scrub_seconds > 0 {
             remarks.push(format!(
-                "{node} takes {} s to scrub its images, longer than its setting scrub_seconds; raise that, or add drives",
+                "{node} takes {} s to scrub its images, longer than its setting scrub_seconds; raise that",
                 grouped(status.scrub_seconds)
             ));
         }
