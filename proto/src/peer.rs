@@ -491,7 +491,7 @@ pub enum LeaderRequest {
         peer_address: String,
         /// The last entry that it has applied.
         applied: LogIndex,
-        /// Whether it has no vote and could not use one, since its log lacks entries. Then it does not count as up.
+        /// Whether it must not count as up: it has no contact with a leader, or it has no vote and its log lacks entries.
         heals: bool,
     },
     /// The asking core lost the bytes of these records, and no other holder could replace them.
