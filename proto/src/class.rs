@@ -106,7 +106,7 @@ impl ClientRequest {
             Self::Grants { request, after: None } => (Some(request), Query(CommittedIfLed), Right::Administer),
             Self::Grants { request, .. } => (Some(request), Query(Applied), Right::Administer),
             Self::Register { request, name, .. } => (Some(request), Leader, Right::Receive(name)),
-            Self::ChangeInbox { request, change } => {
+            Self::ChangeInbox { request, change, .. } => {
                 (Some(request), if change.body.is_work() { Work } else { Leader }, Right::Receive(&change.name))
             }
             Self::Preview { request, name, counted, .. } => {

@@ -36,6 +36,7 @@ use crate::postponing::{PostponedPage, Postponement, Tally};
 use crate::ring::Ring;
 use crate::rules::Rules;
 use crate::versions::Version;
+use crate::workers::WorkerFacts;
 
 /// Where a connection wants to be served. The listener hands it to that core before anything else is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -266,6 +267,8 @@ pub enum ClientRequest {
         request: RequestId,
         /// What.
         change: InboxChange,
+        /// Who. With it, a `Lease` that has waited is answered without an image when one comes: ask again.
+        worker: Option<Box<WorkerFacts>>,
     },
     /// Asks for the slip of an image, when everything is applied that was committed before. Needs `Version::SLIPS`.
     #[wire(kind = 0x011a)]

@@ -41,6 +41,7 @@ pub mod tracks;
 pub mod tunnel;
 pub mod versions;
 mod wire;
+pub mod workers;
 
 // The only unsafe code of this crate. Every buffer passes the flatbuffers verifier first.
 #[allow(unsafe_code, missing_docs, unused, rust_2018_idioms, unused_qualifications, clippy::all, clippy::unwrap_used)]

@@ -16,7 +16,8 @@ impl RecordBody {
     pub fn needs(&self) -> Version {
         match self {
             RecordBody::Enable { version } => *version,
-            RecordBody::ChangeInbox(_) => Version::POOLS,
+            RecordBody::ChangeInbox(_, None) => Version::POOLS,
+            RecordBody::ChangeInbox(_, Some(_)) => Version::WORKERS,
             RecordBody::Postpone(_) => Version::EVIDENCE,
             RecordBody::Ready(ready) if ready.input.is_some() => Version::POOLS,
             RecordBody::Ready(ready) => ready.description.details().needs().max(needs_of_order(ready.after)),
@@ -53,7 +54,8 @@ impl LeaderRequest {
     pub fn needs(&self) -> Version {
         match self {
             LeaderRequest::ChangeCluster(change) => change.needs(),
-            LeaderRequest::ChangeInbox(_) => Version::POOLS,
+            // The leader leaves the worker out until it may record it.
+            LeaderRequest::ChangeInbox(..) => Version::POOLS,
             LeaderRequest::Postpone(_) => Version::EVIDENCE,
             LeaderRequest::Intent(intent) if intent.input.is_some() => Version::POOLS,
             LeaderRequest::Intent(intent) => intent.description.details().needs().max(needs_of_order(intent.after)),

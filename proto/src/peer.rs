@@ -24,6 +24,7 @@ use crate::pools::{InboxChange, InboxChanged, PoolPlace};
 use crate::postponing::Postponement;
 use crate::record::Copies;
 use crate::versions::{Span, Version};
+use crate::workers::WorkerFacts;
 
 /// What a link carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -505,7 +506,7 @@ pub enum LeaderRequest {
     /// Changes the cluster.
     ChangeCluster(#[wire(name = change)] ClusterChange),
     /// Changes the rules of an inbox, or works on a pool.
-    ChangeInbox(#[wire(name = change)] InboxChange),
+    ChangeInbox(#[wire(name = change)] InboxChange, #[wire(name = worker)] Option<Box<WorkerFacts>>),
     /// Changes limits later.
     Postpone(#[wire(name = postponement)] Postponement),
 }

@@ -14,6 +14,7 @@ use crate::pools::InboxChange;
 use crate::postponing::Postponement;
 use crate::ring::Member;
 use crate::versions::Version;
+use crate::workers::WorkerFacts;
 
 /// A log record, with the time at which it was proposed.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
@@ -203,7 +204,7 @@ pub enum RecordBody {
         slow: bool,
     },
     /// The rules of an inbox change, or images of a pool do.
-    ChangeInbox(#[wire(name = change)] InboxChange),
+    ChangeInbox(#[wire(name = change)] InboxChange, #[wire(name = worker)] Option<Box<WorkerFacts>>),
     /// Limits change after a delay.
     Postpone(#[wire(name = postponement)] Postponement),
 }

@@ -317,7 +317,11 @@ pub fn client_requests() -> Vec<ClientRequest> {
         ClientRequest::Received { request: REQUEST, records: vec![LogIndex(1234), LogIndex(1236)], wait_ms: 5000 },
     ]
     .into_iter()
-    .chain(pools::changes(INBOX, SEAL).map(|change| ClientRequest::ChangeInbox { request: REQUEST, change }))
+    .chain(pools::changes(INBOX, SEAL).map(|change| ClientRequest::ChangeInbox {
+        request: REQUEST,
+        change,
+        worker: None,
+    }))
     .chain([ClientRequest::Slip {
         request: REQUEST,
         sender: "camera".into(),
@@ -347,6 +351,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
         ClientRequest::Postpone { request: REQUEST, postponement: pools::postponement(INBOX) },
         ClientRequest::Postponed { request: REQUEST, first: INBOX },
         ClientRequest::GiveUp { request: REQUEST, node: NodeId(2) },
+        ClientRequest::ChangeInbox { request: REQUEST, change: pools::renewal(INBOX), worker: Some(pools::worker()) },
     ])
     .collect()
 }
@@ -828,8 +833,9 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::ChangeCluster(ClusterChange::Set(settings())),
         LeaderRequest::ChangeCluster(ClusterChange::Leave(NodeId(4), Leaving::Safely)),
         LeaderRequest::Drop(inbox_drop()),
-        LeaderRequest::ChangeInbox(pools::changes(INBOX, SEAL).next().expect("there are some")),
+        LeaderRequest::ChangeInbox(pools::changes(INBOX, SEAL).next().expect("there are some"), None),
         LeaderRequest::Postpone(pools::postponement(INBOX)),
+        LeaderRequest::ChangeInbox(pools::renewal(INBOX), Some(pools::worker())),
     ]
 }
 
@@ -919,8 +925,9 @@ pub fn records() -> Vec<Record> {
         .into_iter()
         .chain(details().into_iter().map(detailed))
         .chain([following, slow, RecordBody::Ready(Ready { input: Some((InboxId(40), InboxSeq(41))), ..ready() })])
-        .chain(pools::changes(INBOX, SEAL).map(RecordBody::ChangeInbox))
+        .chain(pools::changes(INBOX, SEAL).map(|change| RecordBody::ChangeInbox(change, None)))
         .chain([RecordBody::Postpone(pools::postponement(INBOX))])
+        .chain([RecordBody::ChangeInbox(pools::renewal(INBOX), Some(pools::worker()))])
         .enumerate()
         .map(with_time)
         .collect()
@@ -990,6 +997,7 @@ pub fn pieces() -> Vec<Piece> {
         },
         Piece { head: Some(chained), ..Piece::default() },
         pools::postponed_piece(inbox.clone()),
+        pools::lapsed_piece(pools::piece(inbox.clone(), undelivered.clone())),
         pools::piece(inbox, undelivered.clone()),
         Piece {
             undelivered: vec![UndeliveredItem {

@@ -247,6 +247,11 @@ pub struct OutItem {
     pub since_ms: u64,
     /// Whether it had failed before that lease, which named its place.
     pub was_failed: bool,
+    /// The worker that has it, or had it last; empty if that gave no name.
+    #[wire(with = sparse)]
+    pub worker: String,
+    /// The last lease that ran out, until its worker has said how the attempt ended; or 0.
+    pub lapsed: u64,
 }
 
 /// The last image with an ETag from one sender to one receiver under one path.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use wire_derive::Wire;
 
-/// The reason of an attempt that nobody ended.
+/// The reason of an attempt that nobody ended. The name of its worker may follow.
 pub const REASON_OF_TIME: &str = "its lease ran out: the worker ended, hung, or lost its connection";
 
 /// Where an image of a pool stands once it is not fresh any more.
@@ -45,7 +45,7 @@ pub struct Work {
 impl Work {
     /// Whether the image may have crashed its last worker.
     pub fn is_suspect(&self) -> bool {
-        self.reason == REASON_OF_TIME
+        self.reason.starts_with(REASON_OF_TIME)
     }
 }
 

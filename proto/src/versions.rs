@@ -32,6 +32,8 @@ impl Version {
     pub const EVIDENCE: Version = Version(9);
     /// The first one that reports its `Condition`, compares histories, and tests its connections.
     pub const HEALTH: Version = Version(9);
+    /// Workers have names, and an attempt can be refunded.
+    pub const WORKERS: Version = Version(9);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

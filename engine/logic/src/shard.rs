@@ -383,8 +383,8 @@ impl Stages {
             ClientRequest::Ack { inbox, upto } => self.delivery.on_ack(cx, &mut self.holder, conn, inbox, upto),
             ClientRequest::InboxEnd { request } => self.delivery.on_end_ask(cx, conn, request),
             ClientRequest::Drop { request, drop } => self.clients.ask(cx, conn, request, LeaderRequest::Drop(drop)),
-            ClientRequest::ChangeInbox { request, change } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::ChangeInbox(change));
+            ClientRequest::ChangeInbox { request, change, worker } => {
+                self.clients.ask(cx, conn, request, LeaderRequest::ChangeInbox(change, worker));
             }
             ClientRequest::Postpone { request, postponement } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::Postpone(postponement));

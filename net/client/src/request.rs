@@ -22,6 +22,7 @@ use proto::pools::{InboxChange, InboxChanged};
 use proto::postponing::{PostponedPage, Postponement, Tally};
 use proto::rules::Rules;
 use proto::search::{Found, Search};
+use proto::workers::WorkerFacts;
 
 use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, REQUESTS_MAX};
 use crate::line::{Line, LineEvent};
@@ -63,6 +64,8 @@ pub enum Question {
     Watch(String, InboxSeq, u32),
     /// Changes the rules of an inbox, or works on a pool. Only for a cluster that has enabled `Version::POOLS`.
     ChangeInbox(InboxChange),
+    /// The same, by a worker that says who it is.
+    Work(InboxChange, Box<WorkerFacts>),
     /// The slip for a sender, a receiver and a path. Only for a cluster that has enabled `Version::SLIPS`.
     Slip(String, String, String),
     /// Searches an inbox. Only for a node of `Version::SEARCH`.
@@ -166,7 +169,7 @@ pub enum RequestEvent {
 #[derive(Debug)]
 pub struct RequestSession {
     line: Line,
-    deadline_us: Option<u64>,
+    pub(crate) deadline_us: Option<u64>,
     phase: Phase,
     open: BTreeMap<RequestId, Open>,
     request_last: RequestId,
@@ -258,6 +261,7 @@ impl RequestSession {
             (
                 Question::Drop(InboxDrop { name, .. })
                 | Question::ChangeInbox(InboxChange { name, .. })
+                | Question::Work(InboxChange { name, .. }, _)
                 | Question::Waiting(name, ..)
                 | Question::Watch(name, ..)
                 | Question::Slip(_, name, _)
@@ -358,7 +362,7 @@ impl RequestSession {
                     | (Question::Slip(..), Answer::Slip(_))
                     | (Question::Search(_), Answer::Found(_))
                     | (Question::Received(..), Answer::Received(_) | Answer::Deleted(..))
-                    | (Question::ChangeInbox(_) | Question::Postpone(_), Answer::InboxChanged(_))
+                    | (Question::ChangeInbox(_) | Question::Work(..) | Question::Postpone(_), Answer::InboxChanged(_))
                     | (Question::Preview(..), Answer::Previewed(_))
                     | (Question::Postponed(_), Answer::Postponed(_))
             )
@@ -425,7 +429,12 @@ impl RequestSession {
                 Question::Status => ClientRequest::Status { request },
                 Question::Links(is_fresh) => ClientRequest::Links { request, is_fresh: *is_fresh },
                 Question::Grants(after) => ClientRequest::Grants { request, after: *after },
-                Question::ChangeInbox(change) => ClientRequest::ChangeInbox { request, change: change.clone() },
+                Question::ChangeInbox(change) => {
+                    ClientRequest::ChangeInbox { request, change: change.clone(), worker: None }
+                }
+                Question::Work(change, worker) => {
+                    ClientRequest::ChangeInbox { request, change: change.clone(), worker: Some(worker.clone()) }
+                }
                 Question::ChangeLink(change) => ClientRequest::ChangeLink { request, change: change.clone() },
                 Question::ChangeCluster(change) => ClientRequest::ChangeCluster { request, change: change.clone() },
                 Question::Probe(payload) => ClientRequest::Probe { request, payload: payload.clone() },

@@ -12,6 +12,7 @@ use client::Client;
 use client::limits::LEASE_WAIT;
 use proto::ids::{ClusterId, InboxId, InboxSeq};
 use proto::pools::{Back, InboxAction, InboxChanged, reason_of};
+use proto::workers::{WorkerFacts, fault_of_name};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -44,6 +45,7 @@ pub struct Pool {
     name: String,
     pub inbox: InboxId,
     id: String, // as answers show it
+    worker: Option<WorkerFacts>,
 }
 
 impl Pool {
@@ -57,18 +59,22 @@ impl Pool {
             None => Ok((client.inbox(&asked)?.inbox, client.cluster())),
         };
         let (inbox, cluster) = caller.ask_in_turn(find).await?;
-        Ok(Pool { id: meant.check(cluster, &name, inbox)?, caller, name, inbox })
+        Ok(Pool { id: meant.check(cluster, &name, inbox)?, caller, name, inbox, worker: None })
     }
 
     async fn of((door, headers): (&Door, &HeaderMap), name: String, inbox: String) -> Result<Pool, Problem> {
         Pool::find(door.callers.of(guard::token(headers)?)?, name, &Meant { inbox: Some(inbox) }).await
     }
 
+    fn for_worker(self, worker: WorkerFacts) -> Pool {
+        Pool { worker: Some(worker), ..self }
+    }
+
     async fn change(&self, action: InboxAction) -> Result<InboxChanged, Problem> {
         let (mut images, is_long) = (0, matches!(action, InboxAction::Lease { wait_ms: 1.., .. }));
         loop {
-            let (Pool { caller, name, inbox, .. }, action) = (self.clone(), action.clone());
-            let change = move |client: &mut Client| client.change_inbox(&name, inbox, action);
+            let (Pool { caller, name, inbox, worker, .. }, action) = (self.clone(), action.clone());
+            let change = move |client: &mut Client| client.change_inbox_as(&name, inbox, action, worker);
             // One that waits must not keep others from their turn.
             let changed =
                 if is_long { blocking(move || caller.ask(change)).await?? } else { caller.ask_in_turn(change).await? };
@@ -127,6 +133,38 @@ struct Wish {
     /// Take the image at this place, even a failed one, unless it is leased. Otherwise the next one.
     #[serde(default)]
     place: u64,
+    /// Take no image that `is_suspect`.
+    #[serde(default)]
+    avoid_suspects: bool,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Who {
+    /// The worker's name, for reasons and to give retries to others; at most 64 bytes. With it, a wait for a lease may end early
+    /// without an image: ask again.
+    #[param(min_length = 1, max_length = 64, nullable = false)]
+    worker: Option<String>,
+    /// Its failed attempts in a row. Retries prefer workers with fewer.
+    #[serde(default)]
+    failures: u32,
+}
+
+impl Who {
+    fn facts(&self) -> Result<WorkerFacts, Problem> {
+        match self.worker.as_deref().and_then(fault_of_name) {
+            Some(text) => Err(Problem::bad(text)),
+            None => Ok(WorkerFacts::new(self.worker.as_deref().unwrap_or_default(), self.failures)),
+        }
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Doing {
+    /// The worker only waits, as for a full receiver, so the attempt's time starts anew.
+    #[serde(default)]
+    waits: bool,
 }
 
 // An annotation can only have the number itself.
@@ -152,6 +190,10 @@ struct LeaseTime {
     lease_ms: u64,
     /// It has no image any more: draw another.
     is_over: bool,
+    /// In a renewal by a named worker: how long the pool now lets an attempt last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    attempt_ms: Option<u64>,
     /// What was ignored, if anything.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
@@ -168,13 +210,13 @@ struct Changed {
 
 /// Lease an image; a lease gets only one, however often this is repeated
 #[utoipa::path(
-    put, path = "/v1/pools/{name}/leases/{lease}", tag = "pools", params(OfLease, Wish, Meant),
+    put, path = "/v1/pools/{name}/leases/{lease}", tag = "pools", params(OfLease, Wish, Meant, Who),
     responses((status = 200, description = "The lease, and its image if it has one.", body = Lease)),
 )]
 async fn lease(
     State(door): Shared,
     Path(path): Path<OfLease>,
-    Query(wish): Query<Wish>,
+    (Query(wish), Query(who)): (Query<Wish>, Query<Who>),
     Query(meant): Query<Meant>,
     notes: Notes,
     headers: HeaderMap,
@@ -184,12 +226,14 @@ async fn lease(
     if wish.wait_ms > LEASE_WAIT_MS_MAX {
         return Err(Problem::bad(format!("wait_ms is at most {LEASE_WAIT_MS_MAX}")));
     }
-    let pool = Pool::find(caller, path.name, &meant).await?;
+    let mut worker = who.facts()?;
+    worker.avoids_suspects = wish.avoid_suspects;
+    let pool = Pool::find(caller, path.name, &meant).await?.for_worker(worker);
     let ask = |wait_ms| {
         pool.change(InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(wish.place), done: InboxSeq(0), wait_ms })
     };
     let (mut changed, mut permit) = (ask(0).await?, None);
-    // In short steps, so that a worker that has left soon gets no image any more.
+    // A wait only ends with the call to ask again. A named worker does that itself, which proves that it is still there.
     while changed.leased.is_none() && !changed.is_over && wish.place == 0 {
         let left_ms = u128::from(wish.wait_ms).saturating_sub(began.elapsed().as_millis());
         if left_ms == 0 {
@@ -197,30 +241,42 @@ async fn lease(
         }
         permit = Some(permit.map_or_else(|| watch::permit(&door), Ok)?);
         changed = ask(left_ms.min(LEASE_WAIT.as_millis()) as u32).await?;
+        if who.worker.is_some() {
+            break;
+        }
     }
     let Pool { caller, name, id: inbox, .. } = pool;
     let viewer = Viewer { caller, name, meant: Meant { inbox: Some(inbox.clone()) } };
-    let time = LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, notes: notes.texts() };
+    let time =
+        LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, attempt_ms: None, notes: notes.texts() };
     let image = changed.leased.map(|image| viewer.describe(&image));
     Ok(Json(Lease { image, was_failed: changed.was_failed, name: viewer.name, inbox, time }))
 }
 
 /// Renew a lease; do that when a quarter of its time has passed
 #[utoipa::path(
-    post, path = "/v1/pools/{name}/leases/{lease}/renew", tag = "pools", params(OfLease, Known),
+    post, path = "/v1/pools/{name}/leases/{lease}/renew", tag = "pools", params(OfLease, Known, Who, Doing),
     responses((status = 200, description = "Its time.", body = LeaseTime)),
 )]
 async fn renew(
     State(door): Shared,
     Path(path): Path<OfLease>,
     Query(known): Query<Known>,
+    (Query(doing), Query(who)): (Query<Doing>, Query<Who>),
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<LeaseTime>, Problem> {
     let action = InboxAction::Renew { lease: number_of(&path.lease)?, lease_ms: 0 };
-    let changed = Pool::of((&door, &headers), path.name, known.inbox).await?.change(action).await?;
-    Ok(Json(LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, notes: notes.texts() }))
+    let mut worker = who.facts()?;
+    worker.is_waiting = doing.waits;
+    let pool = Pool::of((&door, &headers), path.name.clone(), known.inbox).await?.for_worker(worker);
+    let changed = pool.change(action).await?;
+    let attempt_ms = match who.worker {
+        Some(_) => Some(pool.caller.ask_in_turn(move |client| client.inbox(&path.name)).await?.rules.attempt_ms()),
+        None => None,
+    };
+    Ok(Json(LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, attempt_ms, notes: notes.texts() }))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -244,14 +300,14 @@ enum How {
 
 /// Give the image of a lease back
 #[utoipa::path(
-    post, path = "/v1/pools/{name}/leases/{lease}/back", tag = "pools", params(OfLease, Known, Why),
+    post, path = "/v1/pools/{name}/leases/{lease}/back", tag = "pools", params(OfLease, Known, Why, Who),
     responses((status = 200, description = "The lease has no image any more.", body = Changed)),
 )]
 async fn give_back(
     State(door): Shared,
     Path(path): Path<OfLease>,
     Query(known): Query<Known>,
-    Query(why): Query<Why>,
+    (Query(why), Query(who)): (Query<Why>, Query<Who>),
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
@@ -262,7 +318,7 @@ async fn give_back(
         How::Untouched => Back::Untouched,
     };
     let action = InboxAction::GiveBack { lease: number_of(&path.lease)?, how, reason: reason_of(&why.reason) };
-    Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
+    Pool::of((&door, &headers), path.name, known.inbox).await?.for_worker(who.facts()?).count(action, &notes).await
 }
 
 /// Finish an image that was leased, without a result

@@ -34,7 +34,8 @@ impl Table {
             return Ok(Table { path, pattern: quote!(#owner(value)), put, take });
         }
         let mut stored = Vec::new();
-        let bindings = fields.iter().map(|field| bind(field, &mut stored)).collect::<Result<Vec<_>>>()?;
+        let bindings =
+            fields.iter().enumerate().map(|(at, field)| bind(field, at, &mut stored)).collect::<Result<Vec<_>>>()?;
         let members = fields.members();
         let pattern = quote!(#owner { #(#members: #bindings),* });
         let [mut puts, mut args, mut takes]: [Vec<TokenStream>; 3] = Default::default();
@@ -62,8 +63,8 @@ impl Table {
 }
 
 /// Returns the pattern for a field, and adds to `stored` what it binds.
-fn bind(field: &Field, stored: &mut Vec<Stored>) -> Result<TokenStream> {
-    let value = field.ident.clone().unwrap_or_else(|| format_ident!("value"));
+fn bind(field: &Field, at: usize, stored: &mut Vec<Stored>) -> Result<TokenStream> {
+    let value = field.ident.clone().unwrap_or_else(|| format_ident!("value_{at}"));
     let (mut own, mut flat) = (Stored::plain(&value), Vec::new());
     for attribute in field.attrs.iter().filter(|attribute| attribute.path().is_ident("wire")) {
         attribute.parse_nested_meta(|meta| {

@@ -63,7 +63,7 @@ impl ClientRequest {
                 at_least_one("seq", seq.0)?;
                 chunk_offset(*offset)
             }
-            ClientRequest::ChangeInbox { request: _, change } => change.check(),
+            ClientRequest::ChangeInbox { request: _, change, worker } => change.check_with(worker.as_deref()),
             ClientRequest::Drop { request: _, drop } => inner_name("name", &drop.name),
             ClientRequest::ChangeCluster { request: _, change } => cluster_change(change),
             ClientRequest::ChangeLink { request: _, change } => link_change(change),

@@ -164,7 +164,7 @@ impl LeaderRequest {
             }
             LeaderRequest::OpenSession { sender, key: _ } => inner_name("sender", sender),
             LeaderRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
-            LeaderRequest::ChangeInbox(change) => change.check(),
+            LeaderRequest::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
             LeaderRequest::Postpone(postponement) => postponement.check(),
             LeaderRequest::Intent(intent) => {
                 intent.input.iter().try_for_each(|input| input.check())?;

@@ -6,8 +6,14 @@ use crate::pools::{
 };
 use crate::postponing::{ALL_INBOXES, Postponement};
 use crate::rules::{ATTEMPTS_MAX, KEEP_MS_MAX, LEASE_MS_MIN, Rules, WORK_MS_MAX};
+use crate::workers::{WORKER_NAME_BYTES_MAX, WorkerFacts};
 
 impl InboxChange {
+    /// Whether it and its worker keep the rules.
+    pub fn check_with(&self, worker: Option<&WorkerFacts>) -> Result<(), CheckError> {
+        self.check().and(worker.map_or(Ok(()), |worker| worker_name(&worker.name)))
+    }
+
     /// Whether it keeps the rules.
     pub fn check(&self) -> Result<(), CheckError> {
         client_name("name", &self.name)?;
@@ -83,6 +89,10 @@ impl Work {
         range("attempts", self.attempts.into(), 0, ATTEMPTS_MAX.into())?;
         length("reason", self.reason.len(), 0, REASON_BYTES_MAX)
     }
+}
+
+pub(super) fn worker_name(name: &str) -> Result<(), CheckError> {
+    length("worker", name.len(), 0, WORKER_NAME_BYTES_MAX)
 }
 
 /// 0 stands for the default.

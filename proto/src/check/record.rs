@@ -30,7 +30,7 @@ impl RecordBody {
             }
             RecordBody::OpenSession { sender, key: _ } => inner_name("sender", sender),
             RecordBody::EndSession { session } => range("session", session.0, 1, u64::MAX),
-            RecordBody::ChangeInbox(change) => change.check(),
+            RecordBody::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
             RecordBody::Postpone(postponement) => postponement.check(),
             RecordBody::Ready(ready) => ready.check(),
             RecordBody::Acked { upto } => acknowledgements(upto, 1),

@@ -35,7 +35,7 @@ impl Piece {
         self.sessions.iter().try_for_each(SessionItem::check)?;
         self.images.iter().try_for_each(ImageItem::check)?;
         self.slips.iter().try_for_each(|item| item.slip.check())?;
-        self.outs.iter().try_for_each(|out| out.work.check())?;
+        self.outs.iter().try_for_each(|out| out.work.check().and(super::pools::worker_name(&out.worker)))?;
         self.undelivered.iter().try_for_each(UndeliveredItem::check)
     }
 }

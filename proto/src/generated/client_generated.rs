@@ -3423,6 +3423,7 @@ impl<'a> ::flatbuffers::Follow<'a> for ChangeInbox<'a> {
 impl<'a> ChangeInbox<'a> {
   pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
   pub const VT_CHANGE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_WORKER: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3435,6 +3436,7 @@ impl<'a> ChangeInbox<'a> {
   ) -> ::flatbuffers::WIPOffset<ChangeInbox<'bldr>> {
     let mut builder = ChangeInboxBuilder::new(_fbb);
     builder.add_request(args.request);
+    if let Some(x) = args.worker { builder.add_worker(x); }
     if let Some(x) = args.change { builder.add_change(x); }
     builder.finish()
   }
@@ -3454,6 +3456,13 @@ impl<'a> ChangeInbox<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::InboxChange>>(ChangeInbox::VT_CHANGE, None).unwrap()}
   }
+  #[inline]
+  pub fn worker(&self) -> Option<super::ids::WorkerFacts<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::WorkerFacts>>(ChangeInbox::VT_WORKER, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for ChangeInbox<'_> {
@@ -3464,6 +3473,7 @@ impl ::flatbuffers::Verifiable for ChangeInbox<'_> {
     v.visit_table(pos)?
      .visit_field::<u64>("request", Self::VT_REQUEST, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::InboxChange>>("change", Self::VT_CHANGE, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::WorkerFacts>>("worker", Self::VT_WORKER, false)?
      .finish();
     Ok(())
   }
@@ -3471,6 +3481,7 @@ impl ::flatbuffers::Verifiable for ChangeInbox<'_> {
 pub struct ChangeInboxArgs<'a> {
     pub request: u64,
     pub change: Option<::flatbuffers::WIPOffset<super::ids::InboxChange<'a>>>,
+    pub worker: Option<::flatbuffers::WIPOffset<super::ids::WorkerFacts<'a>>>,
 }
 impl<'a> Default for ChangeInboxArgs<'a> {
   #[inline]
@@ -3478,6 +3489,7 @@ impl<'a> Default for ChangeInboxArgs<'a> {
     ChangeInboxArgs {
       request: 0,
       change: None, // required field
+      worker: None,
     }
   }
 }
@@ -3494,6 +3506,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeInboxBuilder<'a, 'b, A>
   #[inline]
   pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::InboxChange<'b >>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::InboxChange>>(ChangeInbox::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn add_worker(&mut self, worker: ::flatbuffers::WIPOffset<super::ids::WorkerFacts<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::WorkerFacts>>(ChangeInbox::VT_WORKER, worker);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ChangeInboxBuilder<'a, 'b, A> {
@@ -3516,6 +3532,7 @@ impl ::core::fmt::Debug for ChangeInbox<'_> {
     let mut ds = f.debug_struct("ChangeInbox");
       ds.field("request", &self.request());
       ds.field("change", &self.change());
+      ds.field("worker", &self.worker());
       ds.finish()
   }
 }

@@ -5547,6 +5547,170 @@ impl ::core::fmt::Debug for InboxChange<'_> {
       ds.finish()
   }
 }
+pub enum WorkerFactsOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct WorkerFacts<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for WorkerFacts<'a> {
+  type Inner = WorkerFacts<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> WorkerFacts<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_FAILURES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_WAITING: ::flatbuffers::VOffsetT = 8;
+  pub const VT_RETRIES: ::flatbuffers::VOffsetT = 10;
+  pub const VT_AVOIDS_SUSPECTS: ::flatbuffers::VOffsetT = 12;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    WorkerFacts { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args WorkerFactsArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<WorkerFacts<'bldr>> {
+    let mut builder = WorkerFactsBuilder::new(_fbb);
+    builder.add_failures(args.failures);
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.add_avoids_suspects(args.avoids_suspects);
+    builder.add_retries(args.retries);
+    builder.add_waiting(args.waiting);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(WorkerFacts::VT_NAME, None)}
+  }
+  #[inline]
+  pub fn failures(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(WorkerFacts::VT_FAILURES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn waiting(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(WorkerFacts::VT_WAITING, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn retries(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(WorkerFacts::VT_RETRIES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn avoids_suspects(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(WorkerFacts::VT_AVOIDS_SUSPECTS, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for WorkerFacts<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, false)?
+     .visit_field::<u32>("failures", Self::VT_FAILURES, false)?
+     .visit_field::<bool>("waiting", Self::VT_WAITING, false)?
+     .visit_field::<u8>("retries", Self::VT_RETRIES, false)?
+     .visit_field::<bool>("avoids_suspects", Self::VT_AVOIDS_SUSPECTS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct WorkerFactsArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub failures: u32,
+    pub waiting: bool,
+    pub retries: u8,
+    pub avoids_suspects: bool,
+}
+impl<'a> Default for WorkerFactsArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    WorkerFactsArgs {
+      name: None,
+      failures: 0,
+      waiting: false,
+      retries: 0,
+      avoids_suspects: false,
+    }
+  }
+}
+
+pub struct WorkerFactsBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WorkerFactsBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(WorkerFacts::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_failures(&mut self, failures: u32) {
+    self.fbb_.push_slot::<u32>(WorkerFacts::VT_FAILURES, failures, 0);
+  }
+  #[inline]
+  pub fn add_waiting(&mut self, waiting: bool) {
+    self.fbb_.push_slot::<bool>(WorkerFacts::VT_WAITING, waiting, false);
+  }
+  #[inline]
+  pub fn add_retries(&mut self, retries: u8) {
+    self.fbb_.push_slot::<u8>(WorkerFacts::VT_RETRIES, retries, 0);
+  }
+  #[inline]
+  pub fn add_avoids_suspects(&mut self, avoids_suspects: bool) {
+    self.fbb_.push_slot::<bool>(WorkerFacts::VT_AVOIDS_SUSPECTS, avoids_suspects, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WorkerFactsBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    WorkerFactsBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<WorkerFacts<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for WorkerFacts<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("WorkerFacts");
+      ds.field("name", &self.name());
+      ds.field("failures", &self.failures());
+      ds.field("waiting", &self.waiting());
+      ds.field("retries", &self.retries());
+      ds.field("avoids_suspects", &self.avoids_suspects());
+      ds.finish()
+  }
+}
 pub enum InboxChangedOffset {}
 #[derive(Copy, Clone, PartialEq)]
 

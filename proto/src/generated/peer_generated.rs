@@ -2663,6 +2663,7 @@ impl<'a> ::flatbuffers::Follow<'a> for ChangeInbox<'a> {
 
 impl<'a> ChangeInbox<'a> {
   pub const VT_CHANGE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_WORKER: ::flatbuffers::VOffsetT = 6;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2674,6 +2675,7 @@ impl<'a> ChangeInbox<'a> {
     args: &'args ChangeInboxArgs<'args>
   ) -> ::flatbuffers::WIPOffset<ChangeInbox<'bldr>> {
     let mut builder = ChangeInboxBuilder::new(_fbb);
+    if let Some(x) = args.worker { builder.add_worker(x); }
     if let Some(x) = args.change { builder.add_change(x); }
     builder.finish()
   }
@@ -2686,6 +2688,13 @@ impl<'a> ChangeInbox<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::InboxChange>>(ChangeInbox::VT_CHANGE, None).unwrap()}
   }
+  #[inline]
+  pub fn worker(&self) -> Option<super::ids::WorkerFacts<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::WorkerFacts>>(ChangeInbox::VT_WORKER, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for ChangeInbox<'_> {
@@ -2695,18 +2704,21 @@ impl ::flatbuffers::Verifiable for ChangeInbox<'_> {
   ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
     v.visit_table(pos)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::InboxChange>>("change", Self::VT_CHANGE, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::WorkerFacts>>("worker", Self::VT_WORKER, false)?
      .finish();
     Ok(())
   }
 }
 pub struct ChangeInboxArgs<'a> {
     pub change: Option<::flatbuffers::WIPOffset<super::ids::InboxChange<'a>>>,
+    pub worker: Option<::flatbuffers::WIPOffset<super::ids::WorkerFacts<'a>>>,
 }
 impl<'a> Default for ChangeInboxArgs<'a> {
   #[inline]
   fn default() -> Self {
     ChangeInboxArgs {
       change: None, // required field
+      worker: None,
     }
   }
 }
@@ -2719,6 +2731,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeInboxBuilder<'a, 'b, A>
   #[inline]
   pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::InboxChange<'b >>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::InboxChange>>(ChangeInbox::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn add_worker(&mut self, worker: ::flatbuffers::WIPOffset<super::ids::WorkerFacts<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::WorkerFacts>>(ChangeInbox::VT_WORKER, worker);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ChangeInboxBuilder<'a, 'b, A> {
@@ -2740,6 +2756,7 @@ impl ::core::fmt::Debug for ChangeInbox<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ChangeInbox");
       ds.field("change", &self.change());
+      ds.field("worker", &self.worker());
       ds.finish()
   }
 }

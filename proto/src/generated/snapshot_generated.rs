@@ -1997,6 +1997,8 @@ impl<'a> Out<'a> {
   pub const VT_LEASE: ::flatbuffers::VOffsetT = 14;
   pub const VT_SINCE_MS: ::flatbuffers::VOffsetT = 16;
   pub const VT_WAS_FAILED: ::flatbuffers::VOffsetT = 18;
+  pub const VT_WORKER: ::flatbuffers::VOffsetT = 20;
+  pub const VT_LAPSED: ::flatbuffers::VOffsetT = 22;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2008,12 +2010,14 @@ impl<'a> Out<'a> {
     args: &'args OutArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Out<'bldr>> {
     let mut builder = OutBuilder::new(_fbb);
+    builder.add_lapsed(args.lapsed);
     builder.add_since_ms(args.since_ms);
     builder.add_lease(args.lease);
     builder.add_until_ms(args.until_ms);
     builder.add_record(args.record);
     builder.add_place(args.place);
     builder.add_inbox(args.inbox);
+    if let Some(x) = args.worker { builder.add_worker(x); }
     if let Some(x) = args.work { builder.add_work(x); }
     builder.add_was_failed(args.was_failed);
     builder.finish()
@@ -2076,6 +2080,20 @@ impl<'a> Out<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Out::VT_WAS_FAILED, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn worker(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Out::VT_WORKER, None)}
+  }
+  #[inline]
+  pub fn lapsed(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Out::VT_LAPSED, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Out<'_> {
@@ -2092,6 +2110,8 @@ impl ::flatbuffers::Verifiable for Out<'_> {
      .visit_field::<u64>("lease", Self::VT_LEASE, false)?
      .visit_field::<u64>("since_ms", Self::VT_SINCE_MS, false)?
      .visit_field::<bool>("was_failed", Self::VT_WAS_FAILED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("worker", Self::VT_WORKER, false)?
+     .visit_field::<u64>("lapsed", Self::VT_LAPSED, false)?
      .finish();
     Ok(())
   }
@@ -2105,6 +2125,8 @@ pub struct OutArgs<'a> {
     pub lease: u64,
     pub since_ms: u64,
     pub was_failed: bool,
+    pub worker: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub lapsed: u64,
 }
 impl<'a> Default for OutArgs<'a> {
   #[inline]
@@ -2118,6 +2140,8 @@ impl<'a> Default for OutArgs<'a> {
       lease: 0,
       since_ms: 0,
       was_failed: false,
+      worker: None,
+      lapsed: 0,
     }
   }
 }
@@ -2160,6 +2184,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OutBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Out::VT_WAS_FAILED, was_failed, false);
   }
   #[inline]
+  pub fn add_worker(&mut self, worker: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Out::VT_WORKER, worker);
+  }
+  #[inline]
+  pub fn add_lapsed(&mut self, lapsed: u64) {
+    self.fbb_.push_slot::<u64>(Out::VT_LAPSED, lapsed, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> OutBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     OutBuilder {
@@ -2186,6 +2218,8 @@ impl ::core::fmt::Debug for Out<'_> {
       ds.field("lease", &self.lease());
       ds.field("since_ms", &self.since_ms());
       ds.field("was_failed", &self.was_failed());
+      ds.field("worker", &self.worker());
+      ds.field("lapsed", &self.lapsed());
       ds.finish()
   }
 }

@@ -6,6 +6,7 @@ use crate::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolStatus, Sta
 use crate::postponing::{Postponed, PostponedPage, Postponement, Tally};
 use crate::rules::Rules;
 use crate::snapshot::{ExtraItem, InboxItem, OutItem, Piece, SpentItem, UndeliveredItem};
+use crate::workers::{Retries, WorkerFacts};
 
 const RULES: Rules = Rules {
     max_images: Some(0),
@@ -61,11 +62,33 @@ pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> Piece {
             lease: 8,
             since_ms: 12,
             was_failed: true,
+            worker: String::new(),
+            lapsed: 0,
         }],
         spent: vec![SpentItem { inbox: id, lease: 7, until_ms: 15 }],
         undelivered: vec![UndeliveredItem { log_ms: 10, ..image }],
         ..Piece::default()
     }
+}
+
+pub(super) fn renewal(inbox: InboxId) -> InboxChange {
+    InboxChange { name: "detect".to_owned(), inbox, body: InboxAction::Renew { lease: 8, lease_ms: 0 } }
+}
+
+pub(super) fn worker() -> Box<WorkerFacts> {
+    Box::new(WorkerFacts {
+        name: "gpu:7".to_owned(),
+        failures: 3,
+        is_waiting: true,
+        retries: Retries::None,
+        avoids_suspects: true,
+    })
+}
+
+pub(super) fn lapsed_piece(mut piece: Piece) -> Piece {
+    piece.outs[0].worker = worker().name;
+    piece.outs[0].lapsed = 7;
+    piece
 }
 
 pub(super) const TALLY: Tally = Tally { upto: InboxSeq(9), images: 4, bytes: 500, is_unfinished: true };

@@ -20,6 +20,7 @@ use crate::peer::Lane;
 use crate::pools::{Back, Stage};
 use crate::snapshot::{Down, Reported};
 use crate::versions::{Span, Version};
+use crate::workers::Retries;
 
 /// `Type: |value, encoder| -> Out { .. }, |found: Found| ..;` says how a type is written and read.
 macro_rules! stored {
@@ -137,6 +138,8 @@ stored! {
         |code: u8| known("role", code, RoleKind::ALL.get(usize::from(code)).copied());
     Stage: |&stage, _| -> u8 { stage as u8 }, |code: u8| known("stage", code, Stage::ALL.get(usize::from(code)).copied());
     Back: |&how, _| -> u8 { how as u8 }, |code: u8| known("how", code, Back::ALL.get(usize::from(code)).copied());
+    Retries: |&retries, _| -> u8 { retries as u8 },
+        |code: u8| known("retries", code, Retries::ALL.get(usize::from(code)).copied());
     LinkAction: |action, _| -> u8 { action.code() },
         |code: u8| known("action", code, LinkAction::ALL.get(usize::from(code)).copied());
     // A number of a later program means at least that the node leaves.

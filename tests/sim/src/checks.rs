@@ -102,7 +102,7 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         LeaderRequest::Return { .. } | LeaderRequest::Lost(_) | LeaderRequest::Copied(_) => {
             |answer| matches!(answer, LeaderAnswer::Noted)
         }
-        LeaderRequest::ChangeInbox(_) | LeaderRequest::Postpone(_) => {
+        LeaderRequest::ChangeInbox(..) | LeaderRequest::Postpone(_) => {
             |answer| matches!(answer, LeaderAnswer::InboxChanged(_))
         }
         LeaderRequest::Drop(_) => |answer| matches!(answer, LeaderAnswer::Dropped(_)),

@@ -15,6 +15,7 @@ use proto::postponing::{ALL_INBOXES, Postponement, Tally};
 use proto::rules::Rules;
 use proto::slips::WITHDRAWAL;
 use proto::versions::Version;
+use proto::workers::WorkerFacts;
 
 use crate::disk::Facts;
 use crate::random::Random;
@@ -46,6 +47,7 @@ struct Common {
 
 struct Worker {
     pool: usize,
+    who: Option<WorkerFacts>, // none, as in protocol 8
     session: RequestSession,
     links: Links,
     sender: SenderUser,
@@ -82,7 +84,7 @@ impl Crew {
             drops_oldest: Some(random.chance(50)),
             max_bytes: None,
         });
-        let workers = (0..WORKERS).map(|number| Worker::new(world, usize::from(number == 0), &mut random)).collect();
+        let workers = (0..WORKERS).map(|number| Worker::new(world, number, &mut random)).collect();
         let (pools, finished) = ([InboxId(0); 2], BTreeSet::new());
         let common = Common { random, pools, rules, content: CONTENT_FIRST, finished, is_ending: false };
         Crew { feeder: SenderUser::new(world, "feeder", Routing::Any), feed_us: 0, workers, common }
@@ -134,9 +136,10 @@ impl Common {
 }
 
 impl Worker {
-    fn new(world: &mut World, pool: usize, random: &mut Random) -> Worker {
+    fn new(world: &mut World, number: usize, random: &mut Random) -> Worker {
         let mut worker = Worker {
-            pool,
+            pool: usize::from(number == 0),
+            who: (number != 1).then(|| WorkerFacts::new(&format!("worker-{number}"), 0)),
             session: RequestSession::new(options(world, Routing::Rotate)),
             links: Links::default(),
             sender: SenderUser::new(world, "worker", Routing::Any),
@@ -254,11 +257,20 @@ impl Worker {
                 (InboxAction::Discard { places: vec![some], is_received, lease }, Doing::Telling)
             }
             2 => (InboxAction::Done { places: vec![some] }, Doing::Telling),
+            10..=12 => (
+                InboxAction::GiveBack { lease: self.former, how: Back::Untouched, reason: String::new() },
+                Doing::Telling,
+            ),
             // As if the network had delayed them.
             3 | 4 => (lease(self.former, InboxSeq(0)), Doing::Telling),
-            5 | 6 => {
-                (InboxAction::GiveBack { lease: self.former, how: Back::Retry, reason: String::new() }, Doing::Telling)
-            }
+            5 | 6 => (
+                InboxAction::GiveBack {
+                    lease: self.former,
+                    how: Back::ALL[some.0 as usize % 3],
+                    reason: String::new(),
+                },
+                Doing::Telling,
+            ),
             8 | 9 => {
                 (InboxAction::Discard { places: vec![some], is_received: true, lease: WITHDRAWAL }, Doing::Telling)
             }
@@ -330,7 +342,16 @@ impl Worker {
 
     fn change(&mut self, world: &mut World, common: &Common, body: InboxAction) {
         let change = InboxChange { name: POOLS[self.pool].to_owned(), inbox: common.pools[self.pool], body };
-        self.ask(world, Question::ChangeInbox(change));
+        let Some(who) = &mut self.who else { return self.ask(world, Question::ChangeInbox(change)) };
+        who.is_waiting = self.asked.is_multiple_of(2);
+        who.avoids_suspects = self.asked.is_multiple_of(5);
+        match change.body {
+            InboxAction::GiveBack { how: Back::Retry, .. } => who.failures += 1,
+            InboxAction::Done { .. } => who.failures = 0,
+            _ => {}
+        }
+        let question = Question::Work(change, Box::new(who.clone()));
+        self.ask(world, question);
     }
 
     fn ask(&mut self, world: &mut World, question: Question) {

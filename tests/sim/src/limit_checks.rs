@@ -36,7 +36,7 @@ impl LimitChecks {
                 Some((record.inbox, record.change, record.delay_ms))
             }
             (
-                RecordBody::ChangeInbox(InboxChange { body: InboxAction::Configure { rules, .. }, .. }),
+                RecordBody::ChangeInbox(InboxChange { body: InboxAction::Configure { rules, .. }, .. }, _),
                 Outcome::Inbox(Ok(changed), _),
             ) => Some((changed.inbox, *rules, 0)),
             _ => None,

@@ -78,6 +78,8 @@ pub fn is_of_pools(mutant: Mutant) -> bool {
         mutant,
         Mutant::StaleLease
             | Mutant::EndOvertakesRenewal
+            | Mutant::RefundTwice
+            | Mutant::RetryForAnyone
             | Mutant::SecondResult
             | Mutant::InputWithoutResult
             | Mutant::LeaseAgain

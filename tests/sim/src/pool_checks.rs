@@ -4,27 +4,58 @@
 //!   unless a worker finishes it.
 //! - A result is accepted if and only if its input goes with the same record.
 //! - A lease has one image, and an image one lease. Only its worker or its time ends a lease.
-//! - Attempts never exceed the limit, and fall only when they are given back or renewed.
+//! - Attempts never exceed the limit, and fall only when they are given back or renewed. A lease that ran out is refunded once at most.
+//! - A worker that the leader has passed over gets no retry before that is overdue.
 
 use std::collections::BTreeMap;
 
 use logic::group::state::{Outcome, State};
 use proto::ids::{InboxId, InboxSeq};
-use proto::pools::{InboxAction, InboxChange, Stage, Work};
+use proto::pools::{Back, InboxAction, InboxChange, Stage, Work};
 use proto::record::{Record, RecordBody};
 use proto::slips::WITHDRAWAL;
 use proto::versions::Version;
+use proto::workers::Retries;
 
 use crate::limit_checks::LimitChecks;
 use crate::slip_checks::SlipChecks;
 
 type Place = (InboxId, InboxSeq);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Image {
     work: Option<Work>,
     accepted_ms: u64,
-    lease: u64, // the last one
+    lease: u64,         // the last one
+    lapsed: u64,        // the last one that ran out, until its worker speaks
+    worker: String,     // the last one
+    kept_until_ms: u64, // for other workers
+}
+
+impl Image {
+    fn follow(&mut self, work: Option<Work>, record: &RecordBody, kept_until_ms: u64) {
+        let is_leased = |work: &Option<Work>| work.as_ref().is_some_and(|work| work.stage == Stage::Leased);
+        let has_ended = is_leased(&self.work) && !is_leased(&work);
+        let is_failed = work.as_ref().is_some_and(|work| work.stage == Stage::Failed);
+        self.work = work;
+        let RecordBody::ChangeInbox(InboxChange { body, .. }, _) = record else { return };
+        if has_ended && !matches!(body, InboxAction::GiveBack { how: Back::Untouched, .. }) {
+            self.kept_until_ms = kept_until_ms;
+        }
+        if is_failed || self.is_corrected_by(record) {
+            self.kept_until_ms = 0;
+        }
+        if has_ended && matches!(body, InboxAction::Tidy { .. }) {
+            self.lapsed = self.lease;
+        } else if self.is_corrected_by(record) {
+            self.lapsed = 0;
+        }
+    }
+
+    fn is_corrected_by(&self, record: &RecordBody) -> bool {
+        let RecordBody::ChangeInbox(InboxChange { body, .. }, Some(_)) = record else { return false };
+        matches!(body, InboxAction::Lease { lease, .. } | InboxAction::GiveBack { lease, .. } if *lease == self.lapsed)
+    }
 }
 
 /// See the top of this file.
@@ -75,6 +106,10 @@ impl PoolChecks {
             self.results += 1;
         }
         for (place, image) in &self.images {
+            assert!(
+                !image.is_corrected_by(record) || !state.has_lapsed(place.0, image.lapsed),
+                "{image:?} can be refunded again"
+            );
             match now.get(place) {
                 None => {
                     assert!(self.may_go(*place, record, outcome, state), "{place:?} is gone by {record:?}: {image:?}")
@@ -89,17 +124,23 @@ impl PoolChecks {
         for (place, work) in now {
             let attempts = work.as_ref().map_or(0, |work| work.attempts);
             assert!(attempts <= state.rules_of(place.0).attempts(), "{place:?} has {attempts} attempts");
-            self.images.entry(place).or_insert(Image { work: None, accepted_ms: state.log_time_ms(), lease: 0 }).work =
-                work;
+            let fresh = Image { accepted_ms: state.log_time_ms(), ..Image::default() };
+            self.images.entry(place).or_insert(fresh).follow(
+                work,
+                record,
+                state.log_time_ms() + state.rules_of(place.0).lease_ms(),
+            );
         }
         self.note_lease(record, outcome, state.log_time_ms());
     }
 
     fn note_lease(&mut self, record: &RecordBody, outcome: &Outcome, now_ms: u64) {
-        let (RecordBody::ChangeInbox(change), Outcome::Inbox(Ok(changed), _)) = (record, outcome) else { return };
+        let (RecordBody::ChangeInbox(change, worker), Outcome::Inbox(Ok(changed), _)) = (record, outcome) else {
+            return;
+        };
         let until_ms = now_ms + changed.lease_ms;
         match (&change.body, &changed.leased) {
-            (&InboxAction::Lease { lease, .. }, Some(leased)) => {
+            (&InboxAction::Lease { lease, place: named, .. }, Some(leased)) => {
                 let place = (change.inbox, leased.seq);
                 let known = self.leases.insert(lease, (place, until_ms));
                 assert!(
@@ -107,7 +148,14 @@ impl PoolChecks {
                     "lease {lease} takes a second image"
                 );
                 self.leased += u64::from(known.is_none());
-                self.images.get_mut(&place).expect("a leased image is in its pool").lease = lease;
+                let image = self.images.get_mut(&place).expect("a leased image is in its pool");
+                let worker = worker.as_deref().cloned().unwrap_or_default();
+                let is_passed_over = worker.retries == Retries::None
+                    || worker.retries == Retries::OfOthers && worker.name == image.worker;
+                assert!(named.0 > 0 || !is_passed_over || now_ms >= image.kept_until_ms, "{worker:?} takes {image:?}");
+                image.lease = lease;
+                image.worker = worker.name;
+                image.kept_until_ms = 0;
             }
             (InboxAction::Renew { lease, .. }, _) if !changed.is_over => {
                 self.leases.get_mut(lease).expect("a renewed lease had an image").1 = until_ms;
@@ -124,7 +172,7 @@ impl PoolChecks {
         let (image, rules, now_ms) = (&self.images[&place], state.rules_of(place.0), state.log_time_ms());
         let action = match record {
             RecordBody::Ready(ready) => return ready.input == Some(place) && outcome.accepted().is_some(),
-            RecordBody::ChangeInbox(InboxChange { inbox, body, .. }) if *inbox == place.0 => body,
+            RecordBody::ChangeInbox(InboxChange { inbox, body, .. }, _) if *inbox == place.0 => body,
             _ => return false,
         };
         let was_seen = image
@@ -151,12 +199,16 @@ impl PoolChecks {
     }
 
     fn check_change(&self, image: &Image, work: Option<&Work>, record: &RecordBody, now_ms: u64) {
-        let (RecordBody::ChangeInbox(change), Some(work)) = (record, work) else {
+        let (RecordBody::ChangeInbox(change, _), Some(work)) = (record, work) else {
             panic!("{record:?} changes {image:?}")
         };
         let is_own = matches!(change.body, InboxAction::GiveBack { lease, .. } if lease == image.lease);
-        assert!(is_own || !self.is_held(image, now_ms), "{record:?} ends the lease of {image:?}");
-        let may_fall = is_own || matches!(change.body, InboxAction::Revive { .. });
+        let is_corrected = image.is_corrected_by(record);
+        assert!(
+            is_own || is_corrected && work.stage == Stage::Leased || !self.is_held(image, now_ms),
+            "{record:?} ends the lease of {image:?}"
+        );
+        let may_fall = is_own || is_corrected || matches!(change.body, InboxAction::Revive { .. });
         assert!(
             may_fall || image.work.as_ref().is_none_or(|was| was.attempts <= work.attempts),
             "{image:?} loses attempts"

@@ -28,7 +28,7 @@ impl SlipChecks {
     /// `state` has just applied the record.
     pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
         let is_deletion = state.enabled() >= Version::EVIDENCE
-            && matches!(&record.body, RecordBody::ChangeInbox(change) if deletes(change));
+            && matches!(&record.body, RecordBody::ChangeInbox(change, _) if deletes(change));
         self.accepted.retain_mut(|upload| {
             let has_left = upload.is_waiting && !state.is_waiting(upload.inbox, upload.place);
             upload.is_waiting &= !has_left;

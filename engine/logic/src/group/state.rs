@@ -8,6 +8,7 @@
 //! holders are shared. A finished one costs only its place in the sender's window (`SESSION_WINDOW`) until the sender's
 //! low-water mark passes it. A client costs its name and an `Inbox`.
 
+mod attempts;
 mod chain;
 mod changes;
 mod copies;
@@ -193,7 +194,7 @@ impl State {
                 self.found(index, *cluster, members, *copies, *image_bytes_max)
             }
             RecordBody::Register { name, seal } => Outcome::Registered(self.register(index, name, seal)),
-            RecordBody::ChangeInbox(change) => self.change_inbox(index, change),
+            RecordBody::ChangeInbox(change, worker) => self.change_inbox(index, change, worker.as_deref()),
             RecordBody::Postpone(postponement) => self.postpone(postponement),
             RecordBody::OpenSession { sender, key } => self.open_session(index, sender, *key),
             RecordBody::EndSession { session } => {

@@ -168,6 +168,10 @@ mutants! {
     StaleLease = "stale-lease",
     /// A lease is ended before its time, as if its last renewal had not been applied.
     EndOvertakesRenewal = "end-overtakes-renewal",
+    /// An attempt is refunded each time that its worker asks.
+    RefundTwice = "refund-twice",
+    /// A retry goes to a worker that the leader has passed over.
+    RetryForAnyone = "retry-for-anyone",
     /// A result is accepted although its input is gone.
     SecondResult = "second-result",
     /// An input is gone although its result was not accepted.

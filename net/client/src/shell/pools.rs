@@ -7,6 +7,7 @@ use proto::name::check_name;
 use proto::pools::{InboxAction, InboxChange, InboxChanged, PLACES_MAX};
 use proto::rules::Rules;
 use proto::versions::Version;
+use proto::workers::WorkerFacts;
 
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
@@ -36,6 +37,17 @@ impl Client {
 
     /// One change, as it is. A `Worker` does that for a program.
     pub fn change_inbox(&mut self, name: &str, inbox: InboxId, body: InboxAction) -> Result<InboxChanged, ClientError> {
+        self.change_inbox_as(name, inbox, body, None)
+    }
+
+    /// As `change_inbox`. If a worker says who it is, its wait for a lease ends without an image when one comes: ask again.
+    pub fn change_inbox_as(
+        &mut self,
+        name: &str,
+        inbox: InboxId,
+        body: InboxAction,
+        worker: Option<WorkerFacts>,
+    ) -> Result<InboxChanged, ClientError> {
         // An older node would close the connection without a word.
         if self.enabled < Version::POOLS && self.ask_enabled()? < Version::POOLS {
             return Err(ClientError::Refused {
@@ -45,10 +57,14 @@ impl Client {
         }
         let change = InboxChange { name: name.to_owned(), inbox, body };
         change
-            .check()
+            .check_with(worker.as_ref())
             .map_err(|error| ClientError::Refused { refusal: Refusal::BadRequest, text: error.to_string() })?;
         let what = if change.body.is_work() { "working on the pool" } else { "changing the inbox" };
-        let Answer::InboxChanged(changed) = self.ask(what, Question::ChangeInbox(change))? else { unmatched() };
+        let question = match worker {
+            Some(worker) => Question::Work(change, Box::new(worker)),
+            None => Question::ChangeInbox(change),
+        };
+        let Answer::InboxChanged(changed) = self.ask(what, question)? else { unmatched() };
         Ok(changed)
     }
 

@@ -3,11 +3,12 @@
 use proto::ids::InboxSeq;
 use proto::pools::{InboxAction, InboxChange};
 use proto::postponing::{ALL_INBOXES, Postponement};
+use proto::workers::WorkerFacts;
 use serde_json::{Value, json};
 
 use crate::command::rules;
 
-pub fn text_of(change: &InboxChange) -> String {
+pub fn text_of(change: &InboxChange, worker: Option<&WorkerFacts>) -> String {
     let list = |places: &[InboxSeq]| places.iter().map(InboxSeq::to_string).collect::<Vec<_>>().join(" ");
     let what = match &change.body {
         InboxAction::Configure { is_pool, rules, seal } => {
@@ -33,10 +34,11 @@ pub fn text_of(change: &InboxChange) -> String {
         }
         InboxAction::Tidy { .. } => "leases end whose time is over, and limits are kept".to_owned(),
     };
-    format!("inbox {:?}: {what}", change.name)
+    let who = name_of(worker).map(|name| format!(", worker {name:?}"));
+    format!("inbox {:?}: {what}{}", change.name, who.unwrap_or_default())
 }
 
-pub fn json_of(change: &InboxChange) -> Value {
+pub fn json_of(change: &InboxChange, worker: Option<&WorkerFacts>) -> Value {
     let of_places = |action, places: &[InboxSeq]| json!({ "action": action, "places": Vec::from_iter(places.iter().map(|place| place.0)) });
     let id = |lease: &u64| format!("{lease:016x}");
     let mut body = match &change.body {
@@ -62,7 +64,12 @@ pub fn json_of(change: &InboxChange) -> Value {
         InboxAction::Tidy { may_drop } => json!({ "action": "tidy", "may_drop": may_drop }),
     };
     (body["name"], body["inbox"]) = (json!(change.name), json!(change.inbox.0));
+    body["worker"] = json!(name_of(worker));
     body
+}
+
+fn name_of(worker: Option<&WorkerFacts>) -> Option<&str> {
+    worker.map(|worker| worker.name.as_str()).filter(|name| !name.is_empty())
 }
 
 pub fn text_of_postponement(postponement: &Postponement) -> String {

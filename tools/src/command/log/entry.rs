@@ -121,7 +121,7 @@ impl<'a> Entry<'a> {
                 RecordBody::Probe { .. } => Kind::Probe,
                 RecordBody::Enable { .. } => Kind::Enable,
                 RecordBody::Slow { .. } => Kind::Slow,
-                RecordBody::ChangeInbox(_) | RecordBody::Postpone(_) => Kind::Inbox,
+                RecordBody::ChangeInbox(..) | RecordBody::Postpone(_) => Kind::Inbox,
                 RecordBody::Lost(_) => Kind::Lost,
                 RecordBody::Dropped { .. } => Kind::Dropped,
                 RecordBody::Refused { .. } => Kind::Refused,
@@ -225,7 +225,7 @@ impl<'a> Entry<'a> {
                     details::after_comma(ready.description.details())
                 )
             }
-            RecordBody::ChangeInbox(change) => changes::text_of(change),
+            RecordBody::ChangeInbox(change, worker) => changes::text_of(change, worker.as_deref()),
             RecordBody::Postpone(postponement) => changes::text_of_postponement(postponement),
             RecordBody::Acked { upto } => format!("acked {}", list(upto, acknowledged)),
             RecordBody::RingChange { node, incarnation, up, rejoin, .. } => {
@@ -317,7 +317,7 @@ impl<'a> Entry<'a> {
                 "path",
                 ready.description.details(),
             ),
-            RecordBody::ChangeInbox(change) => changes::json_of(change),
+            RecordBody::ChangeInbox(change, worker) => changes::json_of(change, worker.as_deref()),
             RecordBody::Postpone(postponement) => changes::json_of_postponement(postponement),
             RecordBody::Acked { upto } => json!({
                 "upto": upto.iter().map(|(inbox, seq)| json!({ "inbox": inbox.0, "seq": seq.0 })).collect::<Vec<_>>(),

@@ -164,7 +164,7 @@ fn of_client(client: &str, names: &Names, record: Option<&Record>) -> OfClient {
     let Some(record) = record else { return OfClient::No };
     let (session, inboxes) = match &record.body {
         RecordBody::Register { name, .. } if name == client => return OfClient::Yes,
-        RecordBody::ChangeInbox(change) if change.name == client => return OfClient::Yes,
+        RecordBody::ChangeInbox(change, _) if change.name == client => return OfClient::Yes,
         RecordBody::Postpone(change) if change.name == client => return OfClient::Yes,
         RecordBody::OpenSession { sender, .. } if sender == client => return OfClient::Yes,
         RecordBody::Refused { image, .. } => (Some(image.session), Vec::new()),

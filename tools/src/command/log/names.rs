@@ -26,7 +26,7 @@ impl Names {
             // storing it does no harm.
             Some(
                 RecordBody::Register { name, .. }
-                | RecordBody::ChangeInbox(InboxChange { name, body: InboxAction::Configure { .. }, .. }),
+                | RecordBody::ChangeInbox(InboxChange { name, body: InboxAction::Configure { .. }, .. }, _),
             ) => drop(self.inboxes.insert(index.0, name.clone())),
             Some(RecordBody::OpenSession { sender, .. }) => drop(self.sessions.insert(index.0, sender.clone())),
             _ => {}

@@ -115,7 +115,7 @@ impl Estimate<'_> {
                 }
             }
             RecordBody::Dropped { inbox, .. } => self.count(*inbox).changed = index,
-            RecordBody::ChangeInbox(change) if !matches!(change.body, InboxAction::Configure { .. }) => {
+            RecordBody::ChangeInbox(change, _) if !matches!(change.body, InboxAction::Configure { .. }) => {
                 self.count(change.inbox).changed = index;
             }
             // It may put a notice into the sender's inbox.

@@ -147,7 +147,7 @@ impl History {
             RecordBody::Register { name, seal } => {
                 (InboxId(index), Receiver { name: name.clone(), seal: seal.clone(), ..Receiver::default() })
             }
-            RecordBody::ChangeInbox(change) => {
+            RecordBody::ChangeInbox(change, _) => {
                 let named = Receiver { name: change.name.clone(), ..Receiver::default() };
                 match &change.body {
                     InboxAction::Configure { is_pool, rules, seal } => {

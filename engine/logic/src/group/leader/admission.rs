@@ -159,7 +159,7 @@ impl Desk for LeaderDesk<'_> {
             }
             LeaderRequest::Probe { payload } => self.admission.propose(Some(asker), RecordBody::Probe { payload }),
             LeaderRequest::Drop(drop) => self.on_inbox_request(asker, &drop),
-            LeaderRequest::ChangeInbox(change) => self.change_inbox(asker, change),
+            LeaderRequest::ChangeInbox(change, worker) => self.change_inbox(asker, change, worker),
             LeaderRequest::Postpone(change) => self.admission.propose(Some(asker), RecordBody::Postpone(change)),
             LeaderRequest::ChangeLink(change) => self.change_link(asker, change),
             LeaderRequest::Return { node, incarnation, cores, client_address, peer_address, applied, heals } => {
@@ -606,7 +606,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::Postpone(_)
         | RecordBody::Enable { .. }
         | RecordBody::Genesis { .. } => true,
-        RecordBody::ChangeInbox(change) => !matches!(change.body, InboxAction::Configure { is_pool: true, .. }),
+        RecordBody::ChangeInbox(change, _) => !matches!(change.body, InboxAction::Configure { is_pool: true, .. }),
         RecordBody::Grant(grant) => grant.is_revoked(),
         _ => body.is_mark(),
     }

@@ -65,8 +65,8 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
 fn leader_that_lacks_a_pool_lets_the_log_judge_its_worker() {
     let body = InboxAction::Done { places: vec![InboxSeq(1)] };
     let change = InboxChange { name: "detect".into(), inbox: InboxId(99), body };
-    let request = LeaderRequest::ChangeInbox(change.clone());
-    assert_eq!(admit(request), (vec![RecordBody::ChangeInbox(change)], 0));
+    let request = LeaderRequest::ChangeInbox(change.clone(), None);
+    assert_eq!(admit(request), (vec![RecordBody::ChangeInbox(change, None)], 0));
 }
 
 /// Found by the simulator, seed 11069: a new node died before its log was complete, and got a vote that it could never use.

@@ -8,46 +8,65 @@ use proto::peer::{Intent, LeaderAnswer};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
 use proto::record::RecordBody;
 use proto::rules::LEASE_MS_MIN;
+use proto::versions::Version;
+use proto::workers::WorkerFacts;
 
 use super::admission::{Admission, LeaderDesk, answer, refuse};
 use crate::group::leader::undecided::Asker;
 use crate::group::leader::workers::Idle;
 use crate::group::state::{Outcome, State};
 use crate::seam::io::{Effect, Now};
-use crate::seam::limits::DONE_WAIT_US;
+use crate::seam::limits::{DONE_WAIT_US, IDLE_LAPSE_US};
 
 impl LeaderDesk<'_> {
     /// Proposes a change unless it would change nothing. A worker waits until there is an image.
-    pub(super) fn change_inbox(&mut self, asker: Asker, change: InboxChange) {
+    pub(super) fn change_inbox(&mut self, asker: Asker, change: InboxChange, worker: Option<Box<WorkerFacts>>) {
         let (state, inbox, log_ms) = (self.state, change.inbox, self.admission.log_ms);
+        let mut worker = worker.filter(|_| state.enabled() >= Version::WORKERS);
         // An inbox's id is the index of its record. A deposed leader may lack that, so only the log can refuse it.
         if inbox.0 > state.applied().0 && !matches!(change.body, InboxAction::Tidy { .. }) {
-            return self.admission.propose_change(asker, change);
+            return self.admission.propose_change(asker, change, worker);
         }
         if let Some((refusal, text)) = state.fault_of_inbox_change(&change) {
             return refuse(self.out, asker, refusal, &text);
         }
+        let workers = &self.admission.workers;
+        if let Some(worker) = &mut worker {
+            worker.retries = workers.roster.retries_for(inbox, worker);
+        }
+        let has_image = workers.has_image(state, inbox, log_ms, worker.as_deref());
+        if let Some(worker) = &worker {
+            self.hear(&change, worker, has_image);
+        }
         let nothing = InboxChanged { inbox, ..InboxChanged::default() };
         let known = match change.body {
             InboxAction::Tidy { .. } => return refuse(self.out, asker, Refusal::BadRequest, "only the leader tidies"),
-            InboxAction::Lease { lease, .. } if state.knows_lease(inbox, lease) => None,
+            InboxAction::Lease { lease, .. } if state.knows_lease(inbox, lease) || state.has_lapsed(inbox, lease) => {
+                None
+            }
             InboxAction::Lease { done, place, wait_ms, .. }
                 if state.is_out((inbox, done)) && (place.0 > 0 || wait_ms == 0) =>
             {
                 None
             }
             InboxAction::Lease { place, .. } if place.0 > 0 => (!state.is_waiting(inbox, place)).then_some(nothing),
+            // It may have been called, so it does not queue again.
+            InboxAction::Lease { lease, .. }
+                if has_image && worker.is_some() && !self.admission.workers.has(inbox, lease) =>
+            {
+                None
+            }
             InboxAction::Lease { lease, done, wait_ms: wait_ms @ 1.., .. } => {
                 // In a busy pool the next image comes in a moment, and one record does for both.
                 let wait_us = if state.is_out((inbox, done)) { DONE_WAIT_US } else { u64::from(wait_ms) * 1000 };
                 let heard_us = self.now.mono_us;
-                let idle = Idle { asker, change, lease, until_us: heard_us + wait_us, heard_us };
+                let idle = Idle { asker, change, worker, lease, until_us: heard_us + wait_us, heard_us };
                 if !self.admission.workers.add(idle) {
                     return refuse(self.out, asker, Refusal::Busy, "too many workers wait for images; try again");
                 }
-                return self.admission.serve(state, inbox);
+                return self.admission.serve(self.out, state, inbox);
             }
-            InboxAction::Lease { .. } => (!self.admission.workers.has_image(state, inbox, log_ms)).then_some(nothing),
+            InboxAction::Lease { .. } => (!has_image).then_some(nothing),
             InboxAction::Renew { lease, lease_ms } => {
                 let wanted_ms = if lease_ms == 0 { state.rules_of(inbox).lease_ms() } else { lease_ms };
                 // One that was just renewed gains nothing. So a worker cannot fill the log with renewals.
@@ -66,8 +85,19 @@ impl LeaderDesk<'_> {
         };
         match known {
             Some(changed) => answer(self.out, asker, LeaderAnswer::InboxChanged(changed)),
-            None => self.admission.propose_change(asker, change),
+            None => self.admission.propose_change(asker, change, worker),
         }
+    }
+
+    /// An idle worker asks again soon, and a busy one renews after a quarter of its lease.
+    fn hear(&mut self, change: &InboxChange, worker: &WorkerFacts, has_image: bool) {
+        let is_busy = match change.body {
+            InboxAction::Lease { .. } => has_image,
+            InboxAction::Renew { .. } => true,
+            _ => false,
+        };
+        let busy_us = if is_busy { self.state.rules_of(change.inbox).lease_ms() * 1000 / 4 } else { 0 };
+        self.admission.workers.roster.hear(change.inbox, worker, self.now.mono_us + busy_us + IDLE_LAPSE_US);
     }
 
     /// Why an image cannot be accepted, beside what the state knows.
@@ -89,28 +119,31 @@ impl LeaderDesk<'_> {
 impl Admission {
     /// Time passes: serves and answers workers, ends leases, and keeps limits.
     pub fn look_after_inboxes(&mut self, out: &mut Vec<Effect>, state: &State, now: Now) {
-        for Idle { asker, change, .. } in self.workers.take_due(now.mono_us) {
-            if matches!(change.body, InboxAction::Lease { done, .. } if done.0 > 0) {
-                self.propose_change(asker, change);
-                continue;
+        for idle in self.workers.take_due(now.mono_us) {
+            if finishes(&idle.change) {
+                self.propose_change(idle.asker, idle.change, idle.worker);
+            } else {
+                answer_without_image(out, &idle);
             }
-            answer(
-                out,
-                asker,
-                LeaderAnswer::InboxChanged(InboxChanged { inbox: change.inbox, ..InboxChanged::default() }),
-            );
         }
+        self.workers.roster.on_tick(now.mono_us);
         self.workers.forget_promises();
-        self.workers.counts().into_keys().for_each(|inbox| self.serve(state, inbox));
+        self.workers.counts().into_keys().for_each(|inbox| self.serve(out, state, inbox));
         for record in self.tidying.on_tick(state, (now.mono_us, self.log_ms)) {
             self.propose(None, record);
         }
     }
 
     /// A record was applied while this node leads.
-    pub fn on_inboxes_changed(&mut self, state: &State, (record, outcome): (&RecordBody, &Outcome), now: Now) {
+    pub fn on_inboxes_changed(
+        &mut self,
+        out: &mut Vec<Effect>,
+        state: &State,
+        (record, outcome): (&RecordBody, &Outcome),
+        now: Now,
+    ) {
         let mut inboxes = outcome.accepted().unwrap_or_default();
-        if let RecordBody::ChangeInbox(InboxChange { inbox, body, .. }) = record {
+        if let RecordBody::ChangeInbox(InboxChange { inbox, body, .. }, _) = record {
             inboxes = std::slice::from_ref(inbox);
             if matches!(body, InboxAction::Lease { .. }) {
                 self.workers.on_leased(*inbox);
@@ -119,7 +152,7 @@ impl Admission {
             }
         }
         for &inbox in inboxes {
-            self.serve(state, inbox);
+            self.serve(out, state, inbox);
             if let Some(record) = self.tidying.look_at(state, inbox, (now.mono_us, self.log_ms)) {
                 self.propose(None, record);
             }
@@ -136,16 +169,31 @@ impl Admission {
         self.workers.counts()
     }
 
-    fn serve(&mut self, state: &State, inbox: InboxId) {
-        while let Some(Idle { asker, change, .. }) = self.workers.take_served(state, inbox, self.log_ms) {
-            self.propose_change(asker, change);
+    fn serve(&mut self, out: &mut Vec<Effect>, state: &State, inbox: InboxId) {
+        while let Some(idle) = self.workers.take_served(state, inbox, self.log_ms) {
+            if idle.worker.is_none() || finishes(&idle.change) {
+                self.propose_change(idle.asker, idle.change, idle.worker);
+            } else {
+                self.workers.call(inbox);
+                answer_without_image(out, &idle);
+            }
         }
     }
 
-    fn propose_change(&mut self, asker: Asker, change: InboxChange) {
+    fn propose_change(&mut self, asker: Asker, change: InboxChange, worker: Option<Box<WorkerFacts>>) {
         if matches!(change.body, InboxAction::Lease { .. }) {
             self.workers.promise(change.inbox);
         }
-        self.propose(Some(asker), RecordBody::ChangeInbox(change));
+        self.propose(Some(asker), RecordBody::ChangeInbox(change, worker));
     }
+}
+
+/// Whether a request for a lease also finishes an image.
+fn finishes(change: &InboxChange) -> bool {
+    matches!(change.body, InboxAction::Lease { done, .. } if done.0 > 0)
+}
+
+fn answer_without_image(out: &mut Vec<Effect>, idle: &Idle) {
+    let nothing = InboxChanged { inbox: idle.change.inbox, ..InboxChanged::default() };
+    answer(out, idle.asker, LeaderAnswer::InboxChanged(nothing));
 }

@@ -7,6 +7,7 @@ pub mod admission;
 mod copying;
 mod full_there;
 mod inboxes;
+mod roster;
 mod slowness;
 mod tidying;
 mod undecided;
@@ -106,7 +107,7 @@ impl Duties {
             self.parting.push((node, cx.now.mono_us + PARTING_US));
         }
         let Some(leading) = &mut self.leading else { return };
-        self.admission.on_inboxes_changed(state, (record, outcome), cx.now);
+        self.admission.on_inboxes_changed(cx.out, state, (record, outcome), cx.now);
         if let RecordBody::Lost(lost) = record
             && state.is_living(&lost.holder)
         {

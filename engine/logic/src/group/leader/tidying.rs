@@ -50,7 +50,7 @@ impl Tidying {
         }
         let body = InboxAction::Tidy { may_drop: may_drop() };
         self.proposed.insert(inbox, now_us + REQUEST_RETRY_US);
-        Some(RecordBody::ChangeInbox(InboxChange { name: state.name_of(inbox)?.to_owned(), inbox, body }))
+        Some(RecordBody::ChangeInbox(InboxChange { name: state.name_of(inbox)?.to_owned(), inbox, body }, None))
     }
 
     /// Looks at the next inboxes.

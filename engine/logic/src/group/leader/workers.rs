@@ -1,11 +1,15 @@
 //! Workers that wait at the leader for an image, in the order of their arrival. A lease becomes a record only when an image is
 //! available, so idle workers cost none.
+//!
+//! One that has waited may have left, and its lease would cost the image an attempt. So it is only called, and asks again.
 
 use std::collections::BTreeMap;
 
 use proto::ids::InboxId;
-use proto::pools::InboxChange;
+use proto::pools::{InboxChange, PLACES_MAX};
+use proto::workers::WorkerFacts;
 
+use super::roster::Roster;
 use super::undecided::Asker;
 use crate::group::state::State;
 use crate::seam::limits::{IDLE_LAPSE_US, IDLE_WORKERS_MAX};
@@ -17,6 +21,8 @@ pub(super) struct Workers {
     arrivals: BTreeMap<(InboxId, u64), u64>, // the same numbers by lease
     arrived: u64,
     promised: BTreeMap<InboxId, usize>, // leases in records that are not applied yet
+    called: BTreeMap<InboxId, usize>,   // workers that should ask again in a moment
+    pub roster: Roster,
 }
 
 /// A request for a lease.
@@ -24,6 +30,7 @@ pub(super) struct Workers {
 pub(super) struct Idle {
     pub asker: Asker,
     pub change: InboxChange,
+    pub worker: Option<Box<WorkerFacts>>,
     pub lease: u64,
     pub until_us: u64, // it is answered then
     pub heard_us: u64,
@@ -48,16 +55,32 @@ impl Workers {
         true
     }
 
-    /// Whether the pool has an image that no proposed lease will take.
-    pub fn has_image(&self, state: &State, inbox: InboxId, log_ms: u64) -> bool {
-        let promised = self.promised.get(&inbox).copied().unwrap_or(0);
-        state.available(inbox, log_ms, promised + 1) > promised
+    /// Whether this lease waits here.
+    pub fn has(&self, inbox: InboxId, lease: u64) -> bool {
+        self.arrivals.contains_key(&(inbox, lease))
     }
 
-    /// The first worker of a pool, if there is an image for it.
+    /// Whether the pool has an image for this worker that no proposed lease will take.
+    pub fn has_image(&self, state: &State, inbox: InboxId, log_ms: u64, worker: Option<&WorkerFacts>) -> bool {
+        let promised = self.promised.get(&inbox).copied().unwrap_or(0);
+        state.available(inbox, log_ms, promised + 1, worker) > promised
+    }
+
+    /// The first worker of a pool for which there is an image.
     pub fn take_served(&mut self, state: &State, inbox: InboxId, log_ms: u64) -> Option<Idle> {
-        let (&first, _) = self.idle.range((inbox, 0)..=(inbox, u64::MAX)).next()?;
-        let idle = self.has_image(state, inbox, log_ms).then(|| self.idle.remove(&first))??;
+        let mut queue = self.idle.range_mut((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).peekable();
+        let taken: usize = self.promised.get(&inbox).into_iter().chain(self.called.get(&inbox)).sum();
+        let has_image = |worker: Option<&WorkerFacts>| state.available(inbox, log_ms, taken + 1, worker) > taken;
+        if queue.peek().is_none() || !has_image(None) {
+            return None;
+        }
+        let first = queue.find_map(|(&key, idle)| {
+            if let Some(worker) = &mut idle.worker {
+                worker.retries = self.roster.retries_for(inbox, worker);
+            }
+            has_image(idle.worker.as_deref()).then_some(key)
+        })?;
+        let idle = self.idle.remove(&first)?;
         self.arrivals.remove(&(inbox, idle.lease));
         Some(idle)
     }
@@ -74,6 +97,12 @@ impl Workers {
     /// A lease is proposed.
     pub fn promise(&mut self, inbox: InboxId) {
         *self.promised.entry(inbox).or_default() += 1;
+        self.called.entry(inbox).and_modify(|called| *called = called.saturating_sub(1));
+    }
+
+    /// A worker is told to ask again.
+    pub fn call(&mut self, inbox: InboxId) {
+        *self.called.entry(inbox).or_default() += 1;
     }
 
     /// A lease was applied.
@@ -83,9 +112,10 @@ impl Workers {
         }
     }
 
-    /// Proposals may have failed. Forgetting one that is under way costs at most a record that leases nothing.
+    /// Proposals may have failed, and called workers have left. Forgetting one that is under way costs at most a record that leases nothing.
     pub fn forget_promises(&mut self) {
         self.promised.clear();
+        self.called.clear();
     }
 
     /// How many wait for each pool.
@@ -108,7 +138,14 @@ mod tests {
     fn idle(inbox: InboxId, lease: u64, heard_us: u64) -> Idle {
         let asker = (Address { node: NodeId(1), core: CoreId(0) }, RequestId(lease));
         let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 4000 };
-        Idle { asker, change: InboxChange { name: "a".into(), inbox, body }, lease, until_us: u64::MAX, heard_us }
+        Idle {
+            asker,
+            change: InboxChange { name: "a".into(), inbox, body },
+            worker: None,
+            lease,
+            until_us: u64::MAX,
+            heard_us,
+        }
     }
 
     #[test]

@@ -58,7 +58,7 @@ fn gate_opens_when_every_member_has_the_floor() {
 #[test]
 fn leader_that_lacks_the_enabling_refuses_no_worker_for_good() {
     let body = InboxAction::Done { places: vec![InboxSeq(1)] };
-    let request = LeaderRequest::ChangeInbox(InboxChange { name: "detect".into(), inbox: InboxId(99), body });
+    let request = LeaderRequest::ChangeInbox(InboxChange { name: "detect".into(), inbox: InboxId(99), body }, None);
     let gate = Gate { led_since_us: Some(0), ..Gate::new(Span { floor: Version(7), runs: Version(8) }) };
     let refusal = gate.refusal_of(&state_after(&[]), &request, Now { mono_us: 60_000_000, wall_ms: 0 });
     assert!(matches!(refusal, Some((Refusal::Busy, _))), "{refusal:?}");

@@ -20,6 +20,7 @@ impl State {
             *pool.count_of(old.work.stage) -= 1;
             pool.waits.remove(&(old.until_ms, place.1));
             self.outs.held.remove(&(place.0, old.lease));
+            self.outs.lapsed.remove(&((place.0, old.lapsed), place.1));
             self.outs.deadlines.remove(&(old.until_ms, place));
         }
         let lease = new.as_ref().map_or(0, |new| new.lease);
@@ -31,6 +32,9 @@ impl State {
             } else if new.work.stage == Stage::Leased {
                 assert!(self.outs.held.insert((place.0, lease), place.1).is_none(), "a lease holds one image: {new:?}");
                 self.outs.deadlines.insert((new.until_ms, place));
+            }
+            if new.lapsed != 0 {
+                self.outs.lapsed.insert(((place.0, new.lapsed), place.1));
             }
             self.outs.images.insert(place, new);
         }

@@ -17,6 +17,7 @@ pub(super) struct Outs {
     pub images: BTreeMap<Place, OutItem>,
     pub spent: BTreeMap<LeaseId, SpentItem>,
     pub held: BTreeMap<LeaseId, InboxSeq>,
+    pub lapsed: BTreeSet<(LeaseId, InboxSeq)>,
     pub deadlines: BTreeSet<(u64, Place)>, // of the leased ones
     pub spent_times: BTreeSet<(u64, LeaseId)>,
 }

@@ -19,6 +19,7 @@ use proto::rules::Rules;
 use proto::slips::WITHDRAWAL;
 use proto::snapshot::OutItem;
 use proto::versions::Version;
+use proto::workers::WorkerFacts;
 
 use super::pool_items::{Deletion, Place};
 use super::{Freed, Outcome, State, text_of_unknown};
@@ -30,15 +31,6 @@ impl State {
     /// Whether this inbox is a pool.
     pub fn is_pool(&self, inbox: InboxId) -> bool {
         self.inboxes.get(&inbox).is_some_and(|inbox| inbox.pool().is_some())
-    }
-
-    /// How many images of a pool could be leased at that log time, up to `most`.
-    pub fn available(&self, inbox: InboxId, now_ms: u64, most: usize) -> usize {
-        let Some((inbox, pool)) = self.inboxes.get(&inbox).and_then(|inbox| Some((inbox, inbox.pool()?))) else {
-            return 0;
-        };
-        let fresh = inbox.waiting.len().min(most);
-        fresh + pool.waits.iter().take(most - fresh).take_while(|(until_ms, _)| *until_ms <= now_ms).count()
     }
 
     /// Whether a lease has an image, or had one lately.
@@ -84,7 +76,12 @@ impl State {
     }
 
     /// Applies `RecordBody::ChangeInbox`.
-    pub(super) fn change_inbox(&mut self, index: LogIndex, change: &InboxChange) -> Outcome {
+    pub(super) fn change_inbox(
+        &mut self,
+        index: LogIndex,
+        change: &InboxChange,
+        worker: Option<&WorkerFacts>,
+    ) -> Outcome {
         if let Some(fault) = self.fault_of_inbox_change(change) {
             return Outcome::Inbox(Err(fault), Vec::new());
         }
@@ -97,9 +94,15 @@ impl State {
             }
             InboxAction::Lease { lease, lease_ms, place, done, wait_ms: _ } => {
                 changed.images = self.finish_worked((inbox, done), &mut freed).into();
-                self.lease(&mut changed, (lease, lease_ms), place);
+                if let Some(worker) = worker {
+                    // A worker that asks again has never seen the image of this lease.
+                    self.correct((inbox, lease), Back::Untouched, "", worker);
+                }
+                self.lease(&mut changed, (lease, lease_ms), place, worker);
             }
-            InboxAction::Renew { lease, lease_ms } => self.renew(&mut changed, lease, lease_ms),
+            InboxAction::Renew { lease, lease_ms } => {
+                self.renew(&mut changed, lease, lease_ms, worker.is_some_and(|worker| worker.is_waiting))
+            }
             InboxAction::Done { ref places } => {
                 changed.images =
                     places.iter().filter(|&&place| self.finish_worked((inbox, place), &mut freed)).count() as u64;
@@ -110,6 +113,8 @@ impl State {
                 if let Some(place) = out.map(|out| out.place) {
                     self.give_back((inbox, place), how, reason);
                     changed.images = 1;
+                } else if let Some(worker) = worker {
+                    self.correct((inbox, lease), how, reason, worker);
                 }
             }
             InboxAction::Revive { ref places } => {
@@ -162,7 +167,18 @@ impl State {
             let Some(place) = self.first_fresh(inbox).filter(|place| place.0 <= upto) else { return true };
             let (record, work) =
                 (self.take_first(inbox), Work { stage: Stage::Waiting, attempts: 0, reason: String::new() });
-            let out = OutItem { inbox, place, record, work, until_ms: 0, lease: 0, since_ms: 0, was_failed: false };
+            let out = OutItem {
+                inbox,
+                place,
+                record,
+                work,
+                until_ms: 0,
+                lease: 0,
+                since_ms: 0,
+                was_failed: false,
+                worker: String::new(),
+                lapsed: 0,
+            };
             self.set_out((inbox, place), Some(out));
         }
         self.first_fresh(inbox).is_none_or(|place| place.0 > upto)
@@ -173,33 +189,47 @@ impl State {
         inbox.waiting.front().map(|_| InboxSeq(inbox.acked.0 + 1))
     }
 
-    fn lease(&mut self, changed: &mut InboxChanged, (lease, lease_ms): (u64, u64), named: InboxSeq) {
+    fn lease(
+        &mut self,
+        changed: &mut InboxChanged,
+        (lease, lease_ms): (u64, u64),
+        named: InboxSeq,
+        worker: Option<&WorkerFacts>,
+    ) {
         let (inbox, now_ms, rules) = (changed.inbox, self.log_time_ms, self.rules_of(changed.inbox));
         if !self.knows_lease(inbox, lease) {
-            let place = if named.0 == 0 { self.next_to_lease(inbox) } else { self.named_to_lease(changed, named) };
+            let place =
+                if named.0 == 0 { self.next_to_lease(inbox, worker) } else { self.named_to_lease(changed, named) };
             let Some(place) = place else { return };
             let mut out = self.outs.images[&(inbox, place)].clone();
             out.was_failed = out.work.stage == Stage::Failed;
             out.work.attempts += u32::from(!out.was_failed);
             (out.work.stage, out.lease, out.since_ms) = (Stage::Leased, lease, now_ms);
             out.until_ms = end_of(&rules, now_ms, now_ms, lease_ms);
+            out.worker = worker.map(|worker| worker.name.clone()).unwrap_or_default();
             self.set_out((inbox, place), Some(out));
         }
         match self.outs.of_lease((inbox, lease)) {
             Some(out) => {
                 changed.lease_ms = out.until_ms.saturating_sub(now_ms);
                 changed.was_failed = out.was_failed;
-                changed.leased = Some(Box::new(self.waiting_image(inbox, out.place, out.record)));
+                let mut image = self.waiting_image(inbox, out.place, out.record);
+                // Clients of protocol 8 know a suspect image by exactly this reason.
+                image
+                    .work
+                    .iter_mut()
+                    .filter(|work| work.is_suspect())
+                    .for_each(|work| work.reason.truncate(REASON_OF_TIME.len()));
+                changed.leased = Some(Box::new(image));
             }
             None => changed.is_over = true,
         }
     }
 
     /// One whose wait is over, or else the oldest fresh one. Those fail that cannot have another attempt.
-    fn next_to_lease(&mut self, inbox: InboxId) -> Option<InboxSeq> {
+    fn next_to_lease(&mut self, inbox: InboxId, worker: Option<&WorkerFacts>) -> Option<InboxSeq> {
         for _ in 0..PLACES_MAX {
-            let due = self.inboxes[&inbox].pool()?.waits.first().filter(|(until_ms, _)| *until_ms <= self.log_time_ms);
-            let place = due.map(|&(_, place)| place).or_else(|| self.first_fresh(inbox))?;
+            let place = self.due_for(inbox, self.log_time_ms, worker).next().or_else(|| self.first_fresh(inbox))?;
             self.move_out(inbox, place.0);
             let mut out = self.outs.images[&(inbox, place)].clone();
             if self.readies[&out.record].holders.whole.is_empty() {
@@ -224,31 +254,15 @@ impl State {
         Some(place)
     }
 
-    fn renew(&mut self, changed: &mut InboxChanged, lease: u64, lease_ms: u64) {
+    fn renew(&mut self, changed: &mut InboxChanged, lease: u64, lease_ms: u64, is_waiting: bool) {
         let (inbox, now_ms) = (changed.inbox, self.log_time_ms);
         let Some(mut out) = self.outs.of_lease((inbox, lease)).cloned() else { return changed.is_over = true };
+        if is_waiting {
+            out.since_ms = now_ms;
+        }
         out.until_ms = out.until_ms.max(end_of(&self.rules_of(inbox), out.since_ms, now_ms, lease_ms));
         changed.lease_ms = out.until_ms.saturating_sub(now_ms);
         self.set_out((inbox, out.place), Some(out));
-    }
-
-    fn give_back(&mut self, place: Place, how: Back, reason: &str) {
-        let (mut out, rules) = (self.outs.images[&place].clone(), self.rules_of(place.0));
-        let is_last = out.work.attempts >= rules.attempts();
-        (out.work.stage, out.until_ms) = match how {
-            _ if out.was_failed => (Stage::Failed, 0),
-            Back::Untouched => (Stage::Waiting, 0),
-            Back::Retry if !is_last => {
-                (Stage::Waiting, self.log_time_ms.saturating_add(rules.delay_ms(out.work.attempts)))
-            }
-            Back::Retry | Back::Reject => (Stage::Failed, 0),
-        };
-        if how == Back::Untouched {
-            out.work.attempts = out.work.attempts.saturating_sub(u32::from(!out.was_failed));
-        } else {
-            reason.clone_into(&mut out.work.reason);
-        }
-        self.set_out(place, Some(OutItem { lease: 0, since_ms: 0, was_failed: false, ..out }));
     }
 
     fn revive(&mut self, place: Place) -> bool {
@@ -256,6 +270,7 @@ impl State {
             return false;
         };
         (out.work.stage, out.work.attempts) = (Stage::Waiting, 0);
+        out.lapsed = 0;
         self.set_out(place, Some(out));
         true
     }
@@ -283,17 +298,6 @@ impl State {
                 }
                 changed.images += 1;
             }
-        }
-    }
-
-    /// Leases of any pool whose time is over count as failed attempts. A renewal that is in the log before has prevented that.
-    fn end_leases(&mut self) {
-        let now_ms = self.log_time_ms.saturating_add(if Mutant::EndOvertakesRenewal.is_planted() { 1000 } else { 0 });
-        for _ in 0..PLACES_MAX {
-            let Some(&(_, place)) = self.outs.deadlines.first().filter(|(until_ms, _)| *until_ms <= now_ms) else {
-                return;
-            };
-            self.give_back(place, Back::Retry, REASON_OF_TIME);
         }
     }
 

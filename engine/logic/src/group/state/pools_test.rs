@@ -83,7 +83,7 @@ impl Feed {
     }
 
     fn try_change(&mut self, body: InboxAction) -> Result<InboxChanged, Refusal> {
-        match self.apply(RecordBody::ChangeInbox(InboxChange { name: "a".into(), inbox: self.inbox, body })) {
+        match self.apply(RecordBody::ChangeInbox(InboxChange { name: "a".into(), inbox: self.inbox, body }, None)) {
             Outcome::Inbox(changed, _) => changed.map_err(|(refusal, _)| refusal),
             other => panic!("{other:?}"),
         }
@@ -396,7 +396,7 @@ fn image_from_before_the_upgrade_counts_its_age_from_the_first_rule() {
         rules: Rules { keep_ms: Some(DAY_MS), ..Rules::default() },
         seal: String::new(),
     };
-    feed.apply(RecordBody::ChangeInbox(InboxChange { name: "b".into(), inbox: InboxId(0), body }));
+    feed.apply(RecordBody::ChangeInbox(InboxChange { name: "b".into(), inbox: InboxId(0), body }, None));
     assert_eq!(feed.state.expiry_of(feed.inbox), Some(feed.time_ms + DAY_MS));
 }
 

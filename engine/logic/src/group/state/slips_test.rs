@@ -36,7 +36,7 @@ impl Feed {
     }
 
     fn change(&mut self, inbox: InboxId, body: InboxAction) {
-        self.apply(RecordBody::ChangeInbox(InboxChange { name: "pool".to_owned(), inbox, body }));
+        self.apply(RecordBody::ChangeInbox(InboxChange { name: "pool".to_owned(), inbox, body }, None));
     }
 
     /// Returns how many images are left.

@@ -12,7 +12,7 @@ impl Life {
     /// The standings that this record may change.
     pub(super) fn standings(&self, record: Option<&Record>) -> Standings {
         let may_change = match record.map(|record| &record.body) {
-            Some(RecordBody::ChangeInbox(_)) => true,
+            Some(RecordBody::ChangeInbox(..)) => true,
             Some(RecordBody::Ready(ready)) => ready.input.is_some(),
             _ => false,
         };
@@ -40,10 +40,12 @@ impl Life {
         self.open.iter_mut().for_each(|open| open.waiting.retain(|waiting| *waiting != receiver));
         let what = match record {
             RecordBody::Ready(ready) => What::Done { receiver, result: Some(ready.image) },
-            RecordBody::ChangeInbox(InboxChange {
-                body: InboxAction::Tidy { .. } | InboxAction::Discard { is_received: false, .. },
-                ..
-            }) => What::Deleted { receiver },
+            RecordBody::ChangeInbox(
+                InboxChange {
+                    body: InboxAction::Tidy { .. } | InboxAction::Discard { is_received: false, .. }, ..
+                },
+                _,
+            ) => What::Deleted { receiver },
             _ => What::Done { receiver, result: None },
         };
         self.tell(at, what);

@@ -1,0 +1,69 @@
+//! The workers that the leader has lately heard of, and how well they do. It decides who gets an image's next attempt.
+
+use std::collections::BTreeMap;
+
+use proto::checksum::crc64;
+use proto::ids::InboxId;
+use proto::workers::{Retries, WorkerFacts};
+
+use crate::seam::limits::IDLE_WORKERS_MAX;
+
+/// Workers with more failures in a row rank alike. Otherwise many bad images would put a sound worker behind a broken one.
+const RANK_MAX: u32 = 3;
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(super) struct Roster {
+    present: BTreeMap<(InboxId, u32, u64), u64>, // by pool, rank and hash of the name: until when
+}
+
+impl Roster {
+    /// A worker counts as present until then.
+    pub fn hear(&mut self, inbox: InboxId, worker: &WorkerFacts, until_us: u64) {
+        let (rank, name) = key_of(worker);
+        (0..=RANK_MAX).for_each(|former| _ = self.present.remove(&(inbox, former, name)));
+        if !worker.name.is_empty() && self.present.len() < IDLE_WORKERS_MAX {
+            self.present.insert((inbox, rank, name), until_us);
+        }
+    }
+
+    /// Forgets those whose time is over.
+    pub fn on_tick(&mut self, now_us: u64) {
+        self.present.retain(|_, until_us| now_us < *until_us);
+    }
+
+    /// Which retries no other worker should get first.
+    pub fn retries_for(&self, inbox: InboxId, worker: &WorkerFacts) -> Retries {
+        let (rank, name) = key_of(worker);
+        let mut as_good = self.present.range((inbox, 0, 0)..=(inbox, rank, u64::MAX)).map(|(key, _)| key);
+        match as_good.find(|(_, _, other)| *other != name && !worker.name.is_empty()) {
+            None => Retries::All,
+            Some(&(_, best, _)) if best == rank => Retries::OfOthers,
+            Some(_) => Retries::None,
+        }
+    }
+}
+
+fn key_of(worker: &WorkerFacts) -> (u32, u64) {
+    (worker.failures.min(RANK_MAX), crc64(worker.name.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retries_go_to_the_worker_that_fails_least_while_it_is_present() {
+        let mut roster = Roster::default();
+        let workers = [("sound", 1), ("broken", 9), ("hung", 3)].map(|(name, count)| WorkerFacts::new(name, count));
+        for (worker, until_us) in workers.iter().zip([10, 30, 20]) {
+            roster.hear(InboxId(1), worker, until_us);
+        }
+        roster.hear(InboxId(2), &WorkerFacts::new("elsewhere", 0), 99);
+        assert_eq!(roster.retries_for(InboxId(1), &workers[0]), Retries::All);
+        for (now_us, expected) in [(0, Retries::None), (10, Retries::OfOthers), (20, Retries::All)] {
+            roster.on_tick(now_us);
+            assert_eq!(roster.retries_for(InboxId(1), &workers[1]), expected);
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! What a worker says about itself with a change of its pool. See `docs/design/pools.md#workers`.
+
+use wire_derive::Wire;
+
+/// Bytes of a worker's name.
+pub const WORKER_NAME_BYTES_MAX: usize = 64;
+
+/// Who asks. A cluster ignores it until `Version::WORKERS` is enabled.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::WorkerFacts)]
+#[non_exhaustive]
+pub struct WorkerFacts {
+    /// For reasons, and to give retries to other workers. Empty if it is not known.
+    #[wire(with = sparse)]
+    pub name: String,
+    /// Its failed attempts in a row.
+    pub failures: u32,
+    /// With `Renew`: its handler is not running, so the attempt's time starts anew.
+    pub is_waiting: bool,
+    /// With `Lease`. The leader sets it, since only the leader knows the other workers.
+    pub retries: Retries,
+    /// With `Lease`: it wants no image that may have crashed a worker, since its process has one already.
+    pub avoids_suspects: bool,
+}
+
+impl WorkerFacts {
+    /// A worker of that name, after so many failed attempts in a row.
+    pub fn new(name: &str, failures: u32) -> WorkerFacts {
+        WorkerFacts { name: name.to_owned(), failures, ..WorkerFacts::default() }
+    }
+}
+
+/// Which images a lease may take for a further attempt, unless they are overdue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Retries {
+    /// No other worker does as well as this one.
+    #[default]
+    All,
+    /// Those that another worker had last.
+    OfOthers,
+    /// Another worker fails less.
+    None,
+}
+
+impl Retries {
+    /// All of them, in the order of their numbers.
+    pub(crate) const ALL: [Retries; 3] = [Retries::All, Retries::OfOthers, Retries::None];
+}
+
+/// Why a user's text cannot name a worker; `None` if it can.
+pub fn fault_of_name(name: &str) -> Option<String> {
+    let is_valid = (1..=WORKER_NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control);
+    (!is_valid).then(|| format!("a worker's name has 1 to {WORKER_NAME_BYTES_MAX} bytes, and no control characters"))
+}
