@@ -133,6 +133,9 @@ enum Command {
     /// Make a small copy of a picture
     #[command(hide = true)]
     Thumbnail(command::thumbnail::ThumbnailArguments),
+    /// End the commands of a worker that was killed
+    #[command(hide = true)]
+    Guard,
 }
 
 fn main() -> ExitCode {
@@ -176,6 +179,10 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Demo(arguments) => command::demo::run(&arguments, log),
         Command::Completions(arguments) => command::completions::run(&arguments, Arguments::command()),
         Command::Thumbnail(arguments) => command::thumbnail::run(&arguments),
+        Command::Guard => {
+            command::work::guard::run();
+            Ok(())
+        }
         Command::Manual(arguments) => command::manual::run(&arguments, Arguments::command()),
     }
 }

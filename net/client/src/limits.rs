@@ -150,11 +150,27 @@ const _: () = assert!((RECEIVED_WAIT_MS_MAX as u64 + 1000) * 1000 < REQUEST_AGAI
 /// How often a worker looks whether its lease must be renewed. The shortest lease lasts a second.
 pub const RENEWAL_LOOK: Duration = Duration::from_millis(200);
 
-/// How long one request for a lease waits at the leader. A worker that was killed can get an image for that long.
+/// How long one request for a lease waits at the leader.
 pub const LEASE_WAIT: Duration = Duration::from_secs(1);
 
 /// The pause before a result is offered again to a receiver that is full.
 pub const RESULT_PAUSE: Duration = Duration::from_millis(250);
+/// The same before a worker tries anything else again.
+pub(crate) const WORKER_PAUSE: Duration = RESULT_PAUSE;
+/// After so long without an answer, a worker that retries for ever checks whether it should stop. A node gives up on its leader sooner.
+pub(crate) const WORKER_DEADLINE: Duration = Duration::from_secs(6);
+/// How often a worker repeats what it waits for.
+pub(crate) const WORKER_WARNS_AGAIN: Duration = Duration::from_secs(60);
+/// Time for a program to end a job in overtime by itself, with a better reason.
+pub(crate) const HUNG_GRACE: Duration = Duration::from_millis(500);
+/// How long a suspect image waits for other jobs, and then how long they wait for it.
+pub(crate) const ALONE_MAX: Duration = Duration::from_secs(10);
+/// A worker slows down when so many images in a row have failed.
+pub(crate) const TRICKLE_AFTER: u32 = 8;
+/// Its first pause; each further one is twice as long.
+pub(crate) const TRICKLE_PAUSE_FIRST: Duration = Duration::from_millis(500);
+/// Its longest pause.
+pub(crate) const TRICKLE_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// The lowest limit of a sender's rate, in bytes a second. Below it, a node would take the sender for dead.
 pub const RATE_MIN: u64 = 8 << 10;

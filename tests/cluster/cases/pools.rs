@@ -35,6 +35,7 @@ impl Ground {
     fn work(&self, words: &str, script: &str) -> std::process::Command {
         let mut command = cluster::command(HELIO);
         command.arg("work").args(words.split(' ')).args(["--", "sh", "-c", script, "sh", "{}"]);
+        command.env("HELIO_KNOWN_RECEIVERS", self.path("known"));
         command.env("HELIO_NODES", &self.nodes).current_dir(self.cluster.folder());
         command
     }
@@ -86,7 +87,7 @@ fn command_works_on_each_image_and_failures_are_shown_retried_and_traced() {
     run(ground.work("detect --result-to nobody", "cat")).fails(3, "nobody");
     let script = r#"case $(cat "$1") in bad) echo no picture >&2; exit 65;; crash) echo "try $HELIO_IMAGE_ATTEMPT" >&2; exit 1;; esac
         echo "$HELIO_IMAGE_PATH $HELIO_IMAGE_LABELS""#;
-    let ran = run(ground.work("detect --jobs 3 --result-to review", script)).ok();
+    let ran = run(ground.work("detect --jobs 3 --name gpu --result-to review", script)).ok();
     assert!(ran.stderr.contains("2 images failed") && !ground.path("x").exists(), "{ran:?}");
     let results = ground.received("review");
     assert_eq!(results.len(), 2);
@@ -97,7 +98,7 @@ fn command_works_on_each_image_and_failures_are_shown_retried_and_traced() {
     }
     let failed: Vec<Value> =
         ground.lines("peek detect --failed --json").iter().map(|line| line["work"].clone()).collect();
-    let expected = [(1, "no picture"), (2, "try 2")]
+    let expected = [(1, "no picture"), (2, "try 2; exit status: 1 (worker gpu)")]
         .map(|(attempts, reason)| json!({ "stage": "failed", "attempts": attempts, "reason": reason }));
     assert_eq!(failed, expected);
     assert!(ground.helio("list").ok().stdout.contains("pool: 0 fresh, 0 leased, 0 waiting, 2 failed"));
@@ -111,7 +112,7 @@ fn command_works_on_each_image_and_failures_are_shown_retried_and_traced() {
     let data = ground.cluster.data_path(1).display().to_string();
     let trace =
         |at: usize| ground.helio(&format!("trace {} --data {data}", sent[at]["image"].as_str().unwrap())).ok().stdout;
-    for (at, part) in [(1, "deleted from"), (2, "attempt 2: \"try 2\""), (3, "with the result")] {
+    for (at, part) in [(1, "deleted from"), (2, "attempt 2: \"try 2;"), (3, "with the result")] {
         assert!(trace(at).contains(part), "{part} in {}", trace(at));
     }
     let log = ground.helio(&format!("log dump {data}")).ok().stdout;
@@ -156,7 +157,11 @@ fn worker_of_a_sealed_pool_waits_for_a_full_receiver_without_losing_an_attempt()
     run(ground.work("detect", "true")).fails(18, "cannot be opened");
     let mut options = ground.cluster.options(Routing::Home, PATIENCE);
     options.seals.own = Some(key);
-    let mut worker = Worker::open(options, "detect").unwrap().with_results_to("detect", &names(&["review"])).unwrap();
+    let mut worker = Worker::open(options, "detect")
+        .unwrap()
+        .with_results_to("detect", &names(&["review"]))
+        .unwrap()
+        .with_revealed_details();
     let working = thread::spawn(move || {
         worker.run_until_idle(Duration::from_secs(1), |job, bytes| match &*job.head.name {
             "unfit.png" => Err(Fault::Rejected("unfit".into())),
@@ -245,4 +250,96 @@ fn full_ordered_inbox_drops_nothing_while_its_receiver_is_connected() {
     thread::sleep(Duration::from_secs(1));
     fs::write(ground.path("new.png"), "new").unwrap();
     ground.helio(&format!("send {} --to archive", ground.path("new.png").display())).fails(9, "--max-images");
+}
+
+#[test]
+fn nodes_learn_nothing_of_a_sealed_image_through_its_result_or_reason_unless_asked() {
+    let ground = Ground::new();
+    let key = format!("--seal-key {}", ground.path("key").display());
+    ground.helio(&format!("register detect --pool --attempts 1 --seal {key}")).ok();
+    ground.helio(&format!("register vault --seal {key}")).ok();
+    ground.helio("register review").ok();
+    let script = r#"[ $(cat) = secret ] || { echo "$HELIO_IMAGE_PATH" >&2; exit 3; }; stat -c %a "${1%/*}" "$1""#;
+    for (flag, name) in [("", "result"), (" --reveal-details", "secret.png")] {
+        ground.send("detect", &["secret", "secret-unfit"]);
+        let ran = run(ground.work(&format!("detect --result-to review {key}{flag}"), script)).ok();
+        assert!(ran.stderr.contains("secret-unfit.png; exit status: 3"), "{ran:?}");
+        let results = ground.received("review");
+        assert_eq!(json!([results[0].0, results[0].1["name"]]), json!(["700\n600\n", name]));
+        let failed = ground.helio("peek detect --failed").ok().stdout;
+        assert!(failed.contains("exit status: 3") && failed.contains("secret") != flag.is_empty(), "{failed}");
+    }
+    ground.send("detect", &["secret"]);
+    run(ground.work(&format!("detect --result-to vault {key}"), script)).ok();
+    let opened = ground.lines(&format!("inbox vault --json {key} --out {}", ground.path("vault").display()));
+    assert_eq!(opened[0]["name"], "secret.png");
+}
+
+#[test]
+fn killed_worker_leaves_no_command_and_only_folders_of_dead_workers_are_removed() {
+    use std::os::unix::fs::DirBuilderExt;
+    let mut ground = Ground::new();
+    ground.helio("register detect --pool").ok();
+    ground.send("detect", &["a"]);
+    let scratch = ground.path("scratch");
+    for name in ["helio-job-dead00000000", "helio-job-live00000000", "helio-job-notes"] {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(scratch.join(name)).unwrap();
+    }
+    let live = fs::File::open(scratch.join("helio-job-live00000000")).unwrap();
+    live.lock().unwrap();
+    // The pipe takes that much only once the worker follows the command.
+    let script = "ls scratch >seen; sleep 100 & echo $! >child; head -c 99999 /dev/zero >&2; kill -9 $PPID; wait";
+    let mut worker =
+        Process::start(ground.work("detect", script).env("TMPDIR", &scratch), &ground.path("log")).unwrap();
+    assert!(!worker.wait(PATIENCE).unwrap().unwrap().success());
+    assert!(!fs::read_to_string(ground.path("seen")).unwrap().contains("dead"));
+    let child = format!("/proc/{}/cmdline", fs::read_to_string(ground.path("child")).unwrap().trim());
+    let is_clean =
+        |_: &mut Cluster| match (fs::read(&child).unwrap_or_default().len(), fs::read_dir(&scratch).unwrap().count()) {
+            (0, 2) => Ok(()),
+            left => Err(Problem(format!("{left:?}"))),
+        };
+    ground.cluster.wait_for("nothing is left", PATIENCE, is_clean).unwrap();
+    assert!(scratch.join("helio-job-live00000000").exists() && scratch.join("helio-job-notes").exists());
+}
+
+#[test]
+fn image_that_does_not_fit_into_the_temporary_folder_fails_alone() {
+    let ground = Ground::new();
+    ground.helio("register detect --pool --attempts 1").ok();
+    fs::write(ground.path("large.png"), vec![1; 100_000]).unwrap();
+    ground.helio(&format!("send {} --to detect", ground.path("large.png").display())).ok();
+    ground.send("detect", &["small"]);
+    let mut limited = cluster::command("sh");
+    limited.args([
+        "-c",
+        r#"trap '' XFSZ; ulimit -f 16; exec "$0" work detect --nodes "$1" -- true"#,
+        HELIO,
+        &ground.nodes,
+    ]);
+    run(limited).ok();
+    let left = ground.lines("peek detect --json");
+    assert!(left.len() == 1 && left[0]["work"]["reason"].as_str().unwrap().contains("TMPDIR"), "{left:?}");
+}
+
+#[test]
+fn follower_outlasts_a_script_that_is_being_rewritten() {
+    use std::os::unix::fs::PermissionsExt;
+    let mut ground = Ground::new();
+    ground.helio("register detect --pool --attempts 1").ok();
+    ground.send("detect", &["a"]);
+    let script = ground.path("annotate");
+    let log = ground.path("log");
+    fs::write(&script, "#!/bin/sh\n").unwrap();
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+    let mut command = cluster::command(HELIO);
+    command.args(["work", "detect", "--follow", "--nodes", &ground.nodes, "--"]).arg(&script);
+    let _worker = Process::start(&mut command, &log).unwrap();
+    ground.wait_until("detect", |status| status.images == 0);
+    fs::rename(&script, ground.path("aside")).unwrap();
+    ground.send("detect", &["b"]);
+    let says = |_: &mut Cluster| fs::read_to_string(&log).unwrap().find("cannot run").ok_or(Problem("silent".into()));
+    ground.cluster.wait_for("the worker says so", PATIENCE, says).unwrap();
+    fs::rename(ground.path("aside"), &script).unwrap();
+    ground.wait_until("detect", |status| status.images == 0);
 }

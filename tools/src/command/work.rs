@@ -2,20 +2,23 @@
 
 mod arguments;
 mod child;
+pub mod guard;
 mod running;
+mod scratch;
 
-use std::fs::File;
-use std::path::Path;
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use client::file_name::printable;
-use client::{ClientError, Ending, Fault, FileSource, Job, Options, SendError, Shift, Worker};
+use client::{ClientError, Ending, Fault, FileSource, Job, Options, Worker};
 use serde_json::json;
 
 pub use self::arguments::WorkArguments;
+use self::guard::Guard;
+use self::scratch::{Download, Scratch};
 use crate::connect::{self, Watch};
 use crate::exit::{Cause, Failure, send_failure};
 use crate::signals::{self, Second};
@@ -25,19 +28,31 @@ use crate::table::counted;
 const LOOK: Duration = Duration::from_secs(1);
 /// The same without --follow.
 const LOOK_FOR_END: Duration = Duration::from_millis(200);
+/// The pause after this machine could not start a job.
+const REST: Duration = Duration::from_secs(2);
 
 /// Works until the pool is drained, or until interrupted.
 pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
     let mut options = connect::options(&arguments.nodes)?;
     options.seals.own = connect::own_seal_key(arguments.seal_key.as_deref(), &arguments.name)?;
     options.seals.pinned.clone_from(&arguments.receiver_key);
+    scratch::sweep();
     let watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
-    let workers = (0..arguments.jobs).map(|_| open(arguments, &options)).collect::<Result<Vec<_>, _>>()?;
+    let mut workers = Vec::new();
+    while workers.len() < usize::from(arguments.jobs) {
+        match open(arguments, &options, workers.first()) {
+            Err(error @ ClientError::TimedOut { .. }) if arguments.follow => note!("helio: {error}; trying again"),
+            worker => workers.push(worker?),
+        }
+    }
     drop(watch);
     let stop = signals::on_stop(Arc::default(), Second::Exits)?;
+    let guard = Guard::default();
+    let has_run = AtomicBool::new(false);
     thread::scope(|scope| {
-        let start = |worker| {
-            let mut hand = Hand { arguments, worker, stop: &stop };
+        let start = |worker: Worker| {
+            let worker = worker.with_stop(stop.clone());
+            let mut hand = Hand { arguments, worker, stop: &stop, guard: &guard, has_run: &has_run };
             // An error is none of a single image, so the others would meet it, too.
             scope.spawn(move || hand.run().inspect_err(|_| hand.stop.store(true, Ordering::Release)))
         };
@@ -59,14 +74,21 @@ pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
     Ok(())
 }
 
-fn open(arguments: &WorkArguments, options: &Options) -> Result<Worker, Failure> {
+fn open(arguments: &WorkArguments, options: &Options, first: Option<&Worker>) -> Result<Worker, ClientError> {
     let worker = Worker::open(options.clone(), &arguments.name)?;
+    let worker = match (first, &arguments.worker) {
+        (Some(first), _) => worker.beside(first),
+        (None, Some(name)) => worker.with_name(name)?,
+        (None, None) => worker,
+    };
+    let worker = if arguments.follow { worker.with_endless_retries() } else { worker };
+    let worker = if arguments.reveal_details { worker.with_revealed_details() } else { worker };
     if arguments.result_to.is_empty() {
         return Ok(worker);
     }
     let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
     let sender = arguments.from.clone().or(own).unwrap_or_else(|| arguments.name.clone());
-    Ok(worker.with_results_to(&sender, &arguments.result_to)?)
+    worker.with_results_to(&sender, &arguments.result_to)
 }
 
 /// One of the jobs that run side by side.
@@ -74,78 +96,83 @@ struct Hand<'a> {
     arguments: &'a WorkArguments,
     worker: Worker,
     stop: &'a AtomicBool,
+    guard: &'a Guard,
+    has_run: &'a AtomicBool, // the command was started once, so it is not mistyped
 }
 
 impl Hand<'_> {
     fn run(&mut self) -> Result<(), Failure> {
         let follows = self.arguments.follow;
         while !self.stop.load(Ordering::Acquire) {
-            let mut shift = Shift::begin();
-            match self.worker.take(if follows { LOOK } else { LOOK_FOR_END }) {
-                Ok(Some(job)) if !shift.admits(job.is_suspect) || self.stop.load(Ordering::Acquire) => {
-                    self.worker.give_back(&job)?
+            let Some(mut job) = self.worker.next_job(if follows { LOOK } else { LOOK_FOR_END })? else {
+                if !follows && self.worker.is_drained()? {
+                    break;
                 }
-                Ok(Some(mut job)) => match self.work_on(&mut job) {
-                    Ok(ending) => self.show(&job, &ending),
-                    Err(Trouble::Cluster(error)) => self.bear(error)?,
-                    Err(Trouble::Here(failure)) => {
-                        self.worker.give_back(&job)?;
-                        return Err(failure);
-                    }
-                },
-                Ok(None) if !follows && self.worker.is_drained()? => break,
-                Ok(None) => {}
-                Err(error) => self.bear(error.into())?,
+                continue;
+            };
+            match self.work_on(&mut job) {
+                Ok(ending) => self.show(&job, &ending),
+                Err(Trouble::Cluster(failure)) => return Err(failure),
+                Err(Trouble::Here(failure, kind)) => {
+                    self.worker.give_back(&job)?;
+                    self.bear(failure, kind)?;
+                }
             }
         }
         Ok(())
     }
 
-    /// With --follow, a cluster that cannot be reached is waited for.
-    fn bear(&self, error: SendError) -> Result<(), Failure> {
-        if !self.arguments.follow || !matches!(error, SendError::Client(ClientError::TimedOut { .. })) {
-            return Err(send_failure(&error));
+    /// With --follow, only what looks like a mistake at the start is final. A script may be missing or busy while it is replaced.
+    fn bear(&self, failure: Failure, kind: ErrorKind) -> Result<(), Failure> {
+        let is_mistake =
+            matches!(kind, ErrorKind::NotFound | ErrorKind::PermissionDenied) && !self.has_run.load(Ordering::Relaxed);
+        if is_mistake || !self.arguments.follow {
+            return Err(failure);
         }
-        note!("helio: {error}; trying again");
+        note!("helio: {failure}; trying again");
+        thread::sleep(REST);
         Ok(())
     }
 
     fn work_on(&mut self, job: &mut Job) -> Result<Ending, Trouble> {
-        let folder = tempfile::Builder::new().prefix("helio-work-").tempdir();
-        let folder = folder.map_err(|error| unwritten(&std::env::temp_dir(), &error))?;
-        let file = |name: &str| {
-            let path = folder.path().join(name);
-            File::options()
-                .read(true)
-                .write(true)
-                .create_new(true)
-                .open(&path)
-                .map_err(|error| unwritten(&path, &error))
-        };
-        if let Some(ending) = self.worker.read(job, file("partial")?)? {
+        let scratch = Scratch::new()?;
+        let mut download = Download(Ok(scratch.create("partial")?));
+        if let Some(ending) = self.worker.read(job, &mut download)? {
             return Ok(ending);
         }
-        // The name of a sealed image is known only now.
-        let input = folder.path().join(child::file_name(&job.head.name));
-        std::fs::rename(folder.path().join("partial"), &input).map_err(|error| unwritten(&input, &error))?;
-        let result = (!self.arguments.result_to.is_empty()).then(|| file("result")).transpose()?;
-        let output = result.as_ref().map(|file| running::Output { file, bytes_max: self.worker.result_bytes_max() });
-        let task = child::Task { command: &self.arguments.command, job, input: &input, output };
-        if let Some(fault) = task.run(self.worker.attempt_time()).map_err(Trouble::Here)? {
-            return Ok(self.worker.fail(job, fault)?);
+        if let Err(error) = download.0 {
+            return self.fail(job, &format!("cannot store the image in {}", text_of_unwritten(&error)));
         }
-        let result = result.map(FileSource::of).transpose().map_err(|error| unwritten(folder.path(), &error))?;
-        match result {
+        // The name of a sealed image is known only now.
+        let input = scratch.path(&child::file_name(&job.head.name));
+        std::fs::rename(scratch.path("partial"), &input)?;
+        let result = (!self.arguments.result_to.is_empty()).then(|| scratch.create("result")).transpose()?;
+        let output = result.as_ref().map(|file| running::Output { file, bytes_max: self.worker.result_bytes_max() });
+        let task = child::Task { command: &self.arguments.command, job, input: &input, output, guard: self.guard };
+        let failed = task.run(|| self.worker.overtime()).map_err(|error| {
+            let text = format!("cannot run {}: {error}", task.command[0].display());
+            Trouble::Here(Failure::new(Cause::Usage, text), error.kind())
+        })?;
+        self.has_run.store(true, Ordering::Relaxed);
+        if let Some((fault, summary)) = failed {
+            return Ok(self.worker.fail_with_summary(job, fault, &summary)?);
+        }
+        match result.map(FileSource::of).transpose()? {
             Some(result) if client::ImageSource::length(&result) > 0 => {
-                self.worker.send_result(job, Arc::new(result)).map_err(Trouble::Cluster)
+                self.worker.send_result(job, Arc::new(result)).map_err(|error| Trouble::Cluster(send_failure(&error)))
             }
             Some(_) if !self.arguments.allow_empty => {
                 let reason =
                     "the command wrote no result to standard output; with --allow-empty, such an image is done";
-                Ok(self.worker.fail(job, Fault::Failed(reason.to_owned()))?)
+                self.fail(job, reason)
             }
             _ => Ok(self.worker.done(job)?),
         }
+    }
+
+    /// For a reason that says nothing about the image.
+    fn fail(&mut self, job: &Job, reason: &str) -> Result<Ending, Trouble> {
+        Ok(self.worker.fail_with_summary(job, Fault::Failed(reason.to_owned()), reason)?)
     }
 
     fn show(&self, job: &Job, ending: &Ending) {
@@ -169,9 +196,9 @@ impl Hand<'_> {
 
 /// Why a job has no ending.
 enum Trouble {
-    Cluster(SendError),
+    Cluster(Failure),
     /// The image is still leased.
-    Here(Failure),
+    Here(Failure, ErrorKind),
 }
 
 impl From<ClientError> for Trouble {
@@ -180,6 +207,13 @@ impl From<ClientError> for Trouble {
     }
 }
 
-fn unwritten(path: &Path, error: &std::io::Error) -> Trouble {
-    Trouble::Here(Failure::new(Cause::File, format!("{}: {error}; TMPDIR names another folder", path.display())))
+/// Of the temporary folder.
+impl From<io::Error> for Trouble {
+    fn from(error: io::Error) -> Trouble {
+        Trouble::Here(Failure::new(Cause::File, text_of_unwritten(&error)), error.kind())
+    }
+}
+
+fn text_of_unwritten(error: &io::Error) -> String {
+    format!("{}: {error}; TMPDIR names another folder", std::env::temp_dir().display())
 }

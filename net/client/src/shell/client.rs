@@ -300,6 +300,12 @@ impl Client {
         }
     }
 
+    /// For the next calls.
+    pub(super) fn set_deadline(&mut self, deadline: Option<Duration>) {
+        self.deadline = deadline;
+        self.session.deadline_us = deadline.map(|deadline| u64::try_from(deadline.as_micros()).unwrap_or(u64::MAX));
+    }
+
     /// How long a node may wait. It must answer before this client gives up.
     pub(super) fn wait_ms(&self, wanted: Duration) -> u32 {
         let wait = wanted.min(self.deadline.map_or(wanted, |deadline| deadline / 2));

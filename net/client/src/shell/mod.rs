@@ -23,7 +23,6 @@ pub(crate) mod postponing;
 pub mod probe;
 mod reading;
 mod record;
-mod renewing;
 mod repeats;
 mod sealing;
 pub mod sender;

@@ -313,12 +313,15 @@ impl Sender {
     pub(super) fn submit_result(
         &self,
         source: Arc<dyn ImageSource>,
-        description: &Description,
+        [sealed, plain]: &[Description; 2],
         receivers: &[String],
         input: PoolPlace,
     ) -> Result<PendingImage, SendError> {
         self.check_length(source.length())?;
-        let outgoing = self.sealing().prepare(source, description, receivers, None)?;
+        let mut outgoing = self.sealing().prepare(source, sealed, receivers, None)?;
+        if outgoing.seals == 0 {
+            outgoing.description = plain.clone();
+        }
         self.hand_over_as(outgoing, receivers, None, Some(Box::new(input)))
     }
 

@@ -1,31 +1,38 @@
 //! A worker of a pool: it leases one image at a time, and says how its job ended.
 
+mod renewing;
+mod results;
+mod retrying;
+mod running;
 mod shift;
+mod standing;
 mod unsealing;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use proto::client::ImageHead;
-use proto::description::{Description, Details, DetailsError};
 use proto::error::Refusal;
-use proto::ids::{ClusterId, ImageId, InboxId, InboxSeq, LogIndex};
+use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxStatus, WaitingImage};
-use proto::pools::{Back, InboxAction, InboxChanged, PoolPlace, Work, reason_of};
+use proto::pools::{Back, InboxAction, InboxChanged, Work, reason_of};
+use proto::workers::fault_of_name;
 
+use self::renewing::{Leased, Renewing};
+pub use self::results::{INPUT_LABEL, description_of_result};
+use self::retrying::Retrying;
 pub use self::shift::Shift;
-use crate::error::{ClientError, SendError};
-use crate::limits::{LEASE_WAIT, RESULT_PAUSE};
-use crate::session::SessionFailure;
+use self::standing::Standing;
+use crate::error::ClientError;
+use crate::limits::{LEASE_WAIT, WORKER_DEADLINE};
 use crate::shell::client::Client;
 use crate::shell::options::{Options, random_u64};
 use crate::shell::reading::Pieces;
-use crate::shell::renewing::Renewing;
 use crate::shell::sender::Sender;
-use crate::shell::source::{ImageSource, MemorySource};
 
-/// The label in which a result has the id of its input.
-pub const INPUT_LABEL: &str = "input";
+/// What the cluster hears instead of a reason that may quote a sealed image.
+const HIDDEN_REASON: &str = "the image is sealed, so only the worker's log says more";
 
 /// A leased image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +46,7 @@ pub struct Job {
     pub is_suspect: bool,
     lease: u64,
     pool: (ClusterId, InboxId),
+    was_sealed: bool,
     unread: Option<Ending>, // how it ended, if the last attempt to read it failed
 }
 
@@ -62,7 +70,7 @@ impl<E: std::error::Error> From<E> for Fault {
 pub enum Ending {
     /// The image is done, and its result is accepted if it has one.
     Done,
-    /// Another attempt has ended it or goes on with it, or it was deleted.
+    /// Another attempt has ended it or goes on with it, or it was deleted. Or it was given back untouched, for a stop or an outage.
     Superseded,
     /// It was given back for that.
     Fault(Fault),
@@ -88,7 +96,10 @@ pub struct Worker {
     lease: u64, // for the next job; kept until it gets one, so a repeated request takes no second image
     renewing: Renewing,
     results: Option<Results>,
+    standing: Arc<Standing>,
+    retrying: Retrying,
     warns_of_no_result: bool,
+    reveals_details: bool,
 }
 
 #[derive(Debug)]
@@ -99,7 +110,7 @@ struct Results {
 }
 
 impl Worker {
-    /// Finds the pool, or says why not.
+    /// Finds the pool, or says why not. Without `Options::deadline` it waits for the cluster.
     pub fn open(mut options: Options, name: &str) -> Result<Worker, ClientError> {
         options.idempotency_key = None;
         let mut client = Client::new(options.clone())?;
@@ -110,18 +121,51 @@ impl Worker {
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
         options.cluster = client.cluster();
-        let renewing = Renewing::start(options.clone(), name, pool.inbox)?;
-        Ok(Worker { options, client, pool, lease: new_lease(), renewing, results: None, warns_of_no_result: true })
+        Ok(Worker {
+            renewing: Renewing::start(&options, &pool)?,
+            options,
+            client,
+            pool,
+            lease: new_lease(),
+            results: None,
+            standing: Arc::new(Standing::of_this_process()),
+            retrying: Retrying::default(),
+            warns_of_no_result: true,
+            reveals_details: false,
+        })
     }
 
-    /// Results go to these receivers, from a sender of that name.
-    pub fn with_results_to(mut self, sender: &str, receivers: &[String]) -> Result<Worker, ClientError> {
-        self.results = Some(Results {
-            sender: Sender::connect(self.options.clone(), sender)?,
-            name: sender.to_owned(),
-            receivers: receivers.to_vec(),
-        });
+    /// Its name in the reasons of failed attempts, instead of `HOST:PID`. Retries prefer workers of other names.
+    pub fn with_name(mut self, name: &str) -> Result<Worker, ClientError> {
+        if let Some(text) = fault_of_name(name) {
+            return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
+        }
+        self.standing = Arc::new(Standing::named(name.to_owned()));
         Ok(self)
+    }
+
+    /// It runs the same function as `other`, on another thread: they have one name, and slow down together.
+    pub fn beside(mut self, other: &Worker) -> Worker {
+        self.standing = other.standing.clone();
+        self
+    }
+
+    /// Once `stop` is set, `run` finishes its job and returns. A result that waits for its receiver is dropped, and costs no attempt.
+    pub fn with_stop(mut self, stop: Arc<AtomicBool>) -> Worker {
+        self.retrying.stop = stop;
+        self
+    }
+
+    /// Taking and ending jobs outlasts an outage or a refused key, as in `run`, until the worker is stopped.
+    pub fn with_endless_retries(mut self) -> Worker {
+        self.retrying.is_endless = true;
+        self
+    }
+
+    /// The nodes may learn the name, path and labels of a sealed image through a plain result, and the reasons of its failures.
+    pub fn with_revealed_details(mut self) -> Worker {
+        self.reveals_details = true;
+        self
     }
 
     /// The function returns `None` for some images on purpose, so `run` does not warn of that.
@@ -140,9 +184,9 @@ impl Worker {
         Duration::from_millis(self.pool.rules.attempt_ms())
     }
 
-    /// The largest result that the cluster takes; 0 if results have no receivers.
-    pub fn result_bytes_max(&self) -> u64 {
-        self.results.as_ref().map_or(0, |results| results.sender.image_bytes_max())
+    /// The pool's present time for an attempt, once the job has used it up. Then end its work, and `fail` it.
+    pub fn overtime(&self) -> Option<Duration> {
+        self.renewing.overtime()
     }
 
     /// Whether only failed images are left.
@@ -152,56 +196,6 @@ impl Worker {
             self.pool.rules = now.rules;
         }
         Ok(now.images == now.pool.map_or(0, |pool| pool.failed))
-    }
-
-    /// Calls `work` with each image, for ever. It returns the bytes of the result, or `None` if there is none. If results have
-    /// receivers, the first `None` causes a warning through `tracing`.
-    pub fn run(
-        &mut self,
-        mut work: impl FnMut(&Job, Vec<u8>) -> Result<Option<Vec<u8>>, Fault>,
-    ) -> Result<(), SendError> {
-        loop {
-            self.run_until_idle(Duration::MAX, &mut work)?;
-        }
-    }
-
-    /// As `run`, until no image has come for `idle`.
-    pub fn run_until_idle(
-        &mut self,
-        idle: Duration,
-        mut work: impl FnMut(&Job, Vec<u8>) -> Result<Option<Vec<u8>>, Fault>,
-    ) -> Result<(), SendError> {
-        let (mut shift, mut done, mut since) = (Shift::begin(), InboxSeq(0), Instant::now());
-        loop {
-            if Shift::must_end() {
-                if done.0 > 0 {
-                    self.end(InboxAction::Done { places: vec![std::mem::take(&mut done)] })?;
-                }
-                drop(shift);
-                shift = Shift::begin();
-            }
-            let wait = idle.saturating_sub(since.elapsed()).min(LEASE_WAIT);
-            let Some(mut job) = self.take_after(std::mem::take(&mut done), wait)? else {
-                if since.elapsed() >= idle {
-                    return Ok(());
-                }
-                continue;
-            };
-            let mut bytes = Vec::new();
-            if !shift.admits(job.is_suspect) {
-                self.give_back(&job)?;
-            } else if self.read_to_memory(&mut job, &mut bytes)?.is_none() {
-                match work(&job, bytes) {
-                    Ok(None) => {
-                        self.warn_of_no_result(&job);
-                        done = job.head.seq;
-                    }
-                    Ok(Some(result)) => drop(self.send_result(&job, Arc::new(MemorySource(Arc::new(result))))?),
-                    Err(fault) => drop(self.fail(&job, fault)?),
-                }
-            }
-            since = Instant::now();
-        }
     }
 
     /// Leases the next image; `None` if there was none within `timeout`. After an error it may be called again.
@@ -215,72 +209,26 @@ impl Worker {
         if let Some(ending) = &job.unread {
             return Ok(ending.clone());
         }
-        self.end(InboxAction::Done { places: vec![job.head.seq] })?;
+        self.standing.on_finished();
+        self.end(&InboxAction::Done { places: vec![job.head.seq] })?;
         Ok(Ending::Done)
     }
 
-    /// The attempt has failed.
+    /// The attempt has failed. For a sealed image the cluster does not hear why: see `with_revealed_details`.
     pub fn fail(&mut self, job: &Job, fault: Fault) -> Result<Ending, ClientError> {
-        let (how, reason) = match &fault {
-            Fault::Failed(reason) => (Back::Retry, reason_of(reason)),
-            Fault::Rejected(reason) => (Back::Reject, reason_of(reason)),
-        };
-        self.end(InboxAction::GiveBack { lease: job.lease, how, reason })?;
-        Ok(Ending::Fault(fault))
+        let hidden = self.hides(job).then_some(HIDDEN_REASON);
+        self.report(job, fault, hidden)
+    }
+
+    /// As `fail`. `summary` says nothing about the image, so the cluster hears at least that.
+    pub fn fail_with_summary(&mut self, job: &Job, fault: Fault, summary: &str) -> Result<Ending, ClientError> {
+        let hidden = self.hides(job).then(|| format!("{summary}; {HIDDEN_REASON}"));
+        self.report(job, fault, hidden.as_deref())
     }
 
     /// Gives the image back untouched. That counts as no attempt.
     pub fn give_back(&mut self, job: &Job) -> Result<(), ClientError> {
-        self.end(InboxAction::GiveBack { lease: job.lease, how: Back::Untouched, reason: String::new() })
-    }
-
-    /// Sends the result and finishes the image, in one commit. The result has the image's name, path and labels, and its id in
-    /// `INPUT_LABEL`. While a receiver is full it waits, as long as the attempt may last. After an error it may be called again.
-    pub fn send_result(&mut self, job: &Job, result: Arc<dyn ImageSource>) -> Result<Ending, SendError> {
-        self.check_own(job)?;
-        if let Some(ending) = &job.unread {
-            return Ok(ending.clone());
-        }
-        // The cluster cannot see that a sealed result is empty.
-        if result.length() == 0 {
-            return Ok(self.fail(job, Fault::Failed("its result is empty".to_owned()))?);
-        }
-        let description = match description_of_result(job.head.image, &job.head.name, &job.head.details) {
-            Ok(description) => description,
-            Err(error) => return Ok(self.fail(job, Fault::Rejected(format!("its result cannot name it: {error}")))?),
-        };
-        let input = PoolPlace { name: self.pool.name.clone(), inbox: self.pool.inbox, place: job.head.seq };
-        let ending = loop {
-            let Some(Results { sender, name, receivers }) = &mut self.results else {
-                self.give_back(job)?;
-                let text = "a result needs receivers: see `Worker::with_results_to`".to_owned();
-                return Err(SendError::Refused { refusal: Refusal::BadRequest, text });
-            };
-            let pending = sender.submit_result(result.clone(), &description, receivers, input.clone());
-            // Another try is harmless whatever became of this one: the input goes with the first result.
-            match pending.and_then(|pending| pending.wait()) {
-                Ok(_) => break Ending::Done,
-                Err(SendError::Refused { refusal: Refusal::NotWaiting, .. }) => break Ending::Superseded,
-                Err(
-                    SendError::Refused { refusal: Refusal::NoSpace | Refusal::WrongSeal, .. }
-                    | SendError::Unconfirmed { .. },
-                ) => {}
-                Err(SendError::Client(ClientError::Session(SessionFailure::SessionUnknown { .. }))) => {
-                    *sender = Sender::connect(self.options.clone(), name)?;
-                }
-                Err(error @ SendError::Refused { refusal: Refusal::ImageTooLarge, .. }) => {
-                    return Ok(self.fail(job, Fault::Failed(format!("its result was refused: {error}")))?);
-                }
-                // That is no fault of this image.
-                Err(error) => return self.give_back(job).map_err(SendError::from).and(Err(error)),
-            }
-            if self.change(InboxAction::Renew { lease: job.lease, lease_ms: 0 })?.is_over {
-                break Ending::Superseded;
-            }
-            std::thread::sleep(RESULT_PAUSE);
-        };
-        self.renewing.hold(None);
-        Ok(ending)
+        self.end(&InboxAction::GiveBack { lease: job.lease, how: Back::Untouched, reason: String::new() })
     }
 
     /// The bytes of a job as the cluster has them.
@@ -292,12 +240,17 @@ impl Worker {
     pub(super) fn on_unread(&mut self, job: &Job, error: ClientError) -> Result<Ending, ClientError> {
         match error {
             ClientError::Refused { refusal: Refusal::NotWaiting, .. } => {
-                self.renewing.hold(None);
+                self.renewing.release();
                 Ok(Ending::Superseded)
             }
             ClientError::Refused { refusal: Refusal::Damaged, .. } | ClientError::Unopened { error: Some(_), .. } => {
                 self.fail(job, Fault::Failed(error.to_string()))
             }
+            // No worker of this pool is expected to have a key.
+            ClientError::Unopened { .. } if self.pool.seal.is_empty() => {
+                self.fail(job, Fault::Failed(error.to_string()))
+            }
+            _ if self.retrying.bears(&error) => self.give_back(job).map(|()| Ending::Superseded),
             _ => self.give_back(job).and(Err(error)),
         }
     }
@@ -311,47 +264,81 @@ impl Worker {
         Err(ClientError::Refused { refusal: Refusal::BadRequest, text })
     }
 
-    /// Only once, since a filter returns nothing on purpose.
-    fn warn_of_no_result(&mut self, job: &Job) {
-        let Some(results) = self.results.as_ref().filter(|_| self.warns_of_no_result) else { return };
-        self.warns_of_no_result = false;
-        tracing::warn!(
-            pool = self.pool.name,
-            place = job.head.seq.0,
-            "the function returned nothing: such images are deleted, and {} gets no result",
-            results.receivers.join(",")
-        );
+    fn hides(&self, job: &Job) -> bool {
+        job.was_sealed && !self.reveals_details
+    }
+
+    fn report(&mut self, job: &Job, fault: Fault, instead: Option<&str>) -> Result<Ending, ClientError> {
+        let (how, reason) = match &fault {
+            Fault::Failed(reason) => (Back::Retry, reason),
+            Fault::Rejected(reason) => (Back::Reject, reason),
+        };
+        let was_counted = self.renewing.release();
+        if how == Back::Retry && !was_counted {
+            self.standing.on_failed(job.attempt);
+        }
+        self.end(&InboxAction::GiveBack { lease: job.lease, how, reason: reason_of(instead.unwrap_or(reason)) })?;
+        Ok(Ending::Fault(fault))
     }
 
     /// Finishes one image and asks for the next, with one record.
     fn take_after(&mut self, mut done: InboxSeq, timeout: Duration) -> Result<Option<Job>, ClientError> {
         let began = Instant::now();
-        self.renewing.hold(None);
+        self.renewing.release();
         loop {
             let wait_ms = self.client.wait_ms(timeout.saturating_sub(began.elapsed()).min(LEASE_WAIT));
             let (lease, done) = (self.lease, std::mem::take(&mut done));
-            let changed = self.change(InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done, wait_ms })?;
+            let changed = self.change(&InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done, wait_ms })?;
             if changed.is_over || changed.leased.is_some() {
                 self.lease = new_lease();
             }
             if let Some(image) = changed.leased {
-                self.renewing.hold(Some((lease, changed.lease_ms)));
-                return Ok(Some(job_of(self.place(), *image, lease)));
+                let job = job_of(self.place(), *image, lease);
+                let leased =
+                    Leased { lease, place: job.head.seq, attempt: job.attempt, standing: self.standing.clone() };
+                self.renewing.hold(leased, changed.lease_ms);
+                return Ok(Some(job));
             }
-            if began.elapsed() >= timeout || wait_ms == 0 && !changed.is_over {
+            // The answer to a wait may be the call to ask again, so the last request does not wait.
+            if self.retrying.is_stopped() || wait_ms == 0 && !changed.is_over {
                 return Ok(None);
             }
         }
     }
 
-    fn end(&mut self, action: InboxAction) -> Result<(), ClientError> {
+    fn end(&mut self, action: &InboxAction) -> Result<(), ClientError> {
+        self.renewing.set_shift(None);
+        self.renewing.set_waiting(true);
         let ended = self.change(action);
-        self.renewing.hold(None);
+        self.renewing.release();
         ended.map(drop)
     }
 
-    fn change(&mut self, action: InboxAction) -> Result<InboxChanged, ClientError> {
-        self.client.change_inbox(&self.pool.name, self.pool.inbox, action)
+    /// A stop in an outage changes nothing, and is no error: the image comes back when its lease runs out.
+    fn change(&mut self, action: &InboxAction) -> Result<InboxChanged, ClientError> {
+        loop {
+            if self.retrying.is_endless {
+                self.client.set_deadline(Some(WORKER_DEADLINE));
+            }
+            let mut worker = self.standing.facts();
+            worker.avoids_suspects = Shift::any_has_suspect();
+            let changed = self.client.change_inbox_as(&self.pool.name, self.pool.inbox, action.clone(), Some(worker));
+            self.client.set_deadline(self.options.deadline);
+            let error = match changed {
+                Err(error) if self.retrying.bears(&error) => error,
+                changed => return changed.inspect(|_| self.retrying.on_success(&self.pool.name)),
+            };
+            if self.retrying.is_stopped() {
+                return Ok(InboxChanged::default());
+            }
+            self.retrying.wait(&self.pool.name, &error);
+            // A session that has failed stays so.
+            if let ClientError::Session(_) = error
+                && let Ok(client) = Client::new(self.options.clone())
+            {
+                self.client = client;
+            }
+        }
     }
 }
 
@@ -370,14 +357,6 @@ fn job_of((cluster, inbox): (ClusterId, InboxId), image: WaitingImage, lease: u6
         lease,
         pool: (cluster, inbox),
         unread: None,
+        was_sealed: false,
     }
-}
-
-/// What the result of an image says about itself: the name, path and labels of that one, and its id in `INPUT_LABEL`.
-pub fn description_of_result(input: ImageId, name: &str, inherited: &Details) -> Result<Description, DetailsError> {
-    let mut details = inherited.path().map_or(Ok(Details::default()), |path| Details::default().with_path(path))?;
-    for (key, value) in inherited.labels().filter(|(key, _)| *key != INPUT_LABEL) {
-        details = details.with_label(key, value)?;
-    }
-    Description::new(name, details.with_label(INPUT_LABEL, &input.to_string())?)
 }

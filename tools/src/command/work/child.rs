@@ -12,8 +12,8 @@ use std::time::Duration;
 use client::{Fault, Job};
 use serde_json::{Map, Value};
 
+use super::guard::Guard;
 use super::running::{End, Output, Running};
-use crate::exit::{Cause, Failure};
 
 /// `EX_DATAERR` of sysexits.h.
 const REJECTED: i32 = 65;
@@ -32,25 +32,25 @@ pub struct Task<'a> {
     pub job: &'a Job,
     pub input: &'a Path,
     pub output: Option<Output<'a>>,
+    pub guard: &'a Guard,
 }
 
 impl Task<'_> {
-    /// Returns why the attempt failed, if it did. An error is none of this image.
-    pub fn run(&self, time: Duration) -> Result<Option<Fault>, Failure> {
-        let program = self.command[0].to_string_lossy();
-        let failed = |error| Failure::new(Cause::Usage, format!("cannot run {program}: {error}"));
-        let child = self.spawn().map_err(failed)?;
-        let (status, said) = match Running::new(child, self.output).finish(time).map_err(failed)? {
-            End::Exited { status, said } => (status, said),
-            End::Killed(reason) => return Ok(Some(Fault::Failed(reason))),
+    /// Returns why the attempt failed, if it did, and the same without the command's words. An error is none of this image.
+    pub fn run(&self, overtime: impl Fn() -> Option<Duration>) -> io::Result<Option<(Fault, String)>> {
+        let (end, said) = Running::new(self.spawn()?, self.output, self.guard).finish(overtime)?;
+        let (code, summary) = match end {
+            End::Exited(status) => (status.code(), status.to_string()),
+            End::Killed(reason) => (None, reason),
         };
-        let said = String::from_utf8_lossy(&said);
-        let reason = if said.trim().is_empty() { status.to_string() } else { said.trim().to_owned() };
-        Ok(match status.code() {
-            Some(0) => None,
-            Some(REJECTED) => Some(Fault::Rejected(reason)),
-            _ => Some(Fault::Failed(reason)),
-        })
+        let fault = match (code, String::from_utf8_lossy(&said).trim()) {
+            (Some(0), _) => return Ok(None),
+            (Some(REJECTED), "") => Fault::Rejected(summary.clone()),
+            (Some(REJECTED), said) => Fault::Rejected(said.to_owned()),
+            (_, "") => Fault::Failed(summary.clone()),
+            (_, said) => Fault::Failed(format!("{said}; {summary}")),
+        };
+        Ok(Some((fault, summary)))
     }
 
     fn spawn(&self) -> io::Result<Child> {

@@ -14,6 +14,8 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open, test_kill_process_group};
 
+use super::guard::Guard;
+
 /// What a pipe holds.
 const PIPE_BYTES: usize = 1 << 16;
 /// How often the process group is checked. No event says that it is empty.
@@ -32,8 +34,7 @@ pub struct Output<'a> {
 
 /// How a command ended.
 pub enum End {
-    /// `said` is the end of its standard error.
-    Exited { status: ExitStatus, said: Vec<u8> },
+    Exited(ExitStatus),
     /// It was killed for this reason.
     Killed(String),
 }
@@ -41,6 +42,7 @@ pub enum End {
 /// A command that leads its own process group.
 pub struct Running<'a> {
     child: Child,
+    guard: &'a Guard,
     group: Option<Pid>, // none once it is empty, since its id may then be reused
     exit: Option<(ExitStatus, Instant)>,
     output: Option<Output<'a>>,
@@ -50,27 +52,34 @@ pub struct Running<'a> {
 
 impl<'a> Running<'a> {
     /// The child's standard error is a pipe; with `output`, so is its standard output.
-    pub fn new(child: Child, output: Option<Output<'a>>) -> Running<'a> {
-        Running { group: Some(Pid::from_child(&child)), child, exit: None, output, output_bytes: 0, said: Vec::new() }
+    pub fn new(child: Child, output: Option<Output<'a>>, guard: &'a Guard) -> Running<'a> {
+        let group = Pid::from_child(&child);
+        guard.set(group, true);
+        Running { group: Some(group), child, guard, exit: None, output, output_bytes: 0, said: Vec::new() }
     }
 
-    /// Waits for its end, and kills it after `time`.
-    pub fn finish(mut self, time: Duration) -> io::Result<End> {
-        let end = self.follow(time);
-        if let Some(group) = self.group.filter(|_| !matches!(end, Ok(End::Exited { .. }))) {
-            // It fails only if they have just ended.
-            let _ = kill_process_group(group, Signal::KILL);
+    /// Waits for its end, and kills it once it is in `overtime`. Also returns the end of its standard error.
+    pub fn finish(mut self, overtime: impl Fn() -> Option<Duration>) -> io::Result<(End, Vec<u8>)> {
+        let end = self.follow(overtime);
+        if let Some(group) = self.group {
+            if !matches!(end, Ok(End::Exited(_))) {
+                // It fails only if they have just ended.
+                let _ = kill_process_group(group, Signal::KILL);
+            }
+            self.guard.set(group, false);
         }
         self.child.wait()?;
-        end
+        Ok((end?, self.said))
     }
 
-    fn follow(&mut self, time: Duration) -> io::Result<End> {
+    fn follow(&mut self, overtime: impl Fn() -> Option<Duration>) -> io::Result<End> {
         let process = pidfd_open(Pid::from_child(&self.child), PidfdFlags::empty())?;
-        let began = Instant::now();
         let mut buffer = vec![0; PIPE_BYTES];
         let mut is_noted = false;
-        while began.elapsed() < time {
+        let time = loop {
+            if let Some(time) = overtime() {
+                break time;
+            }
             let [has_exited, has_output, has_said] = self.wait(&process)?;
             if has_output && let Err(reason) = self.keep_output(&mut buffer) {
                 return Ok(End::Killed(reason));
@@ -82,16 +91,18 @@ impl<'a> Running<'a> {
                 self.exit = Some((self.child.wait()?, Instant::now()));
             }
             let Some((status, exited)) = self.exit else { continue };
-            self.group.take_if(|group| test_kill_process_group(*group) == Err(Errno::SRCH));
+            if let Some(empty) = self.group.take_if(|group| test_kill_process_group(*group) == Err(Errno::SRCH)) {
+                self.guard.set(empty, false);
+            }
             let is_working = self.child.stdout.is_some() || self.child.stderr.is_some() && self.group.is_some();
             if !status.success() || !is_working {
-                return Ok(End::Exited { status, said: std::mem::take(&mut self.said) });
+                return Ok(End::Exited(status));
             }
             if !is_noted && exited.elapsed() > NOTE_AFTER {
                 note!("helio: waiting: {LINGERING}");
                 is_noted = true;
             }
-        }
+        };
         let reason = format!("killed after {} s, the pool's time for an attempt", time.as_secs());
         Ok(End::Killed(if self.exit.is_some() { format!("{reason}: {LINGERING}") } else { reason }))
     }

@@ -34,7 +34,9 @@ impl Worker {
 
     fn read_with<W: Write>(&mut self, job: &mut Job, out: W, add: Add<W>) -> Result<Option<Ending>, ClientError> {
         self.check_own(job)?;
+        self.renewing.set_waiting(true);
         let ending = self.copy(job, out, add).map(|()| None).or_else(|error| self.on_unread(job, error).map(Some));
+        self.renewing.set_waiting(false);
         job.unread = ending.as_ref().map_or(Some(Ending::Superseded), Clone::clone);
         ending
     }
@@ -68,6 +70,7 @@ impl Worker {
             (None, Ok(inside)) => {
                 out.flush().map_err(unwritten)?;
                 job.head = opened_head(head, inside);
+                job.was_sealed = true;
                 Ok(())
             }
         }

@@ -1,0 +1,171 @@
+//! A thread that renews a worker's lease while the user's function runs, and gives it up if that hangs. It connects only if a job
+//! takes that long.
+
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use proto::ids::InboxSeq;
+use proto::inboxes::InboxStatus;
+use proto::pools::{Back, InboxAction, InboxChanged};
+
+use super::shift::Shift;
+use super::standing::Standing;
+use crate::error::ClientError;
+use crate::limits::{HUNG_GRACE, RENEWAL_LOOK, WORKER_DEADLINE, WORKER_PAUSE};
+use crate::shell::client::Client;
+use crate::shell::options::Options;
+
+/// Dropping it ends the thread.
+#[derive(Debug)]
+pub(super) struct Renewing {
+    held: Arc<Slot>,
+    _alive: mpsc::Sender<()>,
+}
+
+#[derive(Debug, Default)]
+struct Slot(Mutex<Option<Held>>);
+
+/// A job, as far as the thread needs it.
+#[derive(Clone, Debug)]
+pub(super) struct Leased {
+    pub lease: u64,
+    pub place: InboxSeq,
+    pub attempt: u32,
+    pub standing: Arc<Standing>,
+}
+
+#[derive(Debug)]
+struct Held {
+    job: Leased,
+    due: Option<Instant>,      // the next renewal; none once the lease has run out
+    since: Option<Instant>,    // none while the job waits for something else than its function
+    allowed: Option<Duration>, // asked for during this job, since rules change
+    is_given_up: bool,
+    shift: Option<Shift>,
+}
+
+impl Renewing {
+    pub fn start(options: &Options, pool: &InboxStatus) -> Result<Renewing, ClientError> {
+        let held = Arc::<Slot>::default();
+        let (alive, ended) = mpsc::channel();
+        let options = Options { deadline: Some(WORKER_DEADLINE), ..options.clone() };
+        let mut thread = Thread { held: held.clone(), options, pool: pool.clone(), client: None };
+        let run = move || {
+            while ended.recv_timeout(RENEWAL_LOOK) == Err(RecvTimeoutError::Timeout) {
+                thread.give_up_if_hung();
+                thread.renew_if_due();
+            }
+        };
+        std::thread::Builder::new().name("heliograph-lease".to_owned()).spawn(run).map_err(ClientError::Resources)?;
+        Ok(Renewing { held, _alive: alive })
+    }
+
+    /// Renews this lease from now on, which lasts that many milliseconds.
+    pub fn hold(&self, job: Leased, lease_ms: u64) {
+        let due = Some(due_after(lease_ms));
+        let since = Some(Instant::now());
+        *self.held.lock() = Some(Held { job, due, since, allowed: None, is_given_up: false, shift: None });
+    }
+
+    /// The job has ended. Returns whether it was given up before.
+    pub fn release(&self) -> bool {
+        self.held.lock().take().is_some_and(|held| held.is_given_up)
+    }
+
+    /// The job's shift, which ends with it at the latest.
+    pub fn set_shift(&self, shift: Option<Shift>) {
+        if let Some(held) = self.held.lock().as_mut() {
+            held.shift = shift;
+        }
+    }
+
+    /// Stops the attempt's time, or starts it anew.
+    pub fn set_waiting(&self, is_waiting: bool) {
+        if let Some(held) = self.held.lock().as_mut() {
+            held.since = (!is_waiting).then(Instant::now);
+        }
+    }
+
+    /// The time for an attempt, if the job has used it up.
+    pub fn overtime(&self) -> Option<Duration> {
+        self.held.lock().as_ref()?.overtime(Duration::ZERO)
+    }
+}
+
+impl Slot {
+    fn lock(&self) -> MutexGuard<'_, Option<Held>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Held {
+    fn overtime(&self, grace: Duration) -> Option<Duration> {
+        let used = self.since?.elapsed();
+        self.allowed.filter(|allowed| used >= *allowed + grace)
+    }
+}
+
+struct Thread {
+    held: Arc<Slot>,
+    options: Options,
+    pool: InboxStatus,
+    client: Option<Client>,
+}
+
+impl Thread {
+    fn give_up_if_hung(&mut self) {
+        let mut slot = self.held.lock();
+        let Some(held) = slot.as_mut().filter(|held| !held.is_given_up) else { return };
+        let Some(allowed) = held.overtime(HUNG_GRACE) else { return };
+        held.is_given_up = true;
+        held.due = None;
+        held.shift = None;
+        let job = held.job.clone();
+        drop(slot);
+        let reason = format!("the function still runs after {allowed:?}, the pool's time for an attempt");
+        tracing::warn!(pool = self.pool.name, place = job.place.0, "{reason}; this worker is lost until it returns");
+        job.standing.on_failed(job.attempt);
+        self.change(&job, InboxAction::GiveBack { lease: job.lease, how: Back::Retry, reason }, false);
+    }
+
+    fn renew_if_due(&mut self) {
+        let is_due = |held: &&Held| held.due.is_some_and(|due| due <= Instant::now());
+        let due = self.held.lock().as_ref().filter(is_due).map(|held| (held.job.clone(), held.since.is_none()));
+        let Some((job, is_waiting)) = due else { return };
+        let changed = self.change(&job, InboxAction::Renew { lease: job.lease, lease_ms: 0 }, is_waiting);
+        if let Some(Ok(now)) = self.client.as_mut().map(|client| client.inbox(&self.pool.name)) {
+            self.pool.rules = now.rules;
+        }
+        let mut slot = self.held.lock();
+        let Some(held) = slot.as_mut().filter(|held| held.job.lease == job.lease) else { return };
+        held.allowed = Some(Duration::from_millis(self.pool.rules.attempt_ms()));
+        held.due = match changed {
+            Some(changed) => (!changed.is_over).then(|| due_after(changed.lease_ms)),
+            None => Some(Instant::now() + WORKER_PAUSE),
+        };
+        // The job's own result ends its lease, too.
+        if held.due.is_none() && held.since.is_some() {
+            tracing::warn!(
+                pool = self.pool.name,
+                place = job.place.0,
+                "the lease ran out: another worker may get the image, too"
+            );
+        }
+    }
+
+    /// The worker meets any error itself when its job ends. A new client reads the key file again.
+    fn change(&mut self, job: &Leased, action: InboxAction, is_waiting: bool) -> Option<InboxChanged> {
+        let mut client = self.client.take().or_else(|| Client::new(self.options.clone()).ok())?;
+        let mut worker = job.standing.facts();
+        worker.is_waiting = is_waiting;
+        let changed = client.change_inbox_as(&self.pool.name, self.pool.inbox, action, Some(worker));
+        self.client = changed.is_ok().then_some(client);
+        changed.inspect_err(|error| tracing::debug!(%error, "a lease was not changed")).ok()
+    }
+}
+
+/// Early enough to find another node if this one is silent.
+fn due_after(lease_ms: u64) -> Instant {
+    Instant::now() + Duration::from_millis(lease_ms / 4)
+}

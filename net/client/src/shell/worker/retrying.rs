@@ -1,0 +1,53 @@
+//! Which troubles a worker waits out, and how it says so.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use proto::error::Refusal;
+
+use crate::error::ClientError;
+use crate::limits::{WORKER_PAUSE, WORKER_WARNS_AGAIN};
+use crate::session::SessionFailure;
+
+/// See the top of this file.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Retrying {
+    pub is_endless: bool,
+    pub stop: Arc<AtomicBool>,
+    warned: Option<Instant>,
+}
+
+impl Retrying {
+    pub fn is_stopped(&self) -> bool {
+        self.stop.load(Ordering::Acquire)
+    }
+
+    /// Whether this error is no reason to end. A key file may be replaced after its key was revoked.
+    pub fn bears(&self, error: &ClientError) -> bool {
+        let may_pass = matches!(
+            error,
+            ClientError::TimedOut { .. }
+                | ClientError::KeyUnusable { .. }
+                | ClientError::Refused { refusal: Refusal::NoSpace, .. }
+                | ClientError::Session(SessionFailure::Refused { refusal: Refusal::NotPermitted, .. })
+        );
+        self.is_endless && may_pass
+    }
+
+    /// Pauses before another try.
+    pub fn wait(&mut self, pool: &str, why: impl Display) {
+        if self.warned.is_none_or(|warned| warned.elapsed() >= WORKER_WARNS_AGAIN) {
+            self.warned = Some(Instant::now());
+            tracing::warn!(pool, "{why}; trying again");
+        }
+        std::thread::sleep(WORKER_PAUSE);
+    }
+
+    pub fn on_success(&mut self, pool: &str) {
+        if self.warned.take().is_some() {
+            tracing::warn!(pool, "the wait is over, and work goes on");
+        }
+    }
+}
