@@ -19,6 +19,7 @@ mod domains;
 mod door;
 mod events;
 mod guard;
+mod hangup;
 mod https;
 mod inboxes;
 mod kinds;

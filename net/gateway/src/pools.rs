@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
+use axum::{Extension, Json};
 use client::Client;
 use client::limits::LEASE_WAIT;
 use proto::ids::{ClusterId, InboxId, InboxSeq};
@@ -21,6 +21,7 @@ use utoipa_axum::routes;
 use crate::blocking::blocking;
 use crate::callers::Caller;
 use crate::door::{Door, Shared};
+use crate::hangup::Hangup;
 use crate::limits::LEASE_WAIT_MS_MAX;
 use crate::problem::{Notes, Path, Problem, Query, quoted};
 use crate::unused_body::UnusedBody;
@@ -216,8 +217,8 @@ struct Changed {
 async fn lease(
     State(door): Shared,
     Path(path): Path<OfLease>,
-    (Query(wish), Query(who)): (Query<Wish>, Query<Who>),
-    Query(meant): Query<Meant>,
+    (Query(wish), Query(who), Query(meant)): (Query<Wish>, Query<Who>, Query<Meant>),
+    Extension(hangup): Extension<Hangup>,
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
@@ -241,7 +242,7 @@ async fn lease(
         }
         permit = Some(permit.map_or_else(|| watch::permit(&door), Ok)?);
         changed = ask(left_ms.min(LEASE_WAIT.as_millis()) as u32).await?;
-        if who.worker.is_some() {
+        if who.worker.is_some() || hangup.has_happened() {
             break;
         }
     }
@@ -273,7 +274,14 @@ async fn renew(
     let pool = Pool::of((&door, &headers), path.name.clone(), known.inbox).await?.for_worker(worker);
     let changed = pool.change(action).await?;
     let attempt_ms = match who.worker {
-        Some(_) => Some(pool.caller.ask_in_turn(move |client| client.inbox(&path.name)).await?.rules.attempt_ms()),
+        Some(_) => Some(
+            pool.caller
+                .ask_in_turn(move |client| client.waiting(&path.name, InboxSeq(u64::MAX), false))
+                .await?
+                .inbox
+                .rules
+                .attempt_ms(),
+        ),
         None => None,
     };
     Ok(Json(LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, attempt_ms, notes: notes.texts() }))

@@ -79,3 +79,27 @@ fn route_that_stores_no_body_never_answers_a_picture_with_success() {
     assert_eq!(ask("GET /v1/inboxes/detect", b"").json()["pool"]["leased"], 1);
     assert_eq!(ask("GET /v1/inboxes/cat.jpg", b"").status, 404);
 }
+
+#[test]
+fn worker_that_has_closed_its_connection_gets_no_image() {
+    use std::io::{Read, Write};
+    let cluster = cluster();
+    let gateway = gateway(&cluster, 1);
+    ask(&gateway, "PUT /v1/pools/detect", &[], b"").json();
+    let mut worker = std::net::TcpStream::connect(gateway.address()).unwrap();
+    worker
+        .write_all(b"PUT /v1/pools/detect/leases/0000000000000001?wait_ms=20000 HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        .unwrap();
+    let mut client = client::Client::new(cluster.options(client::Routing::Any, crate::setup::PATIENCE)).unwrap();
+    let waits = |_| {
+        thread::sleep(Duration::from_millis(50));
+        client.inbox("detect").unwrap().receivers == 1
+    };
+    assert!((0..300).any(waits));
+    worker.shutdown(std::net::Shutdown::Write).unwrap();
+    ask(&gateway, "POST /v1/images?from=camera&to=detect", &[], b"cat").json();
+    let mut answer = String::new();
+    worker.read_to_string(&mut answer).unwrap();
+    assert!(answer.contains(r#""image":null"#), "{answer}");
+    assert_eq!(client.inbox("detect").unwrap().pool.unwrap().out(), 0);
+}

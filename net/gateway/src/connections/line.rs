@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
+use crate::hangup::Hangup;
 use crate::limits::{LINGER_BYTES_MAX, UNSENT_BYTES, YIELD_IDLE, YIELD_STALLED};
 
 /// See the top of this file.
@@ -26,6 +27,7 @@ pub struct Line {
     waits: Mutex<Waits>,
     has_events: watch::Sender<bool>, // whether the last answer is a stream of events
     evicted: Notify,
+    pub hangup: Hangup,
 }
 
 /// Since when the gateway waits for the client.
@@ -51,7 +53,14 @@ impl Line {
         // Otherwise the kernel takes megabytes, and a slow reader seems silent until it has read a third of them.
         let _ = SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES);
         let waits = Mutex::new(Waits { request: Some(Instant::now()), ..Waits::default() });
-        Line { stream, silence, waits, has_events: watch::Sender::new(false), evicted: Notify::new() }
+        Line {
+            stream,
+            silence,
+            waits,
+            has_events: watch::Sender::new(false),
+            evicted: Notify::new(),
+            hangup: Hangup::default(),
+        }
     }
 
     /// The head of a request has come.
@@ -92,6 +101,7 @@ impl Line {
         let closed = async {
             // Unlike `READABLE`, this is not met by bytes that wait to be read, such as the last record of TLS.
             let _ = self.stream.ready(Interest::PRIORITY).await;
+            self.hangup.on_closed();
             let _ = self.has_events.subscribe().wait_for(|has_events| *has_events).await;
         };
         tokio::select! {

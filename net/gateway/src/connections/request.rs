@@ -58,6 +58,7 @@ pub async fn answer(
     line.on_request();
     let is_read = Arc::new(AtomicBool::new(request.body().is_end_stream()));
     let mut request = request.map(|body| Body::new(Tracked { body, is_read: is_read.clone() }));
+    request.extensions_mut().insert(line.hangup.clone());
     let speaks_tus = request.headers().contains_key(TUS_RESUMABLE);
     if arrival.is_passed {
         request.extensions_mut().insert(relay::Passed);

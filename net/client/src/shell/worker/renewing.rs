@@ -134,8 +134,10 @@ impl Thread {
         let due = self.held.lock().as_ref().filter(is_due).map(|held| (held.job.clone(), held.since.is_none()));
         let Some((job, is_waiting)) = due else { return };
         let changed = self.change(&job, InboxAction::Renew { lease: job.lease, lease_ms: 0 }, is_waiting);
-        if let Some(Ok(now)) = self.client.as_mut().map(|client| client.inbox(&self.pool.name)) {
-            self.pool.rules = now.rules;
+        if let Some(Ok(now)) =
+            self.client.as_mut().map(|client| client.waiting(&self.pool.name, InboxSeq(u64::MAX), false))
+        {
+            self.pool.rules = now.inbox.rules;
         }
         let mut slot = self.held.lock();
         let Some(held) = slot.as_mut().filter(|held| held.job.lease == job.lease) else { return };

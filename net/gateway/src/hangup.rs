@@ -1,0 +1,18 @@
+//! Whether the client of a request has closed its half of the connection. It may still read, so its answer is sent all the same.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// An extension of every request.
+#[derive(Clone, Default)]
+pub struct Hangup(Arc<AtomicBool>);
+
+impl Hangup {
+    pub fn on_closed(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    pub fn has_happened(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
