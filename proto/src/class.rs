@@ -4,6 +4,7 @@ use crate::client::{Begin, ClientRequest};
 use crate::ids::RequestId;
 use crate::inboxes::InboxRequest;
 use crate::postponing::ALL_INBOXES;
+use crate::terms::SignInStep;
 
 /// All that a node must know of a request to admit it, count it and route it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +62,10 @@ pub enum Right<'a> {
     SendToOrReceive(&'a [String]),
     /// To receive for this name.
     Receive(&'a str),
+    /// To receive for this name, and to change its rules and public key or unregister it.
+    Manage(&'a str),
+    /// To exchange a sign-in link for a token. A link allows nothing else.
+    Redeem,
     /// To read this name's inbox, or to send to it: a sender may learn whether the name is registered.
     LookUp(&'a str),
     /// To administer the cluster.
@@ -105,6 +110,13 @@ impl ClientRequest {
             // Whoever revokes the keys of a name must find all of them.
             Self::Grants { request, after: None } => (Some(request), Query(CommittedIfLed), Right::Administer),
             Self::Grants { request, .. } => (Some(request), Query(Applied), Right::Administer),
+            Self::SignIn { request, step: SignInStep::Redeem, .. } => (Some(request), Leader, Right::Redeem),
+            Self::SignIn { request, .. } => (Some(request), Leader, Right::Any),
+            Self::Restrict { request, .. } => (Some(request), Leader, Right::Administer),
+            Self::ChangeInbox { request, change, .. } if change.body.changes_settings() => {
+                (Some(request), Leader, Right::Manage(&change.name))
+            }
+            Self::Register { request, name, seal } if !seal.is_empty() => (Some(request), Leader, Right::Manage(name)),
             Self::Register { request, name, .. } => (Some(request), Leader, Right::Receive(name)),
             Self::ChangeInbox { request, change, .. } => {
                 (Some(request), if change.body.is_work() { Work } else { Leader }, Right::Receive(&change.name))
@@ -114,11 +126,12 @@ impl ClientRequest {
             }
             Self::Postpone { request, postponement } => match postponement.inbox {
                 ALL_INBOXES => (Some(request), Leader, Right::Administer),
-                _ => (Some(request), Leader, Right::Receive(&postponement.name)),
+                _ => (Some(request), Leader, Right::Manage(&postponement.name)),
             },
             Self::OpenSession { request, sender, .. } => (Some(request), Leader, Right::SendAs(sender)),
             Self::Drop { request, drop } => match drop.into() {
                 InboxRequest::LookUp(name) => (Some(request), Leader, Right::LookUp(name)),
+                InboxRequest::Drop(drop) if drop.unregister => (Some(request), Leader, Right::Manage(&drop.name)),
                 InboxRequest::Drop(drop) => (Some(request), Leader, Right::Receive(&drop.name)),
             },
             Self::Probe { request, payload } if payload.is_empty() => (Some(request), Leader, Right::Any),

@@ -22,7 +22,7 @@ use crate::condition::Condition;
 use crate::counts::Counts;
 use crate::description::{Description, Details};
 use crate::error::Refusal;
-use crate::grants::{GrantPage, KeyId};
+use crate::grants::{Grant, GrantPage, KeyId};
 use crate::guide::Guide;
 use crate::ids::{
     ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId,
@@ -35,6 +35,7 @@ use crate::pools::{InboxChange, InboxChanged, PoolPlace};
 use crate::postponing::{PostponedPage, Postponement, Tally};
 use crate::ring::Ring;
 use crate::rules::Rules;
+use crate::terms::{Secret, SignInStep, Terms};
 use crate::versions::Version;
 use crate::workers::WorkerFacts;
 
@@ -327,6 +328,24 @@ pub enum ClientRequest {
         /// The node.
         node: NodeId,
     },
+    /// Gives a key a grant without `Right::Manage`. Needs `Version::TERMS`. Answered by `ProbeDone`.
+    #[wire(kind = 0x0120)]
+    Restrict {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// What the key allows otherwise.
+        grant: Grant,
+    },
+    /// Makes, exchanges or revokes a key for the console. Needs `Version::TERMS`. Answered by `ProbeDone`.
+    #[wire(kind = 0x0121)]
+    SignIn {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// What happens to it.
+        step: SignInStep,
+        /// That key.
+        secret: Secret,
+    },
 }
 
 /// See `ClientRequest::Begin`.
@@ -578,6 +597,9 @@ pub enum ClientReply {
         /// The grants.
         #[wire(flat(grants, more))]
         page: GrantPage,
+        /// Of those that have any.
+        #[wire(with = sparse)]
+        terms: Vec<Terms>,
     },
     /// Answers `Waiting`.
     #[wire(kind = 0x0218)]
@@ -850,7 +872,7 @@ pub struct NodeStatus {
     /// Undelivered images whose bytes no node has any more. 0 from a node of the first release.
     pub damaged: u64,
     /// What the asker's key allows, unless it may do everything. `None` from a node of the first release.
-    pub grant: Option<crate::grants::Grant>,
+    pub grant: Option<Grant>,
 }
 
 /// A directory in which a node stores images.

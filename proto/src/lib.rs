@@ -37,6 +37,7 @@ pub mod search;
 pub mod slips;
 pub mod snapshot;
 mod stages;
+pub mod terms;
 pub mod tracks;
 pub mod tunnel;
 pub mod versions;

@@ -22,6 +22,7 @@ impl RecordBody {
             RecordBody::Ready(ready) if ready.input.is_some() => Version::POOLS,
             RecordBody::Ready(ready) => ready.description.details().needs().max(needs_of_order(ready.after)),
             RecordBody::Refused { refusal, .. } => refusal.needs(),
+            RecordBody::Restrict(_) | RecordBody::SignIn(_) => Version::TERMS,
             RecordBody::Slow { .. } => Version::SLOW,
             RecordBody::Genesis { .. }
             | RecordBody::Register { .. }
@@ -59,6 +60,7 @@ impl LeaderRequest {
             LeaderRequest::Postpone(_) => Version::EVIDENCE,
             LeaderRequest::Intent(intent) if intent.input.is_some() => Version::POOLS,
             LeaderRequest::Intent(intent) => intent.description.details().needs().max(needs_of_order(intent.after)),
+            LeaderRequest::Restrict(_) | LeaderRequest::SignIn(_) => Version::TERMS,
             LeaderRequest::Withdraw { refusal, .. } => refusal.needs(),
             LeaderRequest::Register { .. }
             | LeaderRequest::OpenSession { .. }

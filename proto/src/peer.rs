@@ -13,6 +13,7 @@ use wire_derive::Wire;
 use crate::chain::Comparison;
 use crate::description::Description;
 use crate::error::Refusal;
+use crate::grants::Grant;
 use crate::ids::{
     Address, ClusterId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId,
     Sequence, SessionId, Term,
@@ -23,6 +24,7 @@ use crate::members::ClusterChange;
 use crate::pools::{InboxChange, InboxChanged, PoolPlace};
 use crate::postponing::Postponement;
 use crate::record::Copies;
+use crate::terms::SignIn;
 use crate::versions::{Span, Version};
 use crate::workers::WorkerFacts;
 
@@ -509,6 +511,10 @@ pub enum LeaderRequest {
     ChangeInbox(#[wire(name = change)] InboxChange, #[wire(name = worker)] Option<Box<WorkerFacts>>),
     /// Changes limits later.
     Postpone(#[wire(name = postponement)] Postponement),
+    /// A key gets this grant, and is restricted for good.
+    Restrict(#[wire(name = grant)] Grant),
+    /// A key for the console is made, exchanged or revoked.
+    SignIn(#[wire(name = sign_in)] SignIn),
 }
 
 /// See `LeaderRequest::Intent`.

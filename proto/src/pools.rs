@@ -129,6 +129,11 @@ pub enum InboxAction {
 }
 
 impl InboxAction {
+    /// Whether it names rules or a public key.
+    pub(crate) fn changes_settings(&self) -> bool {
+        matches!(self, InboxAction::Configure { rules, seal, .. } if *rules != Rules::default() || !seal.is_empty())
+    }
+
     /// Whether workers ask for that with each image.
     pub fn is_work(&self) -> bool {
         use InboxAction::{Discard, Done, GiveBack, Lease, Renew};

@@ -13,6 +13,7 @@ use crate::members::{Leaving, Seat, Settings};
 use crate::pools::InboxChange;
 use crate::postponing::Postponement;
 use crate::ring::Member;
+use crate::terms::SignIn;
 use crate::versions::Version;
 use crate::workers::WorkerFacts;
 
@@ -207,6 +208,10 @@ pub enum RecordBody {
     ChangeInbox(#[wire(name = change)] InboxChange, #[wire(name = worker)] Option<Box<WorkerFacts>>),
     /// Limits change after a delay.
     Postpone(#[wire(name = postponement)] Postponement),
+    /// A key gets this grant, and is restricted for good.
+    Restrict(#[wire(name = grant)] Grant),
+    /// A key for the console is made, exchanged or revoked.
+    SignIn(#[wire(name = sign_in)] SignIn),
 }
 
 impl RecordBody {

@@ -8,6 +8,7 @@ mod pools;
 
 use crate::description::{Description, Details};
 use crate::grants::{Grant, GrantPage, KeyId};
+use crate::terms::{Secret, SignIn, SignInStep, Terms};
 use std::sync::Arc;
 
 use crate::client::{
@@ -165,6 +166,8 @@ const CLUSTER: ClusterId = ClusterId(0x0123_4567_89ab_cdef_fedc_ba98_7654_3210);
 const REQUEST: RequestId = RequestId(77);
 const INBOX: InboxId = InboxId(31);
 const CHUNK_OFFSET: u64 = 5 << 20;
+const SIGN_IN: SignIn =
+    SignIn { step: SignInStep::Token, key: KeyId([5; 32]), by: KeyId([6; 32]), is_by_certificate: true };
 const SPAN: Span = Span { floor: Version(8), runs: Version(9) };
 const SEAL: &str = "age1qqqsyqcyq5rqwzqf";
 
@@ -350,6 +353,8 @@ pub fn client_requests() -> Vec<ClientRequest> {
         },
         ClientRequest::Postpone { request: REQUEST, postponement: pools::postponement(INBOX) },
         ClientRequest::Postponed { request: REQUEST, first: INBOX },
+        ClientRequest::Restrict { request: REQUEST, grant: grant() },
+        ClientRequest::SignIn { request: REQUEST, step: SignInStep::End, secret: Secret([5; 32]) },
         ClientRequest::GiveUp { request: REQUEST, node: NodeId(2) },
         ClientRequest::ChangeInbox { request: REQUEST, change: pools::renewal(INBOX), worker: Some(pools::worker()) },
     ])
@@ -435,7 +440,16 @@ pub fn client_replies() -> Vec<ClientReply> {
         ClientReply::Dropped { request: REQUEST, dropped: inbox_dropped() },
         ClientReply::Received { request: REQUEST, missing: 3, deleted: 0 },
         ClientReply::Links { request: REQUEST, links: vec![link()] },
-        ClientReply::Grants { request: REQUEST, page: GrantPage { grants: vec![grant()], more: true } },
+        ClientReply::Grants {
+            request: REQUEST,
+            page: GrantPage { grants: vec![grant()], more: true },
+            terms: Vec::new(),
+        },
+        ClientReply::Grants {
+            request: REQUEST,
+            page: GrantPage { grants: vec![grant()], more: false },
+            terms: vec![terms()],
+        },
         ClientReply::Waiting {
             request: REQUEST,
             page: WaitingPage { inbox: inbox_status("gallery"), images: vec![waiting_image()] },
@@ -836,6 +850,8 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::ChangeInbox(pools::changes(INBOX, SEAL).next().expect("there are some"), None),
         LeaderRequest::Postpone(pools::postponement(INBOX)),
         LeaderRequest::ChangeInbox(pools::renewal(INBOX), Some(pools::worker())),
+        LeaderRequest::Restrict(grant()),
+        LeaderRequest::SignIn(SIGN_IN),
     ]
 }
 
@@ -928,6 +944,7 @@ pub fn records() -> Vec<Record> {
         .chain(pools::changes(INBOX, SEAL).map(|change| RecordBody::ChangeInbox(change, None)))
         .chain([RecordBody::Postpone(pools::postponement(INBOX))])
         .chain([RecordBody::ChangeInbox(pools::renewal(INBOX), Some(pools::worker()))])
+        .chain([RecordBody::Restrict(grant()), RecordBody::SignIn(SIGN_IN)])
         .enumerate()
         .map(with_time)
         .collect()
@@ -995,6 +1012,7 @@ pub fn pieces() -> Vec<Piece> {
             undelivered: vec![UndeliveredItem { description: described(details().remove(0)), ..undelivered.clone() }],
             ..Piece::default()
         },
+        Piece { grants: vec![Arc::new(grant())], terms: vec![terms()], ..Piece::default() },
         Piece { head: Some(chained), ..Piece::default() },
         pools::postponed_piece(inbox.clone()),
         pools::lapsed_piece(pools::piece(inbox.clone(), undelivered.clone())),
@@ -1035,4 +1053,8 @@ fn as_result(message: &Message) -> Option<Message> {
     };
     *input = Some(Box::new(PoolPlace { name: "detect".to_owned(), inbox: INBOX, place: InboxSeq(14) }));
     Some(message)
+}
+
+fn terms() -> Terms {
+    Terms { key: grant().key, is_restricted: true, parent: Some(KeyId([6; 32])), link: Some(KeyId([5; 32])) }
 }

@@ -23,6 +23,7 @@ use crate::pools::Work;
 use crate::postponing::Postponed;
 use crate::ring::Ring;
 use crate::rules::Rules;
+use crate::terms::Terms;
 use crate::versions::{Span, Version};
 
 /// The most items that one piece has, in all its lists together.
@@ -58,6 +59,9 @@ pub struct Piece {
     /// Slips, ascending by key.
     #[wire(with = sparse)]
     pub slips: Vec<SlipItem>,
+    /// Of the keys in `grants` that have any. They do not count as items.
+    #[wire(with = sparse)]
+    pub terms: Vec<Terms>,
 }
 
 /// See `Piece::head`.

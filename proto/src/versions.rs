@@ -30,6 +30,8 @@ impl Version {
     pub const SEARCH: Version = Version(8);
     /// The first one that postpones rules which delete, and has the present meaning of slips.
     pub const EVIDENCE: Version = Version(9);
+    /// The first one that has restricted keys and sign-in links.
+    pub const TERMS: Version = Version(9);
     /// The first one that reports its `Condition`, compares histories, and tests its connections.
     pub const HEALTH: Version = Version(9);
     /// Workers have names, and an attempt can be refunded.

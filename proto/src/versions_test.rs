@@ -17,7 +17,7 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 18] = [
+const LATER_KINDS: [(Kind, &str); 20] = [
     (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSlip, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSearch, "nothing: a client sends it only to a node of version 8"),
@@ -25,6 +25,8 @@ const LATER_KINDS: [(Kind, &str); 18] = [
     (Kind::RequestPostpone, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::RequestPostponed, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::RequestGiveUp, "nothing: a client sends it only to a node of version 9"),
+    (Kind::RequestRestrict, "nothing: a client sends it only once version 9 is enabled"),
+    (Kind::RequestSignIn, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::ReplyInboxChanged, "nothing: it answers `ChangeInbox`"),
     (Kind::ReplySlip, "nothing: it answers `Slip`"),
     (Kind::ReplyFound, "nothing: it answers `Search`"),

@@ -173,7 +173,9 @@ def three_nodes(own: Machine, nodes: list[Machine]) -> None:
     follow_block(own, "keys client anna")
     follow(own, "helio console", ">link 2>console.log &")
     own.until("grep sign-in link")
-    address, _, token = own.run("cat link").strip().partition("/#/sign-in/")
+    address, _, code = own.run("cat link").strip().partition("/#/sign-in/")
+    answer = own.run(f"curl -sX POST -H 'Authorization: Bearer {code}' {address}/v1/sign-in/link")
+    token = re.search(r'"token":"(\w+)"', answer)[1]
     assert '"administer":true' in own.run(f"curl -sH 'Authorization: Bearer {token}' {address}/v1/rights")
     # Within the limits of the node's service.
     own.run("helio send cat.png --to review")

@@ -171,6 +171,16 @@ pub fn send_failure(error: &SendError) -> Failure {
     Failure::new(cause, error)
 }
 
+/// With what the cluster refused a request, or the whole connection.
+pub fn refusal_of(error: &ClientError) -> Option<Refusal> {
+    match error {
+        ClientError::Refused { refusal, .. } | ClientError::Session(SessionFailure::Refused { refusal, .. }) => {
+            Some(*refusal)
+        }
+        _ => None,
+    }
+}
+
 fn cause_of(error: &ClientError) -> Cause {
     match error {
         ClientError::NoNodes

@@ -389,6 +389,10 @@ impl Stages {
             ClientRequest::Postpone { request, postponement } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::Postpone(postponement));
             }
+            ClientRequest::Restrict { request, grant } => {
+                self.clients.ask(cx, conn, request, LeaderRequest::Restrict(grant));
+            }
+            ClientRequest::SignIn { request, step, secret } => self.clients.sign_in(cx, conn, request, step, secret),
             ClientRequest::ChangeLink { request, change } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::ChangeLink(change));
             }
@@ -506,6 +510,9 @@ impl Stages {
         if cx.view.leader != older.leader && cx.view.leader != NodeId(0) {
             cx.requests.on_leader(cx.me, cx.now, cx.out);
             self.holder.on_leader(cx);
+        }
+        if !Arc::ptr_eq(&cx.view.terms, &older.terms) {
+            cx.out.push(Effect::Terms { terms: Arc::clone(&cx.view.terms) });
         }
         if !Arc::ptr_eq(&cx.view.grants, &older.grants) || !Arc::ptr_eq(&cx.view.revoking, &older.revoking) {
             self.clients.look(cx);

@@ -40,6 +40,7 @@
 
 mod backoff;
 pub mod credentials;
+pub mod drafts;
 pub mod error;
 pub mod file_name;
 pub mod folder;
@@ -71,6 +72,7 @@ pub use shell::claim::InboxClaim;
 pub use shell::client::{Client, Look, Settled, look_at, status_of};
 pub use shell::directory_inbox::DirectoryInbox;
 pub use shell::inbox::{Delivery, ImageSink, Inbox};
+pub use shell::keys::{KnownKey, SignInKey};
 pub use shell::links::find_link;
 pub use shell::naming::Naming;
 pub use shell::one_node::{NodeReport, give_up_unreadable, report_of};

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use proto::client::{ClientReply, ClientRequest, NodeStatus};
 use proto::error::Refusal;
-use proto::grants::{GrantPage, KeyId};
+use proto::grants::{Grant, GrantPage, KeyId};
 use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex, RequestId};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, WaitingPage};
 use proto::limits::{PROBE_BYTES_MAX, RECEIVERS_MAX};
@@ -22,6 +22,7 @@ use proto::pools::{InboxChange, InboxChanged};
 use proto::postponing::{PostponedPage, Postponement, Tally};
 use proto::rules::Rules;
 use proto::search::{Found, Search};
+use proto::terms::{Secret, SignInStep, Terms};
 use proto::workers::WorkerFacts;
 
 use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, REQUESTS_MAX};
@@ -55,6 +56,12 @@ pub enum Question {
     Peek(String, InboxSeq, u64),
     /// What keys allow: those after this one.
     Grants(Option<KeyId>),
+    /// The same, with their terms.
+    Keys(Option<KeyId>),
+    /// Grants a restricted key. Only once `Version::TERMS` is enabled.
+    Restrict(Grant),
+    /// A step of signing in. Only once `Version::TERMS` is enabled.
+    SignIn(SignInStep, Secret),
     /// Changes a link.
     ChangeLink(LinkChange),
     /// Changes the cluster.
@@ -91,7 +98,9 @@ pub enum Answer {
     Links(Vec<Link>),
     /// To `Grants`.
     Grants(GrantPage),
-    /// To `Probe`, `ChangeLink` and `ChangeCluster`.
+    /// To `Keys`.
+    Keys(GrantPage, Vec<Terms>),
+    /// To `Probe`, `ChangeLink`, `ChangeCluster`, `Restrict` and `SignIn`.
     Probed(LogIndex),
     /// To `Inboxes`.
     Inboxes(InboxPage),
@@ -320,7 +329,12 @@ impl RequestSession {
             ClientReply::Waiting { request, page } => self.on_answer(request, Answer::Waiting(page), actions),
             ClientReply::Peeked { request, .. } => self.on_answer(request, Answer::Peeked, actions),
             ClientReply::Dropped { request, dropped } => self.on_answer(request, Answer::Dropped(dropped), actions),
-            ClientReply::Grants { request, page } => self.on_answer(request, Answer::Grants(page), actions),
+            ClientReply::Grants { request, page, terms } => {
+                let wants_terms =
+                    self.open.get(&request).is_some_and(|open| matches!(open.question, Question::Keys(_)));
+                let answer = if wants_terms { Answer::Keys(page, terms) } else { Answer::Grants(page) };
+                self.on_answer(request, answer, actions);
+            }
             ClientReply::Seals { request, seals } => self.on_answer(request, Answer::Seals(seals), actions),
             ClientReply::Slip { request, slip } => self.on_answer(request, Answer::Slip(slip), actions),
             ClientReply::Found { request, found } => self.on_answer(request, Answer::Found(found), actions),
@@ -355,6 +369,8 @@ impl RequestSession {
                     | (Question::Probe(_) | Question::ChangeLink(_) | Question::ChangeCluster(_), Answer::Probed(_))
                     | (Question::Links(_), Answer::Links(_))
                     | (Question::Grants(_), Answer::Grants(_))
+                    | (Question::Keys(_), Answer::Keys(..))
+                    | (Question::Restrict(_) | Question::SignIn(..), Answer::Probed(_))
                     | (Question::Inboxes(..), Answer::Inboxes(_))
                     | (Question::Drop(_), Answer::Dropped(_))
                     | (Question::Waiting(..) | Question::Watch(..), Answer::Waiting(_))
@@ -427,14 +443,16 @@ impl RequestSession {
                 }
                 Question::Seals(names) => ClientRequest::Seals { request, names: names.clone() },
                 Question::Status => ClientRequest::Status { request },
+                Question::Restrict(grant) => ClientRequest::Restrict { request, grant: grant.clone() },
+                Question::SignIn(step, secret) => ClientRequest::SignIn { request, step: *step, secret: *secret },
                 Question::Links(is_fresh) => ClientRequest::Links { request, is_fresh: *is_fresh },
-                Question::Grants(after) => ClientRequest::Grants { request, after: *after },
                 Question::ChangeInbox(change) => {
                     ClientRequest::ChangeInbox { request, change: change.clone(), worker: None }
                 }
                 Question::Work(change, worker) => {
                     ClientRequest::ChangeInbox { request, change: change.clone(), worker: Some(worker.clone()) }
                 }
+                Question::Grants(after) | Question::Keys(after) => ClientRequest::Grants { request, after: *after },
                 Question::ChangeLink(change) => ClientRequest::ChangeLink { request, change: change.clone() },
                 Question::ChangeCluster(change) => ClientRequest::ChangeCluster { request, change: change.clone() },
                 Question::Probe(payload) => ClientRequest::Probe { request, payload: payload.clone() },

@@ -8,7 +8,7 @@ import { doubt, isShutOut, landing, mayRead, maySend, rights } from "./keys.js";
 import { el, pause, token } from "./parts.js";
 import { followHealth } from "./pulse.js";
 import { send } from "./send.js";
-import { accept, signIn, signOut } from "./sign-in.js";
+import { redeem, signIn, signOut } from "./sign-in.js";
 import { viewer } from "./viewer.js";
 import { sentence } from "./widgets.js";
 
@@ -64,9 +64,9 @@ async function admit(draw) {
   const linked = /^#\/sign-in\/([0-9a-f]*)/.exec(location.hash)?.[1];
   try {
     if (linked !== undefined) {
-      // The token must not stay in the history.
+      // A reload must not use the link again.
       history.replaceState(null, "", "#");
-      await accept(linked);
+      await redeem(linked);
     }
     const allowed = await rights();
     if (!location.hash) history.replaceState(null, "", await landing(allowed));

@@ -46,10 +46,23 @@ export function signIn(draw, why, onSignedIn) {
 }
 
 /**
+ * Exchanges the code of a link for a token. The browser's history keeps the link, which is worthless from then on.
+ * @param {string} code
+ */
+export async function redeem(code) {
+  const answer = await json("v1/sign-in/link", { method: "POST", headers: { Authorization: `Bearer ${code}` } }).catch((error) => {
+    // An older `helio console` puts the token itself into its link.
+    if (error.status === 400) return { token: code };
+    throw error;
+  });
+  await accept(answer.token);
+}
+
+/**
  * Keeps a token, if the cluster knows it.
  * @param {string} given
  */
-export async function accept(given) {
+async function accept(given) {
   await ask("v1/rights", { headers: { Authorization: `Bearer ${given}` } });
   // The keys of sealed inboxes were somebody else's.
   if (given !== token()) sessionStorage.clear();

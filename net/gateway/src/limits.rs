@@ -127,5 +127,3 @@ pub const THUMBNAILS_BYTES_MAX: usize = 32 << 20;
 pub const KEY_FILE_BYTES_MAX: u64 = 16 << 10;
 /// Such files that are tried at the same time.
 pub const SIGN_INS_MAX: usize = 4;
-/// How long the token lasts that one gets.
-pub const SIGN_IN_LIFE: Duration = Duration::from_secs(12 * 3600);

@@ -1,4 +1,4 @@
-//! What a caller's key allows, and tokens for administrators, whose key files have none.
+//! What a caller's key allows, and the tokens with which people sign in to the console.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -7,11 +7,11 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use client::credentials::TOKEN_BYTES;
-use client::{Client, ClientError, Credentials, KeySource, Options};
-use proto::grants::{Grant, KeyId};
+use client::{Client, ClientError, Credentials, KeySource, Options, SignInKey};
+use proto::error::Refusal;
+use proto::grants::Grant;
 use proto::members::ClusterChange;
-use ring::digest::{SHA256, digest};
+use proto::terms::{SIGN_IN_MS, SIGN_IN_NAME};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use utoipa::ToSchema;
@@ -21,18 +21,16 @@ use utoipa_axum::routes;
 use crate::blocking::blocking;
 use crate::door::{Door, Shared};
 use crate::guard;
-use crate::limits::{ADMISSION_PATIENCE, KEY_FILE_BYTES_MAX, SIGN_IN_LIFE, SIGN_INS_MAX};
+use crate::limits::{ADMISSION_PATIENCE, KEY_FILE_BYTES_MAX, SIGN_INS_MAX};
 use crate::problem::{Notes, Problem};
 use crate::send::Content;
-
-/// Under this name, `helio keys list` shows the tokens that are made here.
-const NAME: &str = "console-sign-in";
+use crate::unused_body::UnusedBody;
 
 static SIGN_INS: Semaphore = Semaphore::const_new(SIGN_INS_MAX);
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
-    OpenApiRouter::new().routes(routes!(rights)).routes(routes!(sign_in, sign_out))
+    OpenApiRouter::new().routes(routes!(rights)).routes(routes!(sign_in, sign_out)).routes(routes!(redeem))
 }
 
 /// In patterns, * stands for any characters.
@@ -79,18 +77,26 @@ impl ConsoleToken {
         for expired in administrator.grants()?.iter().filter(|grant| is_made_here(grant) && grant.until_ms < now_ms) {
             administrator.change_cluster(ClusterChange::Revoke(expired.key))?;
         }
-        let mut secret = [0; TOKEN_BYTES];
-        getrandom::fill(&mut secret).expect("Linux has random numbers");
-        let (token, until_ms) =
-            (secret.map(|byte| format!("{byte:02x}")).concat(), now_ms + SIGN_IN_LIFE.as_millis() as u64);
-        let grant = Grant { key: id_of(&token), name: NAME.to_owned(), administer: true, until_ms, ..Grant::default() };
-        administrator.change_cluster(ClusterChange::Grant(grant))?;
-        Ok(ConsoleToken { token, until_ms })
+        let token = SignInKey::random();
+        let until_ms = now_ms + SIGN_IN_MS;
+        match administrator.sign_in(&token) {
+            // Without keys, or before the upgrade, a token cannot depend on its maker.
+            Err(ClientError::Refused { refusal: Refusal::VersionUnsupported | Refusal::NotPermitted, .. }) => {
+                let name = SIGN_IN_NAME.to_owned();
+                let grant = Grant { key: token.id(), name, administer: true, until_ms, ..Grant::default() };
+                administrator.change_cluster(ClusterChange::Grant(grant))?;
+            }
+            signed_in => signed_in?,
+        }
+        Ok(ConsoleToken { token: token.reveal(), until_ms })
     }
 
     /// Ends it before its time.
     pub fn revoke(&self, administrator: &mut Client) -> Result<(), ClientError> {
-        administrator.change_cluster(ClusterChange::Revoke(id_of(&self.token)))
+        let invalid =
+            || ClientError::Refused { refusal: Refusal::BadRequest, text: "a token has 64 hex digits".to_owned() };
+        let token = SignInKey::parse(&self.token).ok_or_else(invalid)?;
+        administrator.change_cluster(ClusterChange::Revoke(token.id()))
     }
 }
 
@@ -109,7 +115,7 @@ async fn sign_in(
     body: Body,
 ) -> Result<(StatusCode, Json<ConsoleToken>), Problem> {
     if door.options.key.is_none() {
-        return Err(Problem::new(StatusCode::NOT_FOUND, "this cluster has no keys, so nobody needs to sign in"));
+        return Err(without_keys());
     }
     let too_large = |bytes_max| Problem::bad(format!("a key file has at most {bytes_max} bytes: send admin.pem"));
     let (mut content, mut text) =
@@ -133,6 +139,40 @@ async fn sign_in(
 }
 
 #[derive(Serialize, ToSchema)]
+struct Redeemed {
+    /// 64 hex digits. It has the rights of the key that made the link.
+    token: String,
+}
+
+/// Exchange the code of a sign-in link for a token
+///
+/// Send the code in place of a token. It works once.
+#[utoipa::path(post, path = "/v1/sign-in/link", tag = "keys", responses((status = 201, description = "The token.", body = Redeemed)))]
+async fn redeem(
+    State(door): Shared,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<(StatusCode, Json<Redeemed>), Problem> {
+    let link = door.callers.of(guard::token(&headers)?)?;
+    if !link.has_key() {
+        return Err(without_keys());
+    }
+    // Every key but a link may ask for the status.
+    if if_permitted(link.ask_in_turn(Client::status).await)?.is_some() {
+        return Err(Problem::bad("this is a token, not the code of a link: use it as it is"));
+    }
+    let key = SignInKey::random();
+    let token = key.reveal();
+    if if_permitted(link.ask_in_turn(move |client| client.redeem_sign_in_link(&key)).await)?.is_none() {
+        // The link has ended, perhaps by this very request.
+        let status = door.callers.of(Some(token.clone()))?.ask_in_turn(Client::status).await;
+        let text = "this link was used before, or has ended: `helio console` prints a new one";
+        if_permitted(status)?.ok_or_else(|| Problem::new(StatusCode::FORBIDDEN, text))?;
+    }
+    Ok((StatusCode::CREATED, Json(Redeemed { token })))
+}
+
+#[derive(Serialize, ToSchema)]
 struct SignedOut {
     /// Whether the token was one from signing in. Any other stays valid.
     is_revoked: bool,
@@ -143,31 +183,35 @@ struct SignedOut {
 async fn sign_out(State(door): Shared, headers: HeaderMap) -> Result<Json<SignedOut>, Problem> {
     let token = guard::token(&headers)?;
     let caller = door.callers.of(token.clone())?;
-    let Some(key) = token.filter(|_| caller.has_key()).as_deref().map(id_of) else {
+    let Some(key) = token.filter(|_| caller.has_key()).as_deref().and_then(SignInKey::parse) else {
         return Ok(Json(SignedOut { is_revoked: false }));
     };
-    let is_own = move |client: &mut Client| {
-        Ok(client.status()?.grant.is_none()
-            && client.grants()?.iter().any(|grant| grant.key == key && is_made_here(grant)))
-    };
-    let is_revoked = caller.ask_in_turn(is_own).await?;
-    if is_revoked {
-        match caller.ask_in_turn(move |client| client.change_cluster(ClusterChange::Revoke(key))).await {
-            // The revocation may close the connection before it is answered.
-            Err(problem) if problem.status != StatusCode::FORBIDDEN => return Err(problem),
-            _ => {}
+    let grant = caller.ask_in_turn(Client::status).await?.grant;
+    let end = move |client: &mut Client| match grant {
+        // It never expires, so it is from a key file. This answer needs no leader.
+        Some(Grant { until_ms: 0, .. }) => Ok(false),
+        None if client.grants()?.iter().any(|grant| grant.key == key.id() && is_made_here(grant)) => {
+            client.change_cluster(ClusterChange::Revoke(key.id())).map(|()| true)
         }
-    }
+        _ => client.sign_out(&key),
+    };
+    // The revocation may close the connection before it is answered.
+    let is_revoked = if_permitted(caller.ask_in_turn(end).await)?.unwrap_or(true);
     Ok(Json(SignedOut { is_revoked }))
 }
 
-fn is_made_here(grant: &Grant) -> bool {
-    grant.name == NAME && grant.administer && grant.until_ms > 0
+/// `None` if the cluster refused the key.
+fn if_permitted<T>(answer: Result<T, Problem>) -> Result<Option<T>, Problem> {
+    match answer {
+        Err(problem) if problem.status == StatusCode::FORBIDDEN => Ok(None),
+        answer => answer.map(Some),
+    }
 }
 
-/// By what the cluster knows a token of hex digits.
-fn id_of(token: &str) -> KeyId {
-    let byte = |at| u8::from_str_radix(&token[at..at + 2], 16).expect("a token has hex digits");
-    let secret: Vec<u8> = (0..2 * TOKEN_BYTES).step_by(2).map(byte).collect();
-    KeyId(digest(&SHA256, &secret).as_ref().try_into().expect("SHA-256 has 32 bytes"))
+fn without_keys() -> Problem {
+    Problem::new(StatusCode::NOT_FOUND, "this cluster has no keys, so nobody needs to sign in")
+}
+
+fn is_made_here(grant: &Grant) -> bool {
+    grant.name == SIGN_IN_NAME && grant.administer && grant.until_ms > 0
 }

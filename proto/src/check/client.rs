@@ -37,7 +37,8 @@ impl ClientRequest {
             ClientRequest::Search { request: _, search } => search.check(),
             ClientRequest::Preview { name, change, .. } => client_name("name", name).and(change.check()),
             ClientRequest::Postpone { request: _, postponement } => postponement.check(),
-            ClientRequest::Postponed { .. } => Ok(()),
+            ClientRequest::Postponed { .. } | ClientRequest::SignIn { .. } => Ok(()),
+            ClientRequest::Restrict { request: _, grant: wanted } => grant(wanted),
             ClientRequest::GiveUp { request: _, node: id } => node("node", *id),
             ClientRequest::Seals { request: _, names } => receiver_names(names, false),
             ClientRequest::OpenSession { request: _, sender, key: _ } => inner_name("sender", sender),
@@ -181,7 +182,8 @@ impl ClientReply {
             }
             ClientReply::InboxChanged { request: _, changed } => changed.check(),
             ClientReply::Dropped { request: _, dropped } => dropped.left.check(),
-            ClientReply::Grants { request: _, page } => {
+            ClientReply::Grants { request: _, page, terms } => {
+                length("terms", terms.len(), 0, page.grants.len())?;
                 length("grants", page.grants.len(), 0, GRANTS_PAGE)?;
                 page.grants.iter().try_for_each(grant)
             }

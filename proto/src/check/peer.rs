@@ -2,8 +2,8 @@
 
 use super::{
     CheckError, acknowledgements, address_text, at_least_one, chunk_offset, cluster_change, cores, distinct, file_name,
-    fingerprint, holders, image, image_end, inbox, inner_name, length, link_change, node, origin, range, receiver_name,
-    receiver_names, seal, sector_offset, shard, voters,
+    fingerprint, grant, holders, image, image_end, inbox, inner_name, length, link_change, node, origin, range,
+    receiver_name, receiver_names, seal, sector_offset, shard, voters,
 };
 use crate::chain::CHECKPOINTS_MAX;
 use crate::ids::NodeId;
@@ -166,6 +166,8 @@ impl LeaderRequest {
             LeaderRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
             LeaderRequest::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
             LeaderRequest::Postpone(postponement) => postponement.check(),
+            LeaderRequest::Restrict(wanted) => grant(wanted),
+            LeaderRequest::SignIn(_) => Ok(()),
             LeaderRequest::Intent(intent) => {
                 intent.input.iter().try_for_each(|input| input.check())?;
                 image(intent.image)?;

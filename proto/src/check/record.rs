@@ -59,8 +59,8 @@ impl RecordBody {
             | RecordBody::Released(copies) => copies.check(),
             RecordBody::Gone { node: id, incarnation: _ } => node("node", *id),
             RecordBody::Set(wanted) => settings(wanted),
-            RecordBody::Grant(wanted) => grant(wanted),
-            RecordBody::Revoke { .. } => Ok(()),
+            RecordBody::Grant(wanted) | RecordBody::Restrict(wanted) => grant(wanted),
+            RecordBody::Revoke { .. } | RecordBody::SignIn(_) => Ok(()),
             RecordBody::Enable { version } => later_version(*version),
             RecordBody::Seat(wanted) => seat(wanted),
             RecordBody::Voters { nodes } => {

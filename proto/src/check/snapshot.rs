@@ -30,6 +30,7 @@ impl Piece {
     pub fn check(&self) -> Result<(), CheckError> {
         length("items", self.items(), 0, PIECE_ITEMS_MAX)?;
         self.head.iter().try_for_each(Head::check)?;
+        length("terms", self.terms.len(), 0, self.grants.len())?;
         self.grants.iter().try_for_each(|item| grant(item))?;
         self.inboxes.iter().try_for_each(InboxItem::check)?;
         self.sessions.iter().try_for_each(SessionItem::check)?;

@@ -2599,6 +2599,251 @@ impl ::core::fmt::Debug for Find<'_> {
       ds.finish()
   }
 }
+pub enum RestrictOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Restrict<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Restrict<'a> {
+  type Inner = Restrict<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Restrict<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_GRANT: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Restrict { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RestrictArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Restrict<'bldr>> {
+    let mut builder = RestrictBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.grant { builder.add_grant(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Restrict::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn grant(&self) -> super::ids::Grant<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Grant>>(Restrict::VT_GRANT, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Restrict<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Grant>>("grant", Self::VT_GRANT, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RestrictArgs<'a> {
+    pub request: u64,
+    pub grant: Option<::flatbuffers::WIPOffset<super::ids::Grant<'a>>>,
+}
+impl<'a> Default for RestrictArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RestrictArgs {
+      request: 0,
+      grant: None, // required field
+    }
+  }
+}
+
+pub struct RestrictBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RestrictBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Restrict::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_grant(&mut self, grant: ::flatbuffers::WIPOffset<super::ids::Grant<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Grant>>(Restrict::VT_GRANT, grant);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RestrictBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RestrictBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Restrict<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Restrict::VT_GRANT,"grant");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Restrict<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Restrict");
+      ds.field("request", &self.request());
+      ds.field("grant", &self.grant());
+      ds.finish()
+  }
+}
+pub enum SignInOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct SignIn<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for SignIn<'a> {
+  type Inner = SignIn<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> SignIn<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_STEP: ::flatbuffers::VOffsetT = 6;
+  pub const VT_SECRET: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    SignIn { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SignInArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<SignIn<'bldr>> {
+    let mut builder = SignInBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.secret { builder.add_secret(x); }
+    builder.add_step(args.step);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(SignIn::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn step(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(SignIn::VT_STEP, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn secret(&self) -> ::flatbuffers::Vector<'a, u8> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u8>>>(SignIn::VT_SECRET, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for SignIn<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<u8>("step", Self::VT_STEP, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u8>>>("secret", Self::VT_SECRET, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SignInArgs<'a> {
+    pub request: u64,
+    pub step: u8,
+    pub secret: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u8>>>,
+}
+impl<'a> Default for SignInArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    SignInArgs {
+      request: 0,
+      step: 0,
+      secret: None, // required field
+    }
+  }
+}
+
+pub struct SignInBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SignInBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(SignIn::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_step(&mut self, step: u8) {
+    self.fbb_.push_slot::<u8>(SignIn::VT_STEP, step, 0);
+  }
+  #[inline]
+  pub fn add_secret(&mut self, secret: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u8>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(SignIn::VT_SECRET, secret);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SignInBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SignInBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<SignIn<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, SignIn::VT_SECRET,"secret");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for SignIn<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("SignIn");
+      ds.field("request", &self.request());
+      ds.field("step", &self.step());
+      ds.field("secret", &self.secret());
+      ds.finish()
+  }
+}
 pub enum GrantsOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -9198,6 +9443,7 @@ impl<'a> Grants<'a> {
   pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
   pub const VT_GRANTS: ::flatbuffers::VOffsetT = 6;
   pub const VT_MORE: ::flatbuffers::VOffsetT = 8;
+  pub const VT_TERMS: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -9210,6 +9456,7 @@ impl<'a> Grants<'a> {
   ) -> ::flatbuffers::WIPOffset<Grants<'bldr>> {
     let mut builder = GrantsBuilder::new(_fbb);
     builder.add_request(args.request);
+    if let Some(x) = args.terms { builder.add_terms(x); }
     if let Some(x) = args.grants { builder.add_grants(x); }
     builder.add_more(args.more);
     builder.finish()
@@ -9237,6 +9484,13 @@ impl<'a> Grants<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Grants::VT_MORE, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn terms(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Terms<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Terms>>>>(Grants::VT_TERMS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Grants<'_> {
@@ -9248,6 +9502,7 @@ impl ::flatbuffers::Verifiable for Grants<'_> {
      .visit_field::<u64>("request", Self::VT_REQUEST, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Grant>>>>("grants", Self::VT_GRANTS, true)?
      .visit_field::<bool>("more", Self::VT_MORE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Terms>>>>("terms", Self::VT_TERMS, false)?
      .finish();
     Ok(())
   }
@@ -9256,6 +9511,7 @@ pub struct GrantsArgs<'a> {
     pub request: u64,
     pub grants: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Grant<'a>>>>>,
     pub more: bool,
+    pub terms: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Terms<'a>>>>>,
 }
 impl<'a> Default for GrantsArgs<'a> {
   #[inline]
@@ -9264,6 +9520,7 @@ impl<'a> Default for GrantsArgs<'a> {
       request: 0,
       grants: None, // required field
       more: false,
+      terms: None,
     }
   }
 }
@@ -9284,6 +9541,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> GrantsBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_more(&mut self, more: bool) {
     self.fbb_.push_slot::<bool>(Grants::VT_MORE, more, false);
+  }
+  #[inline]
+  pub fn add_terms(&mut self, terms: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<super::ids::Terms<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Grants::VT_TERMS, terms);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> GrantsBuilder<'a, 'b, A> {
@@ -9307,6 +9568,7 @@ impl ::core::fmt::Debug for Grants<'_> {
       ds.field("request", &self.request());
       ds.field("grants", &self.grants());
       ds.field("more", &self.more());
+      ds.field("terms", &self.terms());
       ds.finish()
   }
 }

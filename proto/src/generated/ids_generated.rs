@@ -3719,6 +3719,306 @@ impl ::core::fmt::Debug for Grant<'_> {
       ds.finish()
   }
 }
+pub enum TermsOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+/// See src/terms.rs. `parent` and `link` are keys, or empty.
+pub struct Terms<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Terms<'a> {
+  type Inner = Terms<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Terms<'a> {
+  pub const VT_KEY: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RESTRICTED: ::flatbuffers::VOffsetT = 6;
+  pub const VT_PARENT: ::flatbuffers::VOffsetT = 8;
+  pub const VT_LINK: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Terms { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args TermsArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Terms<'bldr>> {
+    let mut builder = TermsBuilder::new(_fbb);
+    if let Some(x) = args.link { builder.add_link(x); }
+    if let Some(x) = args.parent { builder.add_parent(x); }
+    if let Some(x) = args.key { builder.add_key(x); }
+    builder.add_restricted(args.restricted);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn key(&self) -> ::flatbuffers::Vector<'a, u8> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u8>>>(Terms::VT_KEY, None).unwrap()}
+  }
+  #[inline]
+  pub fn restricted(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Terms::VT_RESTRICTED, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn parent(&self) -> ::flatbuffers::Vector<'a, u8> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u8>>>(Terms::VT_PARENT, None).unwrap()}
+  }
+  #[inline]
+  pub fn link(&self) -> ::flatbuffers::Vector<'a, u8> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u8>>>(Terms::VT_LINK, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Terms<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u8>>>("key", Self::VT_KEY, true)?
+     .visit_field::<bool>("restricted", Self::VT_RESTRICTED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u8>>>("parent", Self::VT_PARENT, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u8>>>("link", Self::VT_LINK, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct TermsArgs<'a> {
+    pub key: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u8>>>,
+    pub restricted: bool,
+    pub parent: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u8>>>,
+    pub link: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u8>>>,
+}
+impl<'a> Default for TermsArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    TermsArgs {
+      key: None, // required field
+      restricted: false,
+      parent: None, // required field
+      link: None, // required field
+    }
+  }
+}
+
+pub struct TermsBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TermsBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_key(&mut self, key: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u8>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Terms::VT_KEY, key);
+  }
+  #[inline]
+  pub fn add_restricted(&mut self, restricted: bool) {
+    self.fbb_.push_slot::<bool>(Terms::VT_RESTRICTED, restricted, false);
+  }
+  #[inline]
+  pub fn add_parent(&mut self, parent: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u8>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Terms::VT_PARENT, parent);
+  }
+  #[inline]
+  pub fn add_link(&mut self, link: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u8>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Terms::VT_LINK, link);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> TermsBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    TermsBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Terms<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Terms::VT_KEY,"key");
+    self.fbb_.required(o, Terms::VT_PARENT,"parent");
+    self.fbb_.required(o, Terms::VT_LINK,"link");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Terms<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Terms");
+      ds.field("key", &self.key());
+      ds.field("restricted", &self.restricted());
+      ds.field("parent", &self.parent());
+      ds.field("link", &self.link());
+      ds.finish()
+  }
+}
+pub enum SignInOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct SignIn<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for SignIn<'a> {
+  type Inner = SignIn<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> SignIn<'a> {
+  pub const VT_STEP: ::flatbuffers::VOffsetT = 4;
+  pub const VT_KEY: ::flatbuffers::VOffsetT = 6;
+  pub const VT_BY: ::flatbuffers::VOffsetT = 8;
+  pub const VT_BY_CERTIFICATE: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    SignIn { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SignInArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<SignIn<'bldr>> {
+    let mut builder = SignInBuilder::new(_fbb);
+    if let Some(x) = args.by { builder.add_by(x); }
+    if let Some(x) = args.key { builder.add_key(x); }
+    builder.add_by_certificate(args.by_certificate);
+    builder.add_step(args.step);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn step(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(SignIn::VT_STEP, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn key(&self) -> ::flatbuffers::Vector<'a, u8> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u8>>>(SignIn::VT_KEY, None).unwrap()}
+  }
+  #[inline]
+  pub fn by(&self) -> ::flatbuffers::Vector<'a, u8> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u8>>>(SignIn::VT_BY, None).unwrap()}
+  }
+  #[inline]
+  pub fn by_certificate(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(SignIn::VT_BY_CERTIFICATE, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for SignIn<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u8>("step", Self::VT_STEP, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u8>>>("key", Self::VT_KEY, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u8>>>("by", Self::VT_BY, true)?
+     .visit_field::<bool>("by_certificate", Self::VT_BY_CERTIFICATE, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SignInArgs<'a> {
+    pub step: u8,
+    pub key: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u8>>>,
+    pub by: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u8>>>,
+    pub by_certificate: bool,
+}
+impl<'a> Default for SignInArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    SignInArgs {
+      step: 0,
+      key: None, // required field
+      by: None, // required field
+      by_certificate: false,
+    }
+  }
+}
+
+pub struct SignInBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SignInBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_step(&mut self, step: u8) {
+    self.fbb_.push_slot::<u8>(SignIn::VT_STEP, step, 0);
+  }
+  #[inline]
+  pub fn add_key(&mut self, key: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u8>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(SignIn::VT_KEY, key);
+  }
+  #[inline]
+  pub fn add_by(&mut self, by: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u8>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(SignIn::VT_BY, by);
+  }
+  #[inline]
+  pub fn add_by_certificate(&mut self, by_certificate: bool) {
+    self.fbb_.push_slot::<bool>(SignIn::VT_BY_CERTIFICATE, by_certificate, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SignInBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SignInBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<SignIn<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, SignIn::VT_KEY,"key");
+    self.fbb_.required(o, SignIn::VT_BY,"by");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for SignIn<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("SignIn");
+      ds.field("step", &self.step());
+      ds.field("key", &self.key());
+      ds.field("by", &self.by());
+      ds.field("by_certificate", &self.by_certificate());
+      ds.finish()
+  }
+}
 pub enum ClusterChangeOffset {}
 #[derive(Copy, Clone, PartialEq)]
 

@@ -726,10 +726,10 @@ pub mod ask {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_REQUEST: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_REQUEST: u8 = 15;
+pub const ENUM_MAX_LEADER_REQUEST: u8 = 17;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 16] = [
+pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 18] = [
   LeaderRequest::NONE,
   LeaderRequest::Register,
   LeaderRequest::OpenSession,
@@ -746,6 +746,8 @@ pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 16] = [
   LeaderRequest::ChangeCluster,
   LeaderRequest::ChangeInbox,
   LeaderRequest::Postpone,
+  LeaderRequest::Restrict,
+  LeaderRequest::SignIn,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -769,9 +771,11 @@ impl LeaderRequest {
   pub const ChangeCluster: Self = Self(13);
   pub const ChangeInbox: Self = Self(14);
   pub const Postpone: Self = Self(15);
+  pub const Restrict: Self = Self(16);
+  pub const SignIn: Self = Self(17);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 15;
+  pub const ENUM_MAX: u8 = 17;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Register,
@@ -789,6 +793,8 @@ impl LeaderRequest {
     Self::ChangeCluster,
     Self::ChangeInbox,
     Self::Postpone,
+    Self::Restrict,
+    Self::SignIn,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -809,6 +815,8 @@ impl LeaderRequest {
       Self::ChangeCluster => Some("ChangeCluster"),
       Self::ChangeInbox => Some("ChangeInbox"),
       Self::Postpone => Some("Postpone"),
+      Self::Restrict => Some("Restrict"),
+      Self::SignIn => Some("SignIn"),
       _ => None,
     }
   }
@@ -2857,6 +2865,200 @@ impl ::core::fmt::Debug for Postpone<'_> {
       ds.finish()
   }
 }
+pub enum RestrictOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Restrict<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Restrict<'a> {
+  type Inner = Restrict<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Restrict<'a> {
+  pub const VT_GRANT: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Restrict { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RestrictArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Restrict<'bldr>> {
+    let mut builder = RestrictBuilder::new(_fbb);
+    if let Some(x) = args.grant { builder.add_grant(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn grant(&self) -> super::ids::Grant<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Grant>>(Restrict::VT_GRANT, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Restrict<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Grant>>("grant", Self::VT_GRANT, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RestrictArgs<'a> {
+    pub grant: Option<::flatbuffers::WIPOffset<super::ids::Grant<'a>>>,
+}
+impl<'a> Default for RestrictArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RestrictArgs {
+      grant: None, // required field
+    }
+  }
+}
+
+pub struct RestrictBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RestrictBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_grant(&mut self, grant: ::flatbuffers::WIPOffset<super::ids::Grant<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Grant>>(Restrict::VT_GRANT, grant);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RestrictBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RestrictBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Restrict<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Restrict::VT_GRANT,"grant");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Restrict<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Restrict");
+      ds.field("grant", &self.grant());
+      ds.finish()
+  }
+}
+pub enum SignInOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct SignIn<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for SignIn<'a> {
+  type Inner = SignIn<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> SignIn<'a> {
+  pub const VT_SIGN_IN: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    SignIn { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SignInArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<SignIn<'bldr>> {
+    let mut builder = SignInBuilder::new(_fbb);
+    if let Some(x) = args.sign_in { builder.add_sign_in(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn sign_in(&self) -> super::ids::SignIn<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::SignIn>>(SignIn::VT_SIGN_IN, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for SignIn<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::SignIn>>("sign_in", Self::VT_SIGN_IN, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SignInArgs<'a> {
+    pub sign_in: Option<::flatbuffers::WIPOffset<super::ids::SignIn<'a>>>,
+}
+impl<'a> Default for SignInArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    SignInArgs {
+      sign_in: None, // required field
+    }
+  }
+}
+
+pub struct SignInBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SignInBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_sign_in(&mut self, sign_in: ::flatbuffers::WIPOffset<super::ids::SignIn<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::SignIn>>(SignIn::VT_SIGN_IN, sign_in);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SignInBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SignInBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<SignIn<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, SignIn::VT_SIGN_IN,"sign_in");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for SignIn<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("SignIn");
+      ds.field("sign_in", &self.sign_in());
+      ds.finish()
+  }
+}
 }  // pub mod ask
 
 #[allow(unused_imports, dead_code)]
@@ -4547,6 +4749,34 @@ impl<'a> Request<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_restrict(&self) -> Option<super::ask::Restrict<'a>> {
+    if self.body_type() == super::ask::LeaderRequest::Restrict {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::ask::Restrict::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_sign_in(&self) -> Option<super::ask::SignIn<'a>> {
+    if self.body_type() == super::ask::LeaderRequest::SignIn {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::ask::SignIn::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Request<'_> {
@@ -4575,6 +4805,8 @@ impl ::flatbuffers::Verifiable for Request<'_> {
           super::ask::LeaderRequest::ChangeCluster => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeCluster>>("super::ask::LeaderRequest::ChangeCluster", pos),
           super::ask::LeaderRequest::ChangeInbox => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeInbox>>("super::ask::LeaderRequest::ChangeInbox", pos),
           super::ask::LeaderRequest::Postpone => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Postpone>>("super::ask::LeaderRequest::Postpone", pos),
+          super::ask::LeaderRequest::Restrict => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Restrict>>("super::ask::LeaderRequest::Restrict", pos),
+          super::ask::LeaderRequest::SignIn => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::SignIn>>("super::ask::LeaderRequest::SignIn", pos),
           _ => Ok(()),
         }
      })?
@@ -4752,6 +4984,20 @@ impl ::core::fmt::Debug for Request<'_> {
         },
         super::ask::LeaderRequest::Postpone => {
           if let Some(x) = self.body_as_postpone() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::ask::LeaderRequest::Restrict => {
+          if let Some(x) = self.body_as_restrict() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::ask::LeaderRequest::SignIn => {
+          if let Some(x) = self.body_as_sign_in() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 28;
+pub const ENUM_MAX_RECORD_BODY: u8 = 30;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 29] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 31] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -45,6 +45,8 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 29] = [
   RecordBody::Slow,
   RecordBody::ChangeInbox,
   RecordBody::Postpone,
+  RecordBody::Restrict,
+  RecordBody::SignIn,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -81,9 +83,11 @@ impl RecordBody {
   pub const Slow: Self = Self(26);
   pub const ChangeInbox: Self = Self(27);
   pub const Postpone: Self = Self(28);
+  pub const Restrict: Self = Self(29);
+  pub const SignIn: Self = Self(30);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 28;
+  pub const ENUM_MAX: u8 = 30;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -114,6 +118,8 @@ impl RecordBody {
     Self::Slow,
     Self::ChangeInbox,
     Self::Postpone,
+    Self::Restrict,
+    Self::SignIn,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -147,6 +153,8 @@ impl RecordBody {
       Self::Slow => Some("Slow"),
       Self::ChangeInbox => Some("ChangeInbox"),
       Self::Postpone => Some("Postpone"),
+      Self::Restrict => Some("Restrict"),
+      Self::SignIn => Some("SignIn"),
       _ => None,
     }
   }
@@ -3539,6 +3547,200 @@ impl ::core::fmt::Debug for Postpone<'_> {
       ds.finish()
   }
 }
+pub enum RestrictOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Restrict<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Restrict<'a> {
+  type Inner = Restrict<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Restrict<'a> {
+  pub const VT_GRANT: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Restrict { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RestrictArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Restrict<'bldr>> {
+    let mut builder = RestrictBuilder::new(_fbb);
+    if let Some(x) = args.grant { builder.add_grant(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn grant(&self) -> super::ids::Grant<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Grant>>(Restrict::VT_GRANT, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Restrict<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Grant>>("grant", Self::VT_GRANT, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RestrictArgs<'a> {
+    pub grant: Option<::flatbuffers::WIPOffset<super::ids::Grant<'a>>>,
+}
+impl<'a> Default for RestrictArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RestrictArgs {
+      grant: None, // required field
+    }
+  }
+}
+
+pub struct RestrictBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RestrictBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_grant(&mut self, grant: ::flatbuffers::WIPOffset<super::ids::Grant<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Grant>>(Restrict::VT_GRANT, grant);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RestrictBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RestrictBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Restrict<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Restrict::VT_GRANT,"grant");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Restrict<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Restrict");
+      ds.field("grant", &self.grant());
+      ds.finish()
+  }
+}
+pub enum SignInOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct SignIn<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for SignIn<'a> {
+  type Inner = SignIn<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> SignIn<'a> {
+  pub const VT_SIGN_IN: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    SignIn { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args SignInArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<SignIn<'bldr>> {
+    let mut builder = SignInBuilder::new(_fbb);
+    if let Some(x) = args.sign_in { builder.add_sign_in(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn sign_in(&self) -> super::ids::SignIn<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::SignIn>>(SignIn::VT_SIGN_IN, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for SignIn<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::SignIn>>("sign_in", Self::VT_SIGN_IN, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct SignInArgs<'a> {
+    pub sign_in: Option<::flatbuffers::WIPOffset<super::ids::SignIn<'a>>>,
+}
+impl<'a> Default for SignInArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    SignInArgs {
+      sign_in: None, // required field
+    }
+  }
+}
+
+pub struct SignInBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SignInBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_sign_in(&mut self, sign_in: ::flatbuffers::WIPOffset<super::ids::SignIn<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::SignIn>>(SignIn::VT_SIGN_IN, sign_in);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SignInBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    SignInBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<SignIn<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, SignIn::VT_SIGN_IN,"sign_in");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for SignIn<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("SignIn");
+      ds.field("sign_in", &self.sign_in());
+      ds.finish()
+  }
+}
 pub enum RecordOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -3998,6 +4200,34 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_restrict(&self) -> Option<Restrict<'a>> {
+    if self.body_type() == RecordBody::Restrict {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Restrict::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_sign_in(&self) -> Option<SignIn<'a>> {
+    if self.body_type() == RecordBody::SignIn {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { SignIn::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -4037,6 +4267,8 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::Slow => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Slow>>("RecordBody::Slow", pos),
           RecordBody::ChangeInbox => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<ChangeInbox>>("RecordBody::ChangeInbox", pos),
           RecordBody::Postpone => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Postpone>>("RecordBody::Postpone", pos),
+          RecordBody::Restrict => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Restrict>>("RecordBody::Restrict", pos),
+          RecordBody::SignIn => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<SignIn>>("RecordBody::SignIn", pos),
           _ => Ok(()),
         }
      })?
@@ -4297,6 +4529,20 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::Postpone => {
           if let Some(x) = self.body_as_postpone() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::Restrict => {
+          if let Some(x) = self.body_as_restrict() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::SignIn => {
+          if let Some(x) = self.body_as_sign_in() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

@@ -2527,6 +2527,7 @@ impl<'a> Piece<'a> {
   pub const VT_OUTS: ::flatbuffers::VOffsetT = 16;
   pub const VT_SPENT: ::flatbuffers::VOffsetT = 18;
   pub const VT_SLIPS: ::flatbuffers::VOffsetT = 20;
+  pub const VT_TERMS: ::flatbuffers::VOffsetT = 22;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2538,6 +2539,7 @@ impl<'a> Piece<'a> {
     args: &'args PieceArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Piece<'bldr>> {
     let mut builder = PieceBuilder::new(_fbb);
+    if let Some(x) = args.terms { builder.add_terms(x); }
     if let Some(x) = args.slips { builder.add_slips(x); }
     if let Some(x) = args.spent { builder.add_spent(x); }
     if let Some(x) = args.outs { builder.add_outs(x); }
@@ -2614,6 +2616,13 @@ impl<'a> Piece<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Slip>>>>(Piece::VT_SLIPS, None)}
   }
+  #[inline]
+  pub fn terms(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Terms<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Terms>>>>(Piece::VT_TERMS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Piece<'_> {
@@ -2631,6 +2640,7 @@ impl ::flatbuffers::Verifiable for Piece<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Out>>>>("outs", Self::VT_OUTS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Spent>>>>("spent", Self::VT_SPENT, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Slip>>>>("slips", Self::VT_SLIPS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Terms>>>>("terms", Self::VT_TERMS, false)?
      .finish();
     Ok(())
   }
@@ -2645,6 +2655,7 @@ pub struct PieceArgs<'a> {
     pub outs: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Out<'a>>>>>,
     pub spent: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Spent<'a>>>>>,
     pub slips: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Slip<'a>>>>>,
+    pub terms: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Terms<'a>>>>>,
 }
 impl<'a> Default for PieceArgs<'a> {
   #[inline]
@@ -2659,6 +2670,7 @@ impl<'a> Default for PieceArgs<'a> {
       outs: None,
       spent: None,
       slips: None,
+      terms: None,
     }
   }
 }
@@ -2705,6 +2717,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PieceBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_SLIPS, slips);
   }
   #[inline]
+  pub fn add_terms(&mut self, terms: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<super::ids::Terms<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_TERMS, terms);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PieceBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PieceBuilder {
@@ -2731,6 +2747,7 @@ impl ::core::fmt::Debug for Piece<'_> {
       ds.field("outs", &self.outs());
       ds.field("spent", &self.spent());
       ds.field("slips", &self.slips());
+      ds.field("terms", &self.terms());
       ds.finish()
   }
 }

@@ -19,6 +19,7 @@ use crate::members::Leaving;
 use crate::peer::Lane;
 use crate::pools::{Back, Stage};
 use crate::snapshot::{Down, Reported};
+use crate::terms::{Secret, SignInStep};
 use crate::versions::{Span, Version};
 use crate::workers::Retries;
 
@@ -131,6 +132,11 @@ stored! {
     KeyId: |key, encoder| -> with::Bytes { with::bytes::put(&key.0, encoder) }, |found: Vector<'_, u8>| {
         found.bytes().try_into().map(KeyId).map_err(|_| DecodeError::Contradiction { field: "key" })
     };
+    Secret: |secret, encoder| -> with::Bytes { with::bytes::put(&secret.0, encoder) }, |found: Vector<'_, u8>| {
+        found.bytes().try_into().map(Secret).map_err(|_| DecodeError::Contradiction { field: "secret" })
+    };
+    SignInStep: |&step, _| -> u8 { step as u8 },
+        |code: u8| known("step", code, SignInStep::ALL.get(usize::from(code)).copied());
     Version: |version, _| -> u16 { version.to_field() }, |number: u16| Ok(Version::from_field(number));
     Refusal: |refusal, _| -> u16 { refusal.code() }, |code: u16| known("refusal", code, Refusal::from_code(code));
     Lane: |&lane, _| -> u8 { lane as u8 }, |code: u8| known("lane", code, Lane::ALL.get(usize::from(code)).copied());

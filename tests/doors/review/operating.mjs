@@ -74,9 +74,13 @@ export async function keys() {
   await page.goto(link);
   await page.getByRole("link", { name: "two" }).click();
   await heading(page, "two");
+  const linked = await page.evaluate(() => localStorage.getItem("token"));
+  assert.equal(await statusFor(linked), 200);
   await Promise.all([once(own, "exit"), own.kill("SIGINT")]);
   assert.equal(own.exitCode, 0);
-  await until(async () => assert.equal(await statusFor(link.split("/").pop()), 403));
+  await until(async () => assert.equal(await statusFor(linked), 403));
+  await page.goto(`${site()}/${new URL(link).hash}`);
+  await refused("used before");
   await page.context().close();
 }
 

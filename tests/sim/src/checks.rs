@@ -39,6 +39,7 @@ use proto::record::{Copies, Ready, RecordBody};
 use proto::ring::Ring;
 use proto::versions::Version;
 
+use crate::key_checks::KeyChecks;
 use crate::pool_checks::PoolChecks;
 use crate::setup::CACHE_BYTES;
 use crate::world::Disks;
@@ -68,6 +69,7 @@ pub struct Checks {
     pub lost: u64,
     /// What is checked about pools.
     pub pools: PoolChecks,
+    pub(crate) keys: KeyChecks,
     leaders: BTreeMap<u64, NodeId>,              // by term
     chosen: Vec<(u64, u32)>,                     // term and checksum of the record, from index 1
     seen: BTreeMap<NodeId, (u64, u64)>,          // process, and the last index checked
@@ -97,6 +99,8 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         LeaderRequest::Ack { .. } => |answer| matches!(answer, LeaderAnswer::Acked { .. }),
         LeaderRequest::Probe { .. }
         | LeaderRequest::EndSession { .. }
+        | LeaderRequest::Restrict(_)
+        | LeaderRequest::SignIn(_)
         | LeaderRequest::ChangeLink(_)
         | LeaderRequest::ChangeCluster(_) => |answer| matches!(answer, LeaderAnswer::Applied { .. }),
         LeaderRequest::Return { .. } | LeaderRequest::Lost(_) | LeaderRequest::Copied(_) => {
@@ -121,6 +125,7 @@ impl Checks {
             made: 0,
             lost: 0,
             pools: PoolChecks::default(),
+            keys: KeyChecks::default(),
             leaders: BTreeMap::new(),
             chosen: Vec::new(),
             seen: BTreeMap::new(),
@@ -272,6 +277,7 @@ impl Checks {
         if let (RecordBody::OpenSession { key, .. }, Outcome::SessionOpened(session, ..)) = (&record.body, &outcome) {
             self.secrets.insert(*session, *key);
         }
+        self.keys.after(&record.body, &outcome, &self.state);
         self.pools.after(&record, &outcome, &self.state);
         assert!(record.body.needs() <= self.state.enabled(), "record {index} needs a version that is not enabled");
         if matches!(record.body, RecordBody::Enable { .. } | RecordBody::RingChange { rejoin: Some(_), .. }) {

@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use logic::seam::io::{Body, Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest};
+use proto::grants::KeyId;
 use proto::ids::{Address, CoreId, NodeId};
 use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::peer::{Lane, PeerMessage};
+use proto::terms::Secret;
 
 use crate::credit::Payer;
 use crate::disk::Facts;
@@ -300,7 +302,9 @@ impl World {
         }
         let body = facts.map(|facts| self.new_body(to, facts, self.owe(Payer::Client(conn), facts.length.into())));
         let input = match request {
-            ClientRequest::Hello { .. } => Input::ClientOpened { conn, hello: request, caller: Caller::Anyone },
+            ClientRequest::Hello { ref credentials, .. } => {
+                Input::ClientOpened { conn, caller: caller_of(credentials), hello: request }
+            }
             message => Input::Client { conn, message, body },
         };
         self.input(to, input);
@@ -358,5 +362,13 @@ impl Network {
 
     fn open_conn(&mut self, conn: ConnId) -> Option<&mut Conn> {
         self.conns.get_mut(&conn).filter(|state| state.open)
+    }
+}
+
+/// There is no TLS here, so a single byte stands for an administrator's certificate.
+fn caller_of(credentials: &[u8]) -> Caller {
+    match credentials {
+        [byte] => Caller::Administrator(KeyId([*byte; 32])),
+        token => token.try_into().map_or(Caller::Anyone, |token| Caller::Client(Secret(token).id())),
     }
 }

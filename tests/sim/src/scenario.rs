@@ -15,6 +15,7 @@ use crate::book::{Book, Want};
 use crate::clerk::{Clerk, Task};
 use crate::crew::Crew;
 use crate::faults::{Counts, Fault, Mask, Phase, Rates};
+use crate::keyholders::Keyholders;
 use crate::mutants::Mutant;
 use crate::random::Random;
 use crate::rude::Rude;
@@ -157,6 +158,7 @@ pub struct Run {
     pub world: World,
     senders: Vec<SenderUser>,
     pub(crate) inboxes: Vec<InboxUser>,
+    keyholders: Option<Keyholders>,
     pub(crate) clerk: Option<Clerk>,                   // once he has something to do
     pub(crate) accepted: Option<(u64, Vec<LogIndex>)>, // the last image, with its records
     pub(crate) names: Vec<String>,
@@ -217,6 +219,7 @@ impl Run {
             senders,
             inboxes,
             clerk: None,
+            keyholders: None,
             accepted: None,
             names,
             book,
@@ -507,6 +510,9 @@ impl Run {
     /// Heals everything and waits until every image is accepted, delivered and acknowledged, and nothing is left over.
     /// Panics with a report if it takes too long.
     pub fn settle(&mut self) -> Done {
+        if let Some(holders) = self.keyholders.take() {
+            holders.leave(&mut self.world);
+        }
         self.heal();
         let mut deadline_us = self.world.now_us + HEALED_SECONDS * 1_000_000;
         let mut has_given_up = false;
@@ -661,6 +667,7 @@ impl Run {
             user.tick(&mut self.world);
         }
         self.go_on_with_clerk(&heard);
+        self.keyholders.iter_mut().for_each(|holders| holders.go_on(&mut self.world, &heard));
         self.crew.iter_mut().for_each(|crew| crew.go_on(&mut self.world, &heard));
         self.check_questions();
         for want in self.book.take_retries(self.world.now_us) {
@@ -887,12 +894,23 @@ pub fn run(seed: u64, limits: Limits) -> Done {
 }
 
 impl Run {
+    /// People sign in while things go wrong. Returns how many links were redeemed.
+    pub fn sign_in_under_faults(&mut self, seed: u64, limits: Limits) -> usize {
+        self.keyholders = Some(Keyholders::new(seed));
+        // Some links are there before the first fault.
+        self.pass(2_000_000);
+        self.torment(limits.mask, limits.focus, 6);
+        self.settle();
+        self.world.checks.keys.tokens.len()
+    }
+
     /// Faults, healing, checks.
     pub(crate) fn whole(&mut self, seed: u64, limits: Limits) -> Done {
         if self.world.nodes().len() == 1 && limits.mask.has(Fault::Join) {
             (0..2).for_each(|_| _ = self.world.join());
         }
         self.crew = limits.pools.then(|| Crew::new(&mut self.world, seed));
+        self.keyholders = (seed % 13 == 5 && limits.mutant == Mutant::None).then(|| Keyholders::new(seed));
         let drawn = 4 + seed % (PHASES_MAX - 3);
         self.torment(limits.mask, limits.focus, drawn.min(limits.phases));
         let done = self.settle();

@@ -629,7 +629,9 @@ impl World {
             Effect::VoteWrite { ticket, sector } => Done::Vote { ticket, sector },
             Effect::IdentityWrite { ticket, bytes } => Done::Identity { ticket, bytes },
             Effect::ClusterKnown { incarnation, .. } => return self.note_life(at.node, incarnation),
-            Effect::PeerAddress { .. } | Effect::Revoked { .. } | Effect::ClientRest { .. } => return,
+            Effect::PeerAddress { .. } | Effect::Revoked { .. } | Effect::Terms { .. } | Effect::ClientRest { .. } => {
+                return;
+            }
             Effect::Relays { relays } => {
                 let start = self.nodes[&at.node].start;
                 return self.relays.push((at, start, relays));

@@ -18,3 +18,10 @@ fn gate_that_opens_too_early_or_lets_older_nodes_in_is_caught_for_that_reason() 
         assert!(caught.failure.text.contains("an older program can use"), "{mutant:?}: {caught:?}");
     }
 }
+
+#[test]
+fn links_work_once_and_restrictions_last_whatever_fails_and_whichever_versions_run() {
+    let redeemed = |seed| Run::new(plan(seed, Limits::FULL)).sign_in_under_faults(seed, Limits::FULL);
+    let count: usize = (1..=8).map(redeemed).sum();
+    assert!(count >= 8, "only {count} links were redeemed");
+}

@@ -1,34 +1,31 @@
-//! `helio console`: gets an administrator into the console, wherever the nodes serve HTTP.
+//! `helio console`: gets the holder of a key into the console, wherever the nodes serve HTTP.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
-use ::gateway::ConsoleToken;
 use clap::Args;
-use client::{Client, ClientError, Options};
+use client::{Client, ClientError, KeySource, Options, SignInKey, read_key_file};
 use proto::error::Refusal;
 
 use super::gateway;
-use crate::connect::{self, Nodes};
-use crate::exit::{Cause, Failure};
-use crate::moment;
-use crate::signals::{Second, on_stop};
+use crate::connect::{self, Nodes, Watch};
+use crate::exit::{Failure, refusal_of};
+use crate::signals;
 
 /// How often it looks whether it is to end.
 const LOOK: Duration = Duration::from_millis(100);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-It serves the console on this machine until Ctrl-C, and prints a link that signs you in. With an administrator's key, the link has \
-a new token that may do everything for 12 hours, or until you sign out or end the command.
+It serves the console on this machine until Ctrl-C, and prints a link that signs you in. The link works once, and gives that \
+browser the rights of your key. They end when you sign out or end the command, when your key is revoked, or after 12 hours.
 
 Examples:
   helio console
   helio console --url https://pictures.example")]
 pub struct ConsoleArguments {
-    /// Only print a link to the console that is served at this address.
+    /// Only print a link to the console that is served at this address. You stay signed in until you sign out.
     #[arg(long, value_name = "URL", value_parser = parse_url)]
     url: Option<String>,
     #[command(flatten)]
@@ -38,43 +35,69 @@ pub struct ConsoleArguments {
 /// Prints the link, and runs until stopped unless the console is elsewhere.
 pub fn run(arguments: &ConsoleArguments) -> Result<(), Failure> {
     let options = connect::options(&arguments.nodes)?;
+    let signer = with_present_key(options.clone())?;
+    let code = SignInKey::random();
     if let Some(url) = &arguments.url {
-        return print_link(url, &options).map(drop);
+        return print_link(url, &signer, &code).map(drop);
     }
     let running = gateway::open("", options.clone(), std::env::temp_dir())?;
-    let made = print_link(&format!("http://{}", running.address()), &options)?;
-    let is_over = on_stop(Arc::default(), Second::Exits)?;
+    // Before the link exists, so that no signal leaves it behind.
+    let is_over = signals::on_any_end()?;
+    let has_code = print_link(&format!("http://{}", running.address()), &signer, &code)?;
     note!("Open that in a browser on this machine. Ctrl-C ends the console.");
     while !is_over.load(Ordering::Relaxed) {
         thread::sleep(LOOK);
     }
-    made.map_or(Ok(()), |token| Ok(token.revoke(&mut Client::new(options)?)?))
+    if has_code { sign_out(&arguments.nodes, signer, &code) } else { Ok(()) }
 }
 
-/// Returns the token, if one had to be made.
-fn print_link(url: &str, options: &Options) -> Result<Option<ConsoleToken>, Failure> {
+/// Returns whether the link has the code.
+fn print_link(url: &str, options: &Options, code: &SignInKey) -> Result<bool, Failure> {
     let Some(key) = &options.key else {
         say!("{url}/");
-        return Ok(None);
+        return Ok(false);
     };
-    let credentials = key.load().map_err(|error| Failure::new(Cause::Usage, format!("{key}: {error}")))?;
-    if credentials.certificate().is_none() {
-        say!("{url}/#/sign-in/{}", credentials.token().iter().map(|byte| format!("{byte:02x}")).collect::<String>());
-        return Ok(None);
-    }
-    let made = ConsoleToken::make(&mut Client::new(options.clone())?).map_err(|error| match error {
-        ClientError::Refused { refusal: Refusal::NotPermitted, .. } => error.into(),
-        _ => {
-            let Failure { cause, text } = error.into();
-            Failure::new(
-                cause,
-                format!("signing in needs a cluster that works; `helio status` says what is wrong. {text}"),
-            )
+    let Err(error) = Client::new(options.clone())?.make_sign_in_link(code) else {
+        say!("{url}/#/sign-in/{}", code.reveal());
+        note!("Keep the link secret until you have used it. It works once, within 12 hours.");
+        return Ok(true);
+    };
+    // The page takes a client's key file even while the cluster records nothing.
+    let is_client = key.load().is_ok_and(|credentials| credentials.certificate().is_none());
+    match refusal_of(&error) {
+        Some(Refusal::NotPermitted) => Err(error.into()),
+        refusal if is_client || refusal == Some(Refusal::VersionUnsupported) => {
+            say!("{url}/");
+            note!("This link does not sign you in, so choose your key file on the page ({error}).");
+            Ok(false)
         }
-    })?;
-    say!("{url}/#/sign-in/{}", made.token);
-    note!("Keep the link secret: it may do everything until {}.", moment::show(made.until_ms));
-    Ok(Some(made))
+        _ => Err(explained("signing in needs a cluster that works; `helio status` says what is wrong", error)),
+    }
+}
+
+fn sign_out(nodes: &Nodes, options: Options, code: &SignInKey) -> Result<(), Failure> {
+    let _watch = Watch::start(nodes, |text| note!("{text}"));
+    match Client::new(options).and_then(|mut client| client.sign_out(code)) {
+        // A key that has ended took its sign-ins with it.
+        Err(error) if refusal_of(&error) != Some(Refusal::NotPermitted) => {
+            Err(explained("the sign-in is not revoked; `helio keys revoke console-sign-in` ends them all", error))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Only the key that made a link can end it, and its file may be replaced meanwhile.
+fn with_present_key(mut options: Options) -> Result<Options, ClientError> {
+    if let Some(key @ KeySource::File(path)) = &options.key {
+        let text = read_key_file(path).map_err(|error| ClientError::KeyUnusable { key: key.clone(), error })?;
+        options.key = Some(KeySource::Text(text.into()));
+    }
+    Ok(options)
+}
+
+fn explained(what: &str, error: ClientError) -> Failure {
+    let Failure { cause, text } = error.into();
+    Failure::new(cause, format!("{what}. {text}"))
 }
 
 fn parse_url(text: &str) -> Result<String, &'static str> {

@@ -7,13 +7,14 @@ mod twin;
 
 use std::path::{Path, PathBuf};
 
-use client::{Client, Credentials, Options};
+use client::{Client, Credentials, KnownKey, Options};
 use node::keys::key_id;
 use proto::client::ClientRequest;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{NodeId, RequestId};
 use proto::members::ClusterChange;
 use proto::name::check_name;
+use proto::terms::SIGN_IN_NAME;
 use serde_json::json;
 
 pub use self::arguments::KeysCommand;
@@ -26,6 +27,9 @@ use crate::exit::{Cause, Failure};
 use crate::key_file::trusts_any;
 use crate::moment::{self, now_ms};
 use crate::table::Table;
+
+/// Follows the rights of a key that was made with `--no-manage`.
+pub const TEXT_OF_RESTRICTION: &str = ", but may not manage receivers";
 
 /// Runs the subcommand.
 pub fn run(command: &KeysCommand) -> Result<(), Failure> {
@@ -132,8 +136,20 @@ fn administrator(nodes: &Nodes) -> Result<(Options, Credentials), Failure> {
 
 /// Records a new token in the cluster, and writes the client's key file.
 fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
-    let KeysClientArguments { name, send_as, send_to, receive, link, admin, days, s3, s3_secret, out, nodes } =
-        arguments;
+    let KeysClientArguments {
+        name,
+        send_as,
+        send_to,
+        receive,
+        no_manage,
+        link,
+        admin,
+        days,
+        s3,
+        s3_secret,
+        out,
+        nodes,
+    } = arguments;
     check_name(name).map_err(|reason| Failure::new(Cause::Usage, format!("{name:?} is not a valid name: {reason}")))?;
     let mut token = [0; 32];
     getrandom::fill(&mut token)
@@ -167,9 +183,15 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
     if *s3 {
         files.add_credentials(&s3::credentials(s3_secret, &grant, &token)?)?;
     }
-    Client::new(options)?.change_cluster(change)?;
+    let mut client = Client::new(options)?;
+    if *no_manage {
+        client.grant_restricted(grant.clone())?;
+    } else {
+        client.change_cluster(change)?;
+    }
     files.publish()?;
-    say!("{}: the key of {name}, who {}", path.display(), rights(&grant));
+    let restriction = if *no_manage { TEXT_OF_RESTRICTION } else { "" };
+    say!("{}: the key of {name}, who {}{restriction}", path.display(), rights(&grant));
     say!("Copy it to ~/.config/heliograph/key.pem on the client's machine, or name it there in HELIO_KEY.");
     if *s3 {
         let path = credentials_path(&path);
@@ -183,20 +205,27 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
 
 fn list(nodes: &Nodes, is_json: bool) -> Result<(), Failure> {
     let mut client = Client::new(administrator(nodes)?.0)?;
-    let mut grants = client.grants()?;
-    grants.sort_by(|one, other| one.name.cmp(&other.name));
+    let mut keys = client.keys()?;
+    keys.sort_by(|one, other| one.grant.name.cmp(&other.grant.name));
     if is_json {
-        grants.iter().for_each(|grant| say!("{}", json_of(grant)));
+        for key in &keys {
+            let mut fields = json_of(&key.grant);
+            fields["no_manage"] = json!(key.is_restricted);
+            fields["sign_in_of"] = json!(key.parent.map(|parent| parent.to_string()));
+            say!("{fields}");
+        }
         return Ok(());
     }
-    if grants.is_empty() {
+    if keys.is_empty() {
         say!("no clients have keys; `helio keys client NAME` makes one");
         return Ok(());
     }
     let mut table = Table::new(&["name", "key", "expires", "rights"]);
-    for grant in &grants {
+    for KnownKey { grant, is_restricted, parent, .. } in &keys {
+        let restriction = if *is_restricted { TEXT_OF_RESTRICTION } else { "" };
+        let origin = parent.map(|parent| format!(" (a sign-in of {})", short(&parent))).unwrap_or_default();
         let expires = if grant.until_ms == 0 { "never".to_owned() } else { moment::show(grant.until_ms) };
-        table.row(vec![grant.name.clone(), short(&grant.key), expires, rights(grant)]);
+        table.row(vec![grant.name.clone(), short(&grant.key), expires, rights(grant) + restriction + &origin]);
     }
     say!("{}", table.render());
     Ok(())
@@ -219,12 +248,15 @@ fn revoke(nodes: &Nodes, keys: &[String], files: &[PathBuf]) -> Result<(), Failu
     let mut client = Client::new(options)?;
     // Fails without a leader. A node that has one lists every key that was made before.
     client.probe(&[])?;
-    let known = client.grants()?;
+    let known = client.keys()?;
     let mut revocations: Vec<Revocation> = Vec::new();
     for wanted in keys {
-        let is_meant =
-            |grant: &&Grant| grant.name == *wanted || wanted.len() >= 8 && grant.key.to_string().starts_with(wanted);
-        let found: Vec<&Grant> = known.iter().filter(is_meant).collect();
+        let is_meant = |KnownKey { grant, parent, .. }: &&KnownKey| {
+            grant.name == *wanted
+                || wanted.len() >= 8 && grant.key.to_string().starts_with(wanted)
+                || wanted == SIGN_IN_NAME && parent.is_some()
+        };
+        let found: Vec<&Grant> = known.iter().filter(is_meant).map(|key| &key.grant).collect();
         if found.is_empty() {
             return Err(Failure::new(Cause::Refused, format!("there is no key {wanted:?}: see `helio keys list`")));
         }
@@ -263,7 +295,7 @@ fn revoke(nodes: &Nodes, keys: &[String], files: &[PathBuf]) -> Result<(), Failu
 }
 
 /// For the key in a file. `own` is the administrator's, and `known` are the cluster's grants.
-fn revocation_of(path: &Path, own: &Credentials, known: &[Grant]) -> Result<Revocation, Failure> {
+fn revocation_of(path: &Path, own: &Credentials, known: &[KnownKey]) -> Result<Revocation, Failure> {
     let unusable = |error: &dyn std::fmt::Display| Failure::new(Cause::Usage, format!("{}: {error}", path.display()));
     let credentials = Credentials::load(path).map_err(|error| unusable(&error))?;
     let (key, changes) = match (credentials.certificate(), credentials.token()) {
@@ -278,7 +310,7 @@ fn revocation_of(path: &Path, own: &Credentials, known: &[Grant]) -> Result<Revo
         }
         (None, token) => (key_id(token), vec![ClusterChange::Revoke(key_id(token))]),
     };
-    let is_granted = known.iter().any(|grant| grant.key == key && !grant.is_revoked());
+    let is_granted = known.iter().any(|KnownKey { grant, .. }| grant.key == key && !grant.is_revoked());
     let is_foreign = !is_granted && !trusts_any(&credentials, own.authorities());
     Ok(Revocation { name: if is_foreign { path.display().to_string() } else { short(&key) }, changes, is_foreign })
 }

@@ -491,6 +491,7 @@ impl Running {
             log_growth_bytes,
             links: Arc::clone(self.state.links()),
             grants: Arc::clone(self.state.grants()),
+            terms: Arc::clone(self.state.terms()),
             pools: Arc::clone(self.state.pools()),
             revoking: Arc::clone(self.revoking.keys()),
             shut_out: known.shut_out.clone(),

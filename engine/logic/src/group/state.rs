@@ -29,6 +29,7 @@ mod postponed;
 mod rebuild;
 mod search;
 mod sessions;
+mod sign_ins;
 mod slips;
 mod versions;
 
@@ -64,7 +65,7 @@ pub use self::sessions::{Standing, content_of, earlier_content_of, with_input};
 use crate::seam::io::{Claim, InboxEntry};
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 use crate::seam::mutant::Mutant;
-use crate::seam::view::Grants;
+use crate::seam::view::{Grants, KeyTerms};
 
 /// What applying a record did.
 #[derive(Debug, PartialEq)]
@@ -103,6 +104,8 @@ pub enum Outcome {
     Copying(Vec<LogIndex>, Vec<Freed>),
     /// Who is no holder any more.
     Copied(Vec<Freed>),
+    /// Why a step of signing in has changed nothing.
+    Denied(Refusal, &'static str),
     /// Sessions ended, or nothing changed.
     Nothing,
 }
@@ -158,6 +161,7 @@ pub struct State {
     rejoined: BTreeMap<NodeId, u128>,       // nodes that rejoined, with the nonce of their data directory
     links: Arc<Vec<Link>>,                  // by name
     grants: Arc<Grants>,
+    terms: Arc<KeyTerms>,
     enabled: Version,
     reports: BTreeMap<NodeId, Reported>, // may differ between nodes; see `versions`
     clients: BTreeMap<Arc<str>, InboxId>,
@@ -224,6 +228,8 @@ impl State {
             RecordBody::Set(settings) => self.set(settings),
             RecordBody::Grant(grant) => self.grant(grant),
             RecordBody::Revoke { key } => self.revoke(*key),
+            RecordBody::Restrict(grant) => self.restrict(grant),
+            RecordBody::SignIn(sign_in) => self.sign_in(sign_in),
             RecordBody::Seat(seat) => self.take_seat(index, seat),
             RecordBody::Voters { nodes } => self.change_voters(index, nodes),
             RecordBody::Leave { node, leaving } => self.leave(index, *node, *leaving),

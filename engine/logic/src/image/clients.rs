@@ -11,10 +11,11 @@ use proto::grants::Grant;
 use proto::ids::{ClusterId, CoreId, RequestId, RingEpoch, SessionId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
 use proto::peer::{LeaderAnswer, LeaderRequest};
+use proto::terms::{Secret, SignIn, SignInStep, Terms};
 use proto::versions::Report;
 
 use crate::image::ingest::NO_LEADER;
-use crate::image::rights::{fault, grant_of, key_of, shown_inbox, trim_status};
+use crate::image::rights::{fault, fault_of_terms, grant_of, key_of, shown_inbox, trim_status};
 use crate::image::shares::{Payer, Shares};
 use crate::image::strangers::Strangers;
 use crate::seam::context::Context;
@@ -40,10 +41,18 @@ pub(crate) struct Clients {
 struct Guest {
     caller: Caller,
     grant: Option<Arc<Grant>>, // what it may do; everything if there is none
-    chose_slow: bool,          // this node was avoided already when it came
+    terms: Terms,
+    chose_slow: bool, // this node was avoided already when it came
     // What it knows of the ring.
     epoch: RingEpoch,
     name: String, // for which it knows the nodes, or empty
+}
+
+impl Guest {
+    /// A derived key has no account of its own, since a client can make many.
+    fn payer(&self, conn: ConnId) -> Payer {
+        self.terms.parent.map_or(Payer::of(self.caller, conn), Payer::Key)
+    }
 }
 
 impl Clients {
@@ -63,13 +72,17 @@ impl Clients {
             return cx.dismiss(conn, Refusal::NotReady, why);
         }
         let key = key_of(caller);
+        let terms = terms_of(cx, caller);
         let is_revoked = key.and_then(|key| cx.view.grants.get(&key)).is_some_and(|grant| grant.is_revoked());
         let grant = match grant_of(&cx.view.grants, caller, cx.now) {
-            Ok(_) if key.is_some_and(|key| cx.view.revoking.contains(&key)) => {
+            Ok(_) if [key, terms.parent, terms.link].iter().flatten().any(|key| cx.view.revoking.contains(key)) => {
                 return cx.dismiss(conn, Refusal::NotReady, TEXT_OF_UNSURE);
             }
             Ok(grant) => grant,
             // No later record can change that.
+            Err(_) if is_revoked && terms.parent.is_some() => {
+                return cx.dismiss(conn, Refusal::NotPermitted, "this sign-in was revoked: sign in again");
+            }
             Err(why) if is_revoked => return cx.dismiss(conn, Refusal::NotPermitted, why),
             Err(_) if !cx.view.contact || !self.strangers.has_room() => {
                 return cx.dismiss(conn, Refusal::NotReady, TEXT_OF_UNSURE);
@@ -89,7 +102,7 @@ impl Clients {
         let guide = cx.view.guide(if let Target::Client(name) = target { name } else { "" });
         self.conns.insert(
             conn,
-            Guest { caller, grant, chose_slow: is_slow_here(cx), epoch: guide.epoch, name: guide.name.clone() },
+            Guest { caller, grant, terms, chose_slow: is_slow_here(cx), epoch: guide.epoch, name: guide.name.clone() },
         );
         let welcome = ClientReply::Welcome {
             version: (*version_max).min(PROTOCOL_VERSION_MAX),
@@ -147,6 +160,9 @@ impl Clients {
     /// Why a client may not ask for that, or not now; `None` if it may.
     pub fn fault(&mut self, cx: &Context<'_>, conn: ConnId, class: Class<'_>) -> Option<(Refusal, String)> {
         let guest = self.conns.get(&conn)?;
+        if let Some(why) = fault_of_terms(&guest.terms, class) {
+            return Some((Refusal::NotPermitted, why));
+        }
         if let Some(why) = guest.grant.as_deref().and_then(|grant| fault(grant, class.right)) {
             // The key may have got more rights since this node lost its leader.
             return Some(match cx.view.contact {
@@ -156,7 +172,7 @@ impl Clients {
                 }
             });
         }
-        let payer = Payer::of(guest.caller, conn);
+        let payer = guest.payer(conn);
         self.shares.take(payer, cx.now.mono_us, class.kind).map(|why| (Refusal::Busy, why))
     }
 
@@ -201,7 +217,7 @@ impl Clients {
 
     /// Whose account a connection uses.
     pub fn payer(&self, conn: ConnId) -> Payer {
-        self.conns.get(&conn).map_or(Payer::Conn(conn), |guest| Payer::of(guest.caller, conn))
+        self.conns.get(&conn).map_or(Payer::Conn(conn), |guest| guest.payer(conn))
     }
 
     /// A client asked for something that it may not do.
@@ -227,7 +243,7 @@ impl Clients {
         // Not for good: the client may have a new key file by now. If not, its next hello is refused.
         for (&conn, guest) in &self.conns {
             match grant_of(&cx.view.grants, guest.caller, cx.now) {
-                Ok(grant) if grant == guest.grant => {}
+                Ok(grant) if grant == guest.grant && terms_of(cx, guest.caller) == guest.terms => {}
                 Ok(_) => cx.dismiss(conn, Refusal::NotReady, "the rights of this key have changed; connect again"),
                 Err(why) => cx.dismiss(conn, Refusal::NotReady, why),
             }
@@ -267,6 +283,29 @@ impl Clients {
             return cx.fail(conn, request, Refusal::Busy, "too many requests wait for the leader; try again");
         }
         cx.requests.ask(cx.me, cx.now, Purpose::Client { conn, request }, body, cx.out);
+    }
+
+    /// Passes a step of signing in to the leader, with the caller's key.
+    pub fn sign_in(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnId,
+        request: RequestId,
+        step: SignInStep,
+        secret: Secret,
+    ) {
+        let Some(caller @ (Caller::Administrator(by) | Caller::Client(by))) =
+            self.conns.get(&conn).map(|guest| guest.caller)
+        else {
+            return cx.fail(
+                conn,
+                request,
+                Refusal::NotPermitted,
+                "only administrators and clients with a key may sign in",
+            );
+        };
+        let is_by_certificate = matches!(caller, Caller::Administrator(_));
+        self.ask(cx, conn, request, LeaderRequest::SignIn(SignIn { step, key: secret.id(), by, is_by_certificate }));
     }
 
     /// The status that a client asked for.
@@ -327,6 +366,10 @@ impl Clients {
         self.conns.remove(&conn);
         self.strangers.remove(conn);
     }
+}
+
+fn terms_of(cx: &Context<'_>, caller: Caller) -> Terms {
+    key_of(caller).and_then(|key| cx.view.terms.get(&key).copied()).unwrap_or_default()
 }
 
 fn is_slow_here(cx: &Context<'_>) -> bool {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use proto::class::Right;
+use proto::class::{Class, RequestKind, Right};
 use proto::client::NodeStatus;
 use proto::grants::{Grant, KeyId, TEXT_OF_HIDDEN_TROUBLE, matches};
 use proto::inboxes::InboxStatus;
 use proto::links::is_link;
+use proto::terms::Terms;
 
 use crate::seam::io::{Caller, Now};
 use crate::seam::view::Grants;
@@ -50,7 +51,7 @@ pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
     let may = |patterns: &[String], wanted: &str| patterns.iter().any(|pattern| matches(pattern, wanted));
     let may_not_send_to = |refused: &String| format!("the key {name:?} may not send to {refused:?}");
     match right {
-        Right::Any => None,
+        Right::Any | Right::Redeem => None,
         Right::SendAs(sender) => {
             // Other clusters send under names that no pattern for clients means.
             let is_named = |pattern: &String| matches(pattern, sender) && is_link(pattern) == is_link(sender);
@@ -67,10 +68,26 @@ pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
             names.iter().find(|name| !may(&grant.send_to, name) && !may(&grant.receive, name)).map(may_not_send_to)
         }
         Right::LookUp(wanted) if may(&grant.send_to, wanted) => None, // See `shown_inbox`.
-        Right::LookUp(wanted) | Right::Receive(wanted) => {
+        Right::LookUp(wanted) | Right::Receive(wanted) | Right::Manage(wanted) => {
             (!grant.may_read(wanted)).then(|| text_of_unreadable(grant, wanted))
         }
         Right::Administer => Some(format!("only administrators may do that, and the key {name:?} is not theirs")),
+    }
+}
+
+/// Why the terms of a key forbid a request, whatever its grant allows.
+pub(crate) fn fault_of_terms(terms: &Terms, class: Class<'_>) -> Option<String> {
+    match class.right {
+        Right::Redeem => None,
+        Right::Any if class.kind == RequestKind::Transfer => None,
+        _ if terms.is_link() => {
+            Some("this is the code of a sign-in link, not a token: open the link in a browser".to_owned())
+        }
+        Right::Manage(name) if terms.is_restricted => Some(format!(
+            "this key was made with --no-manage, so it may not change the rules or the public key of {name:?}, or unregister it: \
+             ask an administrator"
+        )),
+        _ => None,
     }
 }
 

@@ -104,6 +104,7 @@ fn changes_of_the_cluster_are_only_for_administrators() {
             ClientRequest::ChangeCluster { .. }
             | ClientRequest::ChangeLink { .. }
             | ClientRequest::GiveUp { .. }
+            | ClientRequest::Restrict { .. }
             | ClientRequest::Links { .. }
             | ClientRequest::Grants { .. } => true,
             _ => false,

@@ -33,8 +33,8 @@ use proto::limits::SLOT_BYTES;
 use proto::links::Relay;
 use proto::peer::{Lane, PeerMessage};
 
-use crate::seam::view::Grants;
 pub use crate::seam::view::View;
+use crate::seam::view::{Grants, KeyTerms};
 
 /// The time of an input. The clocks of two shards may differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -543,6 +543,11 @@ pub enum Effect {
     Revoked {
         /// Ascending.
         keys: Vec<KeyId>,
+    },
+    /// From now on, connections with a derived key count as those of its parent.
+    Terms {
+        /// Of all keys.
+        terms: Arc<KeyTerms>,
     },
     /// The cluster of this node is known now. Links that were made before must be made again.
     ClusterKnown {

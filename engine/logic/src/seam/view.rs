@@ -8,10 +8,13 @@ use proto::guide::{Contact, Guide};
 use proto::ids::{ClusterId, Incarnation, NodeId};
 use proto::links::Link;
 use proto::ring::Ring;
+use proto::terms::Terms;
 use proto::versions::Version;
 
 /// What each key allows.
 pub type Grants = BTreeMap<KeyId, Arc<Grant>>;
+/// Of the keys that have any. They change only together with the grants.
+pub type KeyTerms = BTreeMap<KeyId, Terms>;
 
 /// What every core knows about the cluster. Core 0 replaces it as a whole when anything in it changes.
 #[derive(Clone, Debug, PartialEq, Default)]
@@ -43,6 +46,8 @@ pub struct View {
     pub links: Arc<Vec<Link>>,
     /// What keys allow.
     pub grants: Arc<Grants>,
+    /// Which keys are restricted or derived.
+    pub terms: Arc<KeyTerms>,
     /// The names of the pools.
     pub pools: Arc<BTreeSet<Arc<str>>>,
     /// Keys that the log revoked when this node started, in entries that it has not applied since. They may be committed.

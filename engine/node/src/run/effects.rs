@@ -80,6 +80,7 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         }
         Effect::VoteWrite { ticket, sector } => group(core).small_writes.push(SmallWrite::Vote(ticket, sector)),
         Effect::IdentityWrite { ticket, bytes } => group(core).small_writes.push(SmallWrite::Identity(ticket, bytes)),
+        Effect::Terms { terms } => core.shares.on_terms(terms),
         Effect::Revoked { keys } => core.set_revoked(keys),
         Effect::ClusterKnown { cluster, incarnation } => {
             core.set_cluster(cluster, incarnation);

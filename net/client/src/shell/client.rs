@@ -15,7 +15,7 @@ use crate::credentials::KeySource;
 use crate::error::ClientError;
 use crate::limits::POLL_PAUSE;
 use crate::request::{Answer, Question, RequestEvent, RequestInput, RequestSession};
-use crate::session::{Action, Key, LinkInput};
+use crate::session::{Action, Key, LinkInput, SessionFailure};
 use crate::shell::one_node::report_of;
 use crate::shell::options::Options;
 use crate::shell::wire::{Told, Wire};
@@ -66,6 +66,7 @@ pub fn look_at(
 pub struct Client {
     wire: Wire<()>,
     session: RequestSession,
+    failure: Option<SessionFailure>, // why it has ended
     pub(crate) deadline: Option<Duration>,
     key_last: Key,
     actions: Vec<Action<RequestEvent>>,
@@ -82,6 +83,7 @@ impl Client {
         Ok(Client {
             wire: Wire::new(options.key),
             session,
+            failure: None,
             deadline: options.deadline,
             key_last: Key(0),
             actions: Vec::new(),
@@ -139,19 +141,7 @@ impl Client {
 
     /// What each key allows, in the order of their ids.
     pub fn grants(&mut self) -> Result<Vec<Grant>, ClientError> {
-        let mut all: Vec<Grant> = Vec::new();
-        loop {
-            match self.ask("asking for the keys", Question::Grants(all.last().map(|last| last.key)))? {
-                Answer::Grants(page) => {
-                    let is_over = !page.more || page.grants.is_empty();
-                    all.extend(page.grants);
-                    if is_over {
-                        return Ok(all);
-                    }
-                }
-                _ => unmatched(),
-            }
-        }
+        Ok(self.keys()?.into_iter().map(|key| key.grant).collect())
     }
 
     /// Commits a record that does nothing.
@@ -355,6 +345,9 @@ impl Client {
         while let Some(told) = self.wire.listen_now() {
             self.on_told(told);
         }
+        if let Some(failure) = &self.failure {
+            return Err(ClientError::Session(failure.clone()));
+        }
         let mut outcome = self.step(what, key, RequestInput::Start);
         if outcome.is_none() {
             outcome = self.step(what, key, RequestInput::Ask { key, question });
@@ -404,7 +397,7 @@ impl Client {
     fn step(&mut self, what: &'static str, key: Key, input: RequestInput) -> Option<Result<Answer, ClientError>> {
         let mut actions = std::mem::take(&mut self.actions);
         self.session.step(self.wire.now_us(), input, &mut actions);
-        let (mut outcome, mut failure) = (None, None);
+        let mut outcome = None;
         for action in actions.drain(..) {
             match action {
                 Action::Connect { link, address, target, cluster } => self.wire.connect(link, address, target, cluster),
@@ -418,13 +411,13 @@ impl Client {
                     let seconds = self.deadline.map_or(0, |deadline| deadline.as_secs());
                     outcome = Some(Err(ClientError::TimedOut { what, seconds, troubles }));
                 }
-                Action::Event(RequestEvent::Failed(reason)) => failure = Some(Err(ClientError::Session(reason))),
+                Action::Event(RequestEvent::Failed(reason)) => self.failure = Some(reason),
                 Action::Event(_) => {}
             }
         }
         self.actions = actions;
         self.wire.flush();
-        failure.or(outcome)
+        self.failure.clone().map(|failure| Err(ClientError::Session(failure))).or(outcome)
     }
 }
 

@@ -9,6 +9,7 @@ mod directory;
 pub mod directory_inbox;
 mod enabling;
 pub mod inbox;
+pub(crate) mod keys;
 mod known_receivers;
 pub mod links;
 pub mod naming;

@@ -410,6 +410,8 @@ impl Connection {
             | ClientRequest::Preview { .. }
             | ClientRequest::Postpone { .. }
             | ClientRequest::Postponed { .. }
+            | ClientRequest::Restrict { .. }
+            | ClientRequest::SignIn { .. }
             | ClientRequest::GiveUp { .. }
             | ClientRequest::ChangeCluster { .. }
             | ClientRequest::Links { .. }

@@ -134,6 +134,7 @@ characters. A client may have several keys: make a new one, give it to the clien
 Examples:
   helio keys client camera-1 --send-to gallery
   helio keys client gallery --receive gallery
+  helio keys client detect --no-manage       for a worker, which cannot change or unregister its pool
   helio keys client backup --receive '*' --days 90
   helio keys client west --link              for another cluster, which uses it with `helio link add --access`")]
 pub struct KeysClientArguments {
@@ -149,6 +150,9 @@ pub struct KeysClientArguments {
     /// It may receive for these names.
     #[arg(long, value_name = "PATTERN")]
     pub receive: Vec<String>,
+    /// It may not change the rules or the public key of those receivers, nor unregister them.
+    #[arg(long, conflicts_with = "admin")]
+    pub no_manage: bool,
     /// It is another cluster, which sends images of its clients.
     #[arg(long, conflicts_with = "send_as")]
     pub link: bool,

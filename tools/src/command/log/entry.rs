@@ -9,6 +9,7 @@ use proto::ids::{InboxId, InboxSeq};
 use proto::links::LinkChange;
 use proto::members::{Seat, Settings};
 use proto::record::{Copies, Record, RecordBody};
+use proto::terms::{SignIn, SignInStep};
 use proto::versions::{Report, Span};
 use serde_json::{Value, json};
 
@@ -132,7 +133,8 @@ impl<'a> Entry<'a> {
                 RecordBody::Gone { .. } => Kind::Gone,
                 RecordBody::Set(_) => Kind::Set,
                 RecordBody::Grant(ref grant) if grant.is_revoked_token() => Kind::Revoke,
-                RecordBody::Grant(_) => Kind::Grant,
+                RecordBody::SignIn(SignIn { step: SignInStep::End, .. }) => Kind::Revoke,
+                RecordBody::Grant(_) | RecordBody::Restrict(_) | RecordBody::SignIn(_) => Kind::Grant,
                 RecordBody::Revoke { .. } => Kind::Revoke,
                 RecordBody::Seat(_) => Kind::Seat,
                 RecordBody::Voters { .. } => Kind::Voters,
@@ -250,6 +252,10 @@ impl<'a> Entry<'a> {
             RecordBody::Leave { node, .. } => format!("{node} leaves"),
             RecordBody::Grant(grant) if grant.is_revoked() => format!("{:?} of {} is revoked", grant.key, grant.name),
             RecordBody::Grant(grant) => format!("{:?} of {} {}", grant.key, grant.name, rights(grant)),
+            RecordBody::Restrict(grant) => {
+                format!("{:?} of {} {}{}", grant.key, grant.name, rights(grant), keys::TEXT_OF_RESTRICTION)
+            }
+            RecordBody::SignIn(SignIn { step, key, by, .. }) => format!("sign-in with {key:?}: {step:?}, by {by:?}"),
             RecordBody::Revoke { key } => format!("{key:?} is revoked"),
             RecordBody::Removed { node, incarnation } => format!("{node} {incarnation} is removed"),
             RecordBody::Released(copies) => {
@@ -349,6 +355,14 @@ impl<'a> Entry<'a> {
             }
             RecordBody::Voters { nodes } => json!({ "nodes": nodes.iter().map(|node| node.0).collect::<Vec<_>>() }),
             RecordBody::Grant(grant) => keys::json_of(grant),
+            RecordBody::Restrict(grant) => {
+                let mut fields = keys::json_of(grant);
+                fields["no_manage"] = json!(true);
+                fields
+            }
+            RecordBody::SignIn(SignIn { step, key, by, .. }) => {
+                json!({ "key": key.to_string(), "sign_in": format!("{step:?}").to_lowercase(), "by": by.to_string() })
+            }
             RecordBody::Revoke { key } => json!({ "key": key.to_string() }),
             RecordBody::Leave { node, leaving } => {
                 json!({ "node": node.0, "leaving": format!("{leaving:?}").to_lowercase() })

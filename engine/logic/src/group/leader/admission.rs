@@ -15,6 +15,7 @@ use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::pools::InboxAction;
 use proto::record::{Ready, RecordBody};
 use proto::ring::Member;
+use proto::terms::SignInStep;
 use proto::versions::Version;
 
 use crate::group::consensus::{Desk, LogRoom, ProposeError, Request, group_address};
@@ -197,6 +198,8 @@ impl Desk for LeaderDesk<'_> {
                 }
             }
             LeaderRequest::ChangeCluster(change) => self.change_cluster(asker, change),
+            LeaderRequest::Restrict(grant) => self.restrict(asker, grant),
+            LeaderRequest::SignIn(sign_in) => self.admission.propose(Some(asker), RecordBody::SignIn(sign_in)),
         }
     }
 }
@@ -273,10 +276,12 @@ impl LeaderDesk<'_> {
             }
             ClusterChange::Set(settings) => RecordBody::Set(settings),
             ClusterChange::Grant(grant) if grant.is_revoked() => {
-                return self.change_key(asker, Grant { until_ms: 0, ..grant });
+                return self.change_key(asker, Grant { until_ms: 0, ..grant }, RecordBody::Grant);
             }
-            ClusterChange::Grant(grant) => return self.change_key(asker, grant),
-            ClusterChange::Revoke(key) => return self.change_key(asker, self.state.revocation(key, self.now.wall_ms)),
+            ClusterChange::Grant(grant) => return self.change_key(asker, grant, RecordBody::Grant),
+            ClusterChange::Revoke(key) => {
+                return self.change_key(asker, self.state.revocation(key, self.now.wall_ms), RecordBody::Grant);
+            }
             ClusterChange::Require(_) => RecordBody::Probe { payload: Vec::new() }, // The gate has let it pass.
             ClusterChange::Seat(seat) => RecordBody::Seat(seat),
             ClusterChange::Leave(node, leaving) => RecordBody::Leave { node, leaving },
@@ -284,9 +289,20 @@ impl LeaderDesk<'_> {
         self.admission.propose(Some(asker), body);
     }
 
+    fn restrict(&mut self, asker: Asker, grant: Grant) {
+        if grant.administer || grant.is_revoked() {
+            let text = "a restricted key must send or receive, and cannot be an administrator's";
+            return refuse(self.out, asker, Refusal::BadRequest, text);
+        }
+        match self.state.fault_of_grant(&grant) {
+            Some(text) => refuse(self.out, asker, Refusal::BadRequest, &text),
+            None => self.change_key(asker, grant, RecordBody::Restrict),
+        }
+    }
+
     /// Gives a key rights, or revokes it. Only the leader ensures that a revoked key stays revoked: every version must apply
     /// a record in the same way, and `RecordBody::Revoke` removes whatever grant it finds.
-    fn change_key(&mut self, asker: Asker, grant: Grant) {
+    fn change_key(&mut self, asker: Asker, grant: Grant, record: fn(Grant) -> RecordBody) {
         let revoking = self.admission.revoking();
         if !grant.is_revoked() && revoking.contains(&grant.key) {
             let text = "this key is being revoked; make a new one with `helio keys`";
@@ -297,7 +313,7 @@ impl LeaderDesk<'_> {
         {
             self.admission.propose(None, RecordBody::Revoke { key });
         }
-        self.admission.propose(Some(asker), RecordBody::Grant(grant));
+        self.admission.propose(Some(asker), record(grant));
     }
 
     /// A link gets its outboxes first.
@@ -480,6 +496,7 @@ impl Admission {
             Outcome::Ignored => return refuse(out, asker, Refusal::Busy, "the cluster changed meanwhile; try again"),
             Outcome::Inbox(Ok(changed), _) => LeaderAnswer::InboxChanged(changed.clone()),
             Outcome::Inbox(Err((refusal, text)), _) => return refuse(out, asker, *refusal, text),
+            Outcome::Denied(refusal, text) => return refuse(out, asker, *refusal, text),
             Outcome::Dropped(Some(dropped), _) => LeaderAnswer::Dropped(dropped.clone()),
             Outcome::Dropped(None, _) => {
                 return refuse(out, asker, Refusal::UnknownReceiver, "the inbox was unregistered meanwhile");
@@ -608,6 +625,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::Genesis { .. } => true,
         RecordBody::ChangeInbox(change, _) => !matches!(change.body, InboxAction::Configure { is_pool: true, .. }),
         RecordBody::Grant(grant) => grant.is_revoked(),
+        RecordBody::SignIn(sign_in) => sign_in.step == SignInStep::End,
         _ => body.is_mark(),
     }
 }

@@ -10,6 +10,7 @@ use proto::codec::decode_record;
 use proto::grants::KeyId;
 use proto::ids::LogIndex;
 use proto::record::RecordBody;
+use proto::terms::SignInStep;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
@@ -51,6 +52,7 @@ pub(crate) fn revoked_by(record: &RecordBody) -> Option<KeyId> {
     match record {
         RecordBody::Grant(grant) if grant.is_revoked() => Some(grant.key),
         RecordBody::Revoke { key } => Some(*key),
+        RecordBody::SignIn(sign_in) if sign_in.step == SignInStep::End => Some(sign_in.key),
         _ => None,
     }
 }

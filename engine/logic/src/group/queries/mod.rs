@@ -226,7 +226,9 @@ impl Queries {
                 asker.tell(cx, ClientReply::Seals { request, seals });
             }
             ClientRequest::Grants { request, after } => {
-                asker.tell(cx, ClientReply::Grants { request, page: state.grants_after(after) })
+                let page = state.grants_after(after);
+                let terms = page.grants.iter().filter_map(|grant| state.terms().get(&grant.key).copied()).collect();
+                asker.tell(cx, ClientReply::Grants { request, page, terms });
             }
             ClientRequest::Links { request, .. } => {
                 asker.tell(cx, ClientReply::Links { request, links: state.links().to_vec() })

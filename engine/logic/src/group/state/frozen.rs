@@ -18,7 +18,7 @@ use proto::snapshot::{ExtraItem, Head, ImageItem, InboxItem, OutItem, SessionIte
 
 use super::items::{Decided, Extra, Inbox, ReadyState, Session};
 use super::pool_items::{LeaseId, Place};
-use crate::seam::view::Grants;
+use crate::seam::view::{Grants, KeyTerms};
 
 /// What was handed out last. The variants are in the order of the pieces.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -43,6 +43,7 @@ pub(super) struct Frozen {
     pub forgets_images: bool, // a mutant: the images of sessions are left out
     pub cursor: Cursor,
     pub grants: Arc<Grants>,
+    pub terms: Arc<KeyTerms>,
     // Copies of items that have changed since, and were not handed out yet.
     pub inboxes: BTreeMap<InboxId, InboxItem>,
     pub sessions: BTreeMap<SessionId, SessionItem>,

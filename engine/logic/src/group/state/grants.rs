@@ -5,14 +5,20 @@ use std::sync::Arc;
 
 use proto::grants::{Grant, GrantPage, KeyId};
 use proto::limits::{GRANTS_MAX, GRANTS_PAGE};
+use proto::terms::Terms;
 
 use super::{Outcome, State};
-use crate::seam::view::Grants;
+use crate::seam::view::{Grants, KeyTerms};
 
 impl State {
     /// What each key allows. It is another map after each change.
     pub fn grants(&self) -> &Arc<Grants> {
         &self.grants
+    }
+
+    /// Which keys are restricted or derived.
+    pub fn terms(&self) -> &Arc<KeyTerms> {
+        &self.terms
     }
 
     /// The grants after that of `after`, in the order of their keys. Revoked tokens are left out.
@@ -44,9 +50,14 @@ impl State {
     }
 
     /// Why the leader does not give a key this grant.
-    pub(super) fn fault_of_grant(&self, grant: &Grant) -> Option<String> {
+    pub(crate) fn fault_of_grant(&self, grant: &Grant) -> Option<String> {
         if !grant.is_revoked() && self.grants.get(&grant.key).is_some_and(|known| known.is_revoked()) {
             return Some("this key was revoked, which cannot be undone: make a new one with `helio keys`".to_owned());
+        }
+        if grant.administer && self.terms.get(&grant.key).is_some_and(|terms| terms.is_restricted) {
+            return Some(
+                "a restricted key cannot become an administrator's: make a new one with `helio keys`".to_owned(),
+            );
         }
         let is_full = self.lacks_room_for(grant.key) && self.oldest_revoked_token(|_| true).is_none();
         is_full.then(|| format!("a cluster knows up to {GRANTS_MAX} keys: revoke some with `helio keys revoke`"))
@@ -56,14 +67,31 @@ impl State {
         if self.lacks_room_for(grant.key) {
             return Outcome::Ignored;
         }
-        Arc::make_mut(&mut self.grants).insert(grant.key, Arc::new(grant.clone()));
+        let former = Arc::make_mut(&mut self.grants).insert(grant.key, Arc::new(grant.clone()));
+        if former.as_deref() != Some(grant) {
+            self.end_derived(grant.key);
+        }
         Outcome::Changed
+    }
+
+    /// Applies `RecordBody::Restrict`.
+    pub(super) fn restrict(&mut self, grant: &Grant) -> Outcome {
+        let key = grant.key;
+        let outcome = self.grant(grant);
+        let former = self.terms.get(&key).copied().unwrap_or_default();
+        if outcome == Outcome::Changed && !former.is_restricted {
+            Arc::make_mut(&mut self.terms).insert(key, Terms { key, is_restricted: true, ..former });
+            self.end_derived(key);
+        }
+        outcome
     }
 
     /// Applies `RecordBody::Revoke`: forgets a grant, also one that revokes.
     pub(super) fn revoke(&mut self, key: KeyId) -> Outcome {
         if self.grants.contains_key(&key) {
             Arc::make_mut(&mut self.grants).remove(&key);
+            Arc::make_mut(&mut self.terms).remove(&key);
+            self.end_derived(key);
         }
         Outcome::Changed
     }

@@ -47,6 +47,7 @@ impl State {
             forgets_images: Mutant::SnapshotForgetsImages.is_planted(),
             cursor: Cursor::Nothing,
             grants: Arc::clone(&self.grants),
+            terms: Arc::clone(&self.terms),
             inboxes: BTreeMap::new(),
             sessions: BTreeMap::new(),
             images: BTreeMap::new(),
@@ -212,6 +213,7 @@ fn take_changing<K: Ord + Copy, V: Clone>(
 fn take_grants(frozen: &mut Frozen, after: Option<KeyId>, piece: &mut Piece) {
     let following = frozen.grants.range((after.map_or(Unbounded, Excluded), Unbounded));
     piece.grants = following.take(PIECE_ITEMS_MAX).map(|(_, grant)| Arc::clone(grant)).collect();
+    piece.terms = piece.grants.iter().filter_map(|grant| frozen.terms.get(&grant.key).copied()).collect();
     let last = piece.grants.last().map(|last| last.key);
     frozen.cursor = if last.is_some() { Cursor::Grants(last) } else { Cursor::Inboxes(InboxId(0)) };
 }

@@ -12,6 +12,7 @@ use proto::postponing::ALL_INBOXES;
 use proto::snapshot::{
     Down, ExtraItem, Head, ImageItem, InboxItem, OutItem, Piece, SessionItem, SpentItem, UndeliveredItem,
 };
+use proto::terms::Terms;
 
 use super::items::{Decided, Extra, Pool, Session};
 use super::{Holders, Inbox, ReadyState, Receivers, State};
@@ -73,6 +74,7 @@ impl Rebuild {
             self.add_head(head);
         }
         piece.grants.into_iter().try_for_each(|grant| self.add_grant(grant))?;
+        piece.terms.into_iter().try_for_each(|terms| self.add_terms(terms))?;
         piece.inboxes.into_iter().try_for_each(|item| self.add_inbox(item))?;
         piece.sessions.into_iter().try_for_each(|item| self.add_session(item))?;
         piece.images.into_iter().try_for_each(|item| self.add_image(item))?;
@@ -154,6 +156,15 @@ impl Rebuild {
             return Err(BadSnapshot::Order { list: "grant", found });
         }
         grants.insert(grant.key, grant);
+        Ok(())
+    }
+
+    fn add_terms(&mut self, terms: Terms) -> Result<(), BadSnapshot> {
+        let all = Arc::make_mut(&mut self.state.terms);
+        let found = all.len() as u64;
+        if !self.state.grants.contains_key(&terms.key) || all.insert(terms.key, terms).is_some() {
+            return Err(BadSnapshot::Order { list: "terms", found });
+        }
         Ok(())
     }
 
@@ -287,6 +298,7 @@ pub(super) fn picture(state: &State) -> String {
         rejoined,
         links,
         grants,
+        terms,
         down,
         gone_s,
         voters,
@@ -308,7 +320,7 @@ pub(super) fn picture(state: &State) -> String {
         ..
     } = state;
     format!(
-        "{cluster:?} {copies} {image_bytes_max} {ring:?} {rejoined:?} {links:?} {grants:?} {down:?} {gone_s} {voters} {removed:?} {inbox_images_max} {inbox_bytes_max} {clients:?} {inboxes:?} {sessions:?} {readies:?} \
+        "{cluster:?} {copies} {image_bytes_max} {ring:?} {rejoined:?} {links:?} {grants:?} {terms:?} {down:?} {gone_s} {voters} {removed:?} {inbox_images_max} {inbox_bytes_max} {clients:?} {inboxes:?} {sessions:?} {readies:?} \
          {enabled} {reports:?} {log_time_ms} {applied:?} {outs:?} {pools:?} {deleting:?} {postponed:?}"
     )
 }

@@ -1,0 +1,40 @@
+//! A file is its owner's alone while it is written. Once it is whole, it gets the permissions of any new file in its folder.
+
+use std::fs::{File, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+/// The mode with which programs create files. The umask or a default ACL narrows it.
+const USUAL_MODE: u32 = 0o666;
+
+/// The permissions of unfinished and finished files in one folder.
+#[derive(Clone, Debug, Default)]
+pub struct Drafts {
+    finished: Option<Permissions>, // none if the filesystem cannot change them
+}
+
+impl Drafts {
+    /// Learns them from an empty file, which it makes and removes.
+    pub fn in_folder(folder: &Path) -> io::Result<Drafts> {
+        let mut builder = tempfile::Builder::new();
+        builder.prefix(".heliograph-partial.").permissions(Permissions::from_mode(USUAL_MODE));
+        Drafts::like(builder.tempfile_in(folder)?.as_file())
+    }
+
+    /// `probe` was just created with `USUAL_MODE`.
+    pub(crate) fn like(probe: &File) -> io::Result<Drafts> {
+        let usual = probe.metadata()?.permissions();
+        Ok(Drafts { finished: probe.set_permissions(usual.clone()).is_ok().then_some(usual) })
+    }
+
+    /// The mode with which to create a file.
+    pub fn mode(&self) -> u32 {
+        if self.finished.is_some() { 0o600 } else { USUAL_MODE }
+    }
+
+    /// The file is whole. Sync it afterwards, so that its permissions are durable, too.
+    pub fn finish(&self, file: &File) -> io::Result<()> {
+        self.finished.clone().map_or(Ok(()), |usual| file.set_permissions(usual))
+    }
+}
