@@ -2,6 +2,8 @@
 //!
 //! Every node is the home of one receiver, whose sender is connected to it. So the slow node has clients, too.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -117,7 +119,11 @@ fn take_own_mounts() -> Result<(), String> {
 fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, String> {
     let text = |problem: cluster::Problem| problem.to_string();
     let dir = std::path::absolute(&arguments.dir).map_err(failed("--dir"))?;
-    let folder = tempfile::Builder::new().prefix("heliograph-").tempdir_in(dir).map_err(failed("--dir"))?;
+    let folder = tempfile::Builder::new()
+        .prefix("heliograph-")
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir_in(dir)
+        .map_err(failed("--dir"))?;
     let (mut setup, mut volumes) = (node::setup(folder.path(), arguments.cores)?, Vec::new());
     for number in (1..=setup.nodes).filter(|_| way == Way::Disk) {
         let (volume, place) = drive(folder.path(), number).map_err(text)?;

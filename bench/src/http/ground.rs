@@ -1,9 +1,9 @@
 //! What a route is measured on: three nodes, a gateway that begins at the first, and one receiver.
 
-use std::fs::OpenOptions;
+use std::fs::{OpenOptions, Permissions};
 use std::io::Write;
 use std::net::TcpListener;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,7 +109,10 @@ impl Ground {
 
 /// A folder with the keys of nodes and an administrator, as `helio keys init` makes it.
 fn make_keys(nodes: u64) -> Result<TempDir, String> {
-    let folder = tempfile::tempdir().map_err(failed("a folder for keys"))?;
+    let folder = tempfile::Builder::new()
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir()
+        .map_err(failed("a folder for keys"))?;
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.distinguished_name.push(DnType::CommonName, "Authority of a benchmark");

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::net::{IpAddr, TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
@@ -128,7 +129,7 @@ impl Cluster {
     /// Chooses addresses, makes the folder and the configuration files; starts nothing.
     pub fn prepare(setup: Setup) -> Result<Cluster, Problem> {
         let mut builder = tempfile::Builder::new();
-        builder.prefix("heliograph-");
+        builder.prefix("heliograph-").permissions(fs::Permissions::from_mode(0o700));
         let folder = match &setup.parent {
             Some(parent) => builder.tempdir_in(parent),
             None => builder.tempdir(),

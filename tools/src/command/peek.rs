@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use client::drafts::Drafts;
 use client::{Client, Details};
 use proto::checksum::{crc64, crc64_combine};
 use proto::ids::InboxSeq;
@@ -164,10 +165,12 @@ fn save(path: &Path, write: impl FnOnce(&mut File) -> Result<(), Failure>) -> Re
         return Err(failed(rustix::io::Errno::EXIST.into()));
     }
     let folder = path.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
+    let drafts = Drafts::in_folder(folder).map_err(failed)?;
     let mut builder = tempfile::Builder::new();
-    builder.prefix(".heliograph-partial.").permissions(Permissions::from_mode(0o666));
+    builder.prefix(".heliograph-partial.").permissions(Permissions::from_mode(drafts.mode()));
     let mut partial = builder.tempfile_in(folder).map_err(failed)?;
     write(partial.as_file_mut())?;
+    drafts.finish(partial.as_file()).map_err(failed)?;
     publish(partial, path).and_then(|()| sync_folder(folder)).map_err(failed)
 }
 

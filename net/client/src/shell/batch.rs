@@ -69,7 +69,8 @@ impl Batch {
     }
 
     fn keep_all(&self, images: &[Whole], files: Vec<File>, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
-        for (Whole { head, .. }, file) in images.iter().zip(&files) {
+        for (Whole { head, partial, .. }, file) in images.iter().zip(&files) {
+            self.directory.finish(file).map_err(|error| self.directory.at(partial, error))?;
             let time = head.details.modified().filter(|_| self.naming == Naming::Paths && !head.is_damaged);
             if let Some(Err(error)) = time.map(|time| set_modified(file, time)) {
                 let path = naming::own_path(head);

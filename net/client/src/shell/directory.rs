@@ -16,6 +16,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
+use crate::drafts::Drafts;
 use crate::error::ClientError;
 use crate::folder::{self, KnownFolders, Replaced};
 
@@ -40,6 +41,7 @@ impl Deref for Folder<'_> {
 pub(super) struct Directory {
     path: PathBuf,
     top: folder::Folder, // holds the lock
+    drafts: Drafts,
 }
 
 impl Directory {
@@ -65,7 +67,7 @@ impl Directory {
             }
             TryLockError::Error(error) => at(path, error),
         })?;
-        Ok(Directory { path: path.to_owned(), top })
+        Ok(Directory { path: path.to_owned(), top, drafts: Drafts::default() })
     }
 
     /// Fails if the path no longer leads to this directory: the user would not find the files there.
@@ -87,10 +89,21 @@ impl Directory {
         self.path.join(name)
     }
 
+    /// Creates the first file, to learn the usual permissions here. Later ones are private until `finish`.
+    pub fn probe(&mut self, name: &str) -> io::Result<()> {
+        self.drafts = Drafts::like(&self.create(name)?)?;
+        Ok(())
+    }
+
+    /// Gives a whole file the usual permissions.
+    pub fn finish(&self, file: &File) -> io::Result<()> {
+        self.drafts.finish(file)
+    }
+
     /// Creates an empty file at the top, to write and read. A file that has the name is removed.
     pub fn create(&self, name: &str) -> io::Result<File> {
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::CLOEXEC;
-        let create = || Ok(openat(self.top.handle(), name, flags, Mode::from_raw_mode(0o666))?.into());
+        let create = || Ok(openat(self.top.handle(), name, flags, Mode::from_raw_mode(self.drafts.mode()))?.into());
         create().or_else(|error: io::Error| match error.kind() {
             ErrorKind::AlreadyExists => self.remove(name).and_then(|()| create()),
             _ => Err(error),

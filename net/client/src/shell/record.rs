@@ -84,6 +84,7 @@ impl Record {
         let Owner { cluster, inbox, receiver } = owner;
         let mut file = directory.create(partial)?;
         file.write_all(&line(&format!("{VERSION}{cluster} {} {receiver}", inbox.0), LINE_BYTES))?;
+        directory.finish(&file)?;
         file.sync_all()?;
         if !directory.rename_new(partial, RECORD)? {
             return Err(ErrorKind::AlreadyExists.into());

@@ -62,15 +62,14 @@ impl Store {
     /// Opens (or creates) the directory for this receiver, and makes sure that it can be written to.
     pub fn open(path: &Path, receiver: &str, seals: &SealOptions) -> Result<Store, ClientError> {
         let keys = seals.own.as_deref().map(load_keys).transpose()?.flatten();
-        let directory = Directory::open(path)?;
+        let mut directory = Directory::open(path)?;
         let record = Record::open(&directory).map_err(|error| directory.at(RECORD, error))?;
         if let Some(found) = record.as_ref().map(|record| &record.owner.receiver).filter(|found| *found != receiver) {
             return Err(ClientError::DirectoryOfOtherReceiver { path: path.to_owned(), found: found.clone() });
         }
         let run = random_u64();
         // That also removes what a receiver left when it was killed. No image was acknowledged under such a name.
-        let probe =
-            directory.create(&partial_name(run, 0)).map(drop).and_then(|()| directory.remove_matching(is_partial));
+        let probe = directory.probe(&partial_name(run, 0)).and_then(|()| directory.remove_matching(is_partial));
         probe.map_err(|error| match error.kind() {
             ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => directory
                 .at("", io::Error::new(error.kind(), "cannot be written to by this user: name another directory")),

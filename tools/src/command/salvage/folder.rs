@@ -14,6 +14,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use client::drafts::Drafts;
 use client::file_name::safe_name;
 use client::{FileSource, ImageSource};
 use proto::checksum::Sums;
@@ -38,6 +39,7 @@ type Picture = (String, String);
 pub struct Folder {
     path: PathBuf,
     list: File, // locked
+    drafts: Drafts,
     files: BTreeMap<String, Picture>,
     pictures: BTreeMap<Picture, String>,
 }
@@ -53,7 +55,9 @@ impl Folder {
             locked => locked.map_err(io::Error::from).map_err(file_failure(path))?,
         }
         let lines = BufReader::new(list.try_clone().map_err(file_failure(path))?).split(b'\n');
-        let mut folder = Folder { path: path.to_owned(), list, files: BTreeMap::new(), pictures: BTreeMap::new() };
+        let drafts = Drafts::in_folder(path).map_err(file_failure(path))?;
+        let mut folder =
+            Folder { path: path.to_owned(), list, drafts, files: BTreeMap::new(), pictures: BTreeMap::new() };
         for line in lines {
             let Ok(line) = serde_json::from_slice::<Value>(&line.map_err(file_failure(path))?) else { continue };
             if cluster != ClusterId::UNKNOWN && line["cluster"].as_str().is_some_and(|id| id != cluster.to_string()) {
@@ -121,13 +125,15 @@ impl Folder {
     }
 
     fn write_draft(&self, image: &Image, source: &dyn ImageSource) -> io::Result<bool> {
-        let mut file = File::create_new(self.path.join(DRAFT))?;
+        let mut file =
+            File::options().write(true).create_new(true).mode(self.drafts.mode()).open(self.path.join(DRAFT))?;
         let is_whole = copy(source, image.object.fingerprint, &mut file)?;
         let accepted = image.accepted_ms.map(|ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms));
         if let Some(time) = image.description.details().modified().or(accepted) {
             // Some shares refuse this. The list has the time, too.
             let _ = file.set_modified(time);
         }
+        self.drafts.finish(&file)?;
         file.sync_all().map(|()| is_whole)
     }
 
