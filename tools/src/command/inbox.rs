@@ -1,5 +1,7 @@
 //! `helio inbox`: images become files under safe names; each is acknowledged once it is synced.
 
+mod outage;
+
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,11 +11,12 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use client::file_name::{printable, printable_path};
 use client::session::SessionFailure;
-use client::{Client, ClientError, DirectoryInbox, Naming, PoolDirectory, StoredFile};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use client::{Client, ClientError, DirectoryInbox, Naming, Options, PoolDirectory, StoredFile};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use proto::error::Refusal;
 use serde_json::json;
 
+use self::outage::Outage;
 use crate::connect::{self, Nodes, Watch};
 use crate::details;
 use crate::exit::{Cause, Failure};
@@ -27,11 +30,7 @@ const LOOK_MIN: Duration = Duration::from_millis(1);
 /// How long the last acknowledgements may take to be committed.
 const FLUSH_PATIENCE: Duration = Duration::from_secs(15);
 
-/// How long the cluster may be out of reach before the command says so, and then until it says so again.
-const TROUBLE_AFTER: Duration = Duration::from_secs(3);
-const TROUBLE_AGAIN: Duration = Duration::from_secs(60);
-
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 #[command(after_help = "\
 Each image becomes a file, named after its place in the inbox and a safe form of its own name (000000000001-cat.png). It is \
 acknowledged once the file is synced; then the cluster frees its copies. Without --follow the command ends when the inbox is \
@@ -58,7 +57,7 @@ pub struct InboxArguments {
     /// The receiver.
     #[arg(value_name = "NAME")]
     pub name: String,
-    /// Keep receiving until interrupted.
+    /// Keep receiving until interrupted, through any outage or change of the key file.
     #[arg(long)]
     pub follow: bool,
     /// Directory for the files; created if missing.
@@ -83,32 +82,86 @@ pub struct InboxArguments {
     pub json: bool,
 }
 
+enum Opened {
+    Ordered(Box<DirectoryInbox>),
+    Pool(Box<PoolDirectory>),
+}
+
+/// The images of this run.
+#[derive(Default)]
+struct Tally {
+    stored: u64,
+    damaged: u64,
+}
+
 /// Receives until the inbox is empty, or until interrupted.
 pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {
     let mut options = connect::options(&arguments.nodes)?;
     options.seals.keeps_unopened = arguments.keep_sealed;
     options.seals.own = connect::own_seal_key(arguments.seal_key.as_deref(), &arguments.name)?;
+    if arguments.follow {
+        return follow(arguments, &options);
+    }
     let watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
-    let naming = if arguments.keep_paths { Naming::Paths } else { Naming::Places };
-    let opened = DirectoryInbox::open(options.clone(), &arguments.name, &arguments.out);
+    let opened = open(arguments, &options)?;
     drop(watch);
-    let mut inbox = match opened {
-        Err(ClientError::Session(SessionFailure::Refused { refusal: Refusal::BadRequest, .. })) => {
-            return work(arguments, PoolDirectory::open(options, &arguments.name, &arguments.out, naming)?);
-        }
-        opened => opened?.with_naming(naming),
-    };
     // From here on an interrupted command acknowledges what it stored.
     let stop = signals::on_stop(Arc::default(), Second::Exits)?;
-    let (mut count, mut damaged) = (0u64, 0u64);
-    let bar = bar(arguments.json);
-    let outcome = receive(arguments, &stop, &mut inbox, &bar, |file| {
-        count += 1;
-        damaged += u64::from(file.head.is_damaged);
-        bar.suspend(|| show(file, arguments));
-    });
-    bar.finish_and_clear();
-    // Stored images are acknowledged, whatever ended the loop.
+    let mut inbox = match opened {
+        Opened::Pool(pool) => return work(arguments, &stop, *pool),
+        Opened::Ordered(inbox) => inbox,
+    };
+    let mut tally = Tally::default();
+    let outcome = receive(arguments, &stop, &mut inbox, &mut tally, None);
+    finish(&mut inbox, outcome)?;
+    report_damaged(tally.damaged)?;
+    if stop.load(Ordering::Acquire) {
+        let text = format!("interrupted; images may still wait for {}", arguments.name);
+        return Err(Failure::new(Cause::Interrupted, text));
+    }
+    if tally.stored == 0 && !arguments.json {
+        note!("helio: the inbox of {} is empty", arguments.name);
+    }
+    Ok(())
+}
+
+/// Opens the inbox anew after an error that may pass. The directory's record ensures that no image is stored twice.
+fn follow(arguments: &InboxArguments, options: &Options) -> Result<(), Failure> {
+    let stop = signals::on_stop(Arc::default(), Second::Exits)?;
+    let mut outage = Outage::default();
+    let mut tally = Tally::default();
+    let opener = {
+        let arguments = arguments.clone();
+        let options = options.clone();
+        move || open(&arguments, &options)
+    };
+    while let Some(opened) = outage.outlast(&stop, opener.clone())? {
+        let mut inbox = match opened {
+            Opened::Pool(pool) => return work(arguments, &stop, pool.with_retries_until(stop.clone())),
+            Opened::Ordered(inbox) => inbox,
+        };
+        let outcome = receive(arguments, &stop, &mut inbox, &mut tally, Some(&mut outage));
+        if !outcome.as_ref().is_err_and(|error| outage.may_pass(error)) {
+            finish(&mut inbox, outcome)?;
+            break;
+        }
+    }
+    report_damaged(tally.damaged)
+}
+
+fn open(arguments: &InboxArguments, options: &Options) -> Result<Opened, ClientError> {
+    let InboxArguments { name, out, .. } = arguments;
+    let naming = if arguments.keep_paths { Naming::Paths } else { Naming::Places };
+    match DirectoryInbox::open(options.clone(), name, out) {
+        Err(ClientError::Session(SessionFailure::Refused { refusal: Refusal::BadRequest, .. })) => {
+            Ok(Opened::Pool(Box::new(PoolDirectory::open(options.clone(), name, out, naming)?)))
+        }
+        opened => Ok(Opened::Ordered(Box::new(opened?.with_naming(naming)))),
+    }
+}
+
+/// Stored images are acknowledged, whatever ended the receiving.
+fn finish(inbox: &mut DirectoryInbox, outcome: Result<(), ClientError>) -> Result<(), Failure> {
     let is_flushed = inbox.flush(FLUSH_PATIENCE);
     if matches!(outcome, Err(ClientError::TimedOut { .. })) && inbox.is_connected() {
         note!("helio: the next image does not come; `helio status` shows whether a node or drive is at fault");
@@ -120,6 +173,10 @@ pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {
             "the images are stored, but the cluster did not confirm the acknowledgements; run the command again",
         ));
     }
+    Ok(())
+}
+
+fn report_damaged(damaged: u64) -> Result<(), Failure> {
     if damaged > 0 {
         return Err(Failure::new(
             Cause::Damaged,
@@ -129,19 +186,11 @@ pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {
             ),
         ));
     }
-    if stop.load(Ordering::Acquire) && !arguments.follow {
-        let text = format!("interrupted; images may still wait for {}", arguments.name);
-        return Err(Failure::new(Cause::Interrupted, text));
-    }
-    if count == 0 && !arguments.follow && !arguments.json {
-        note!("helio: the inbox of {} is empty", arguments.name);
-    }
     Ok(())
 }
 
 /// Takes images of a pool until interrupted. Without --follow it also ends when only failed ones are left.
-fn work(arguments: &InboxArguments, mut pool: PoolDirectory) -> Result<(), Failure> {
-    let stop = signals::on_stop(Arc::default(), Second::Exits)?;
+fn work(arguments: &InboxArguments, stop: &AtomicBool, mut pool: PoolDirectory) -> Result<(), Failure> {
     let mut moved_at = Instant::now();
     while !stop.load(Ordering::Acquire) {
         match pool.receive(if arguments.follow { Duration::from_secs(1) } else { LOOK }) {
@@ -152,7 +201,6 @@ fn work(arguments: &InboxArguments, mut pool: PoolDirectory) -> Result<(), Failu
             Ok(None) if arguments.follow || moved_at.elapsed().as_secs_f64() < arguments.wait => {}
             Ok(None) if pool.is_drained()? => return report_unstored(arguments, &pool),
             Ok(None) => {}
-            Err(error @ ClientError::TimedOut { .. }) if arguments.follow => note!("helio: {error}; trying again"),
             Err(error) => return Err(error.into()),
         }
     }
@@ -180,29 +228,31 @@ fn receive(
     arguments: &InboxArguments,
     stop: &AtomicBool,
     inbox: &mut DirectoryInbox,
-    bar: &ProgressBar,
-    mut on_file: impl FnMut(&StoredFile),
+    tally: &mut Tally,
+    mut outage: Option<&mut Outage>,
 ) -> Result<(), ClientError> {
+    let bar = bar(arguments.json);
     let wait = Duration::try_from_secs_f64(arguments.wait.max(0.0)).unwrap_or(Duration::MAX);
     let seconds = arguments.nodes.timeout.max(1);
     let (mut moved_at, mut bytes) = (Instant::now(), 0);
-    let mut trouble_at = None;
     while !stop.load(Ordering::Acquire) {
         let left = if arguments.follow { LOOK } else { wait.saturating_sub(moved_at.elapsed()) };
         let files = inbox.receive_many(left.clamp(LOOK_MIN, LOOK))?;
-        draw(bar, inbox);
+        draw(&bar, inbox);
         if !files.is_empty() || inbox.received_bytes() > bytes {
             (moved_at, bytes) = (Instant::now(), inbox.received_bytes());
         }
-        if !files.is_empty() {
-            files.iter().for_each(&mut on_file);
-            continue;
+        for file in &files {
+            tally.stored += 1;
+            tally.damaged += u64::from(file.head.is_damaged);
+            bar.suspend(|| show(file, arguments));
         }
-        if arguments.follow {
-            tell_trouble(inbox, &mut trouble_at);
-            continue;
+        match &mut outage {
+            Some(outage) if inbox.is_connected() => outage.on_connected(),
+            Some(outage) => outage.on_silence(format_args!("no connection to the inbox{}", inbox.troubles())),
+            None => {}
         }
-        if moved_at.elapsed() < wait {
+        if arguments.follow || !files.is_empty() || moved_at.elapsed() < wait {
             continue;
         }
         if inbox.is_caught_up(LOOK)? {
@@ -215,23 +265,13 @@ fn receive(
     Ok(())
 }
 
-/// Says that the cluster cannot be reached, from time to time. `tell_at`: when, if it lasts.
-fn tell_trouble(inbox: &DirectoryInbox, tell_at: &mut Option<Instant>) {
-    if inbox.is_connected() {
-        *tell_at = None;
-    } else if Instant::now() >= *tell_at.get_or_insert_with(|| Instant::now() + TROUBLE_AFTER) {
-        *tell_at = Some(Instant::now() + TROUBLE_AGAIN);
-        note!("helio: no connection to the inbox{}; trying again", inbox.troubles());
-    }
-}
-
 /// Shows the received bytes, the speed and the current image. Only on a terminal.
 fn bar(is_json: bool) -> ProgressBar {
     let is_shown = !is_json && std::io::stderr().is_terminal();
     let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let style = ProgressStyle::with_template("{binary_bytes} received  {binary_bytes_per_sec}  {msg}")
         .expect("the template is constant");
-    ProgressBar::with_draw_target(None, target).with_style(style)
+    ProgressBar::with_draw_target(None, target).with_style(style).with_finish(ProgressFinish::AndClear)
 }
 
 fn draw(bar: &ProgressBar, inbox: &DirectoryInbox) {

@@ -1,6 +1,8 @@
 //! A worker that stores the images of a pool as files.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use proto::error::Refusal;
@@ -43,6 +45,12 @@ impl PoolDirectory {
         }
         store.naming = naming;
         Ok(PoolDirectory { worker, store, unopened: 0, damaged: 0 })
+    }
+
+    /// `receive` outlasts an outage or a refused key, until `stop` is set.
+    #[must_use]
+    pub fn with_retries_until(self, stop: Arc<AtomicBool>) -> PoolDirectory {
+        PoolDirectory { worker: self.worker.with_stop(stop).with_endless_retries(), ..self }
     }
 
     /// The next image as a file, durable and done; `None` if no new one came within `timeout`, or if the attempt failed because

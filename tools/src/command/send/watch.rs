@@ -58,14 +58,21 @@ const CLAIM_TRIES: usize = 5;
 pub fn run(arguments: &SendArguments, given: Details) -> Result<(), Failure> {
     let stop = signals::on_stop(Arc::new(AtomicBool::new(false)), Second::Exits)?;
     let mut changes = 0;
+    let was_admitted = Arc::default();
     while !stop.load(Ordering::Relaxed) {
-        changes = watch(arguments, given.clone(), &stop, changes)?;
+        changes = watch(arguments, given.clone(), &stop, &was_admitted, changes)?;
     }
     Ok(())
 }
 
 /// Also ends when a link leads to another directory, which may have another journal. Returns the new count of such `changes`.
-fn watch(arguments: &SendArguments, given: Details, stop: &AtomicBool, mut changes: u64) -> Result<u64, Failure> {
+fn watch(
+    arguments: &SendArguments,
+    given: Details,
+    stop: &AtomicBool,
+    was_admitted: &Arc<AtomicBool>,
+    mut changes: u64,
+) -> Result<u64, Failure> {
     let options = &arguments.watching;
     let root = root_of(&arguments.files)?;
     let patterns = Patterns::of(&arguments.include, &arguments.exclude, &root)?;
@@ -97,8 +104,11 @@ fn watch(arguments: &SendArguments, given: Details, stop: &AtomicBool, mut chang
         let arguments = arguments.clone();
         let shared = shared.clone();
         let is_ending = is_ending.clone();
+        let was_admitted = was_admitted.clone();
         let removal = target.clone().map(Removal::MoveTo).or(options.remove.then_some(Removal::Delete));
-        move || Courier::new(&arguments, given, &shared, journal, claims).run(removal.as_ref(), &is_ending)
+        move || {
+            Courier::new(&arguments, given, &shared, journal, claims).run(removal.as_ref(), &is_ending, &was_admitted)
+        }
     });
     let mut folder = Folder::new(&shared, source, target, rules, options.scan_every, changes);
     // Fails only if a service manager has gone.

@@ -43,6 +43,9 @@ const ROUND_BYTES: u64 = 16 << 20;
 /// After a failure of the cluster the next try waits this long, and twice as long each time up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The maximum while there is no connection: such a try sends no bytes.
+const CONNECT_PAUSE_MAX: Duration = Duration::from_secs(1);
+const WARN_AGAIN: Duration = Duration::from_secs(60);
 /// The cluster is looked at after this long without progress.
 const QUIET: Duration = Duration::from_secs(3);
 const OPEN_AGAIN: Duration = Duration::from_millis(250);
@@ -87,6 +90,7 @@ struct Done {
 /// The cluster takes no images. One at a time is tried, the oldest first.
 struct Hold {
     told: Vec<Cause>,
+    told_at: Instant,
     pause: Duration,
     until: Instant,
 }
@@ -127,11 +131,16 @@ impl<'a> Courier<'a> {
     }
 
     /// Works until `stop` is set. Whoever sets it, or adds to the backlog, unparks this thread.
-    pub fn run(mut self, removal: Option<&Removal>, stop: &AtomicBool) -> Result<(), Failure> {
+    pub fn run(
+        mut self,
+        removal: Option<&Removal>,
+        stop: &AtomicBool,
+        was_admitted: &AtomicBool,
+    ) -> Result<(), Failure> {
         thread::scope(|scope| {
             self.removers = removal.map(|removal| start_removers(scope, self.arguments, self.shared, removal));
             // Also after a panic, or the scope would wait for them for ever.
-            let outcome = catch_unwind(AssertUnwindSafe(|| self.keep_connected(stop)));
+            let outcome = catch_unwind(AssertUnwindSafe(|| self.keep_connected(stop, was_admitted)));
             self.removers = None;
             outcome.unwrap_or_else(|panic| resume_unwind(panic))
         })?;
@@ -139,7 +148,7 @@ impl<'a> Courier<'a> {
         self.journal.commit()
     }
 
-    fn keep_connected(&mut self, stop: &AtomicBool) -> Result<(), Failure> {
+    fn keep_connected(&mut self, stop: &AtomicBool, was_admitted: &AtomicBool) -> Result<(), Failure> {
         while !stop.load(Ordering::Relaxed) {
             if let Some(pause) = self.hold.as_ref().and_then(|hold| hold.until.checked_duration_since(Instant::now())) {
                 thread::park_timeout(pause);
@@ -147,9 +156,20 @@ impl<'a> Courier<'a> {
             }
             self.look_at_cluster();
             match self.connect() {
-                Ok((sender, lookup)) => self.work(&sender, lookup, stop)?,
-                Err(failure) if failure.cause == Cause::Usage => return Err(failure),
-                Err(failure) => self.hold_up(&failure),
+                Ok((sender, lookup)) => {
+                    was_admitted.store(true, Ordering::Relaxed);
+                    self.work(&sender, lookup, stop)?;
+                }
+                // Once the command line has worked, only the key file can be wrong, and that may be replaced.
+                Err(failure) if failure.cause == Cause::Usage && !was_admitted.load(Ordering::Relaxed) => {
+                    return Err(failure);
+                }
+                Err(failure) => {
+                    self.hold_up(&failure);
+                    if let Some(hold) = &mut self.hold {
+                        hold.until = hold.until.min(Instant::now() + CONNECT_PAUSE_MAX);
+                    }
+                }
             }
         }
         Ok(())
@@ -503,8 +523,12 @@ impl<'a> Courier<'a> {
 
     fn hold_up(&mut self, failure: &Failure) {
         let now = Instant::now();
-        let hold = self.hold.get_or_insert(Hold { told: Vec::new(), pause: PAUSE_MIN, until: now });
+        let hold = self.hold.get_or_insert(Hold { told: Vec::new(), told_at: now, pause: PAUSE_MIN, until: now });
+        if now >= hold.told_at + WARN_AGAIN {
+            hold.told.clear();
+        }
         if !hold.told.contains(&failure.cause) {
+            hold.told_at = now;
             hold.told.push(failure.cause);
             note!("helio: waiting, and the files stay where they are: {failure}");
         }

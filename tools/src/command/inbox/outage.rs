@@ -1,0 +1,97 @@
+//! What `helio inbox --follow` waits out, and how it says so.
+
+use std::fmt::Display;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use client::ClientError;
+use proto::error::Refusal;
+
+use crate::exit::refusal_of;
+
+/// Between two tries, and between two looks at the stop flag.
+const PAUSE: Duration = Duration::from_millis(500);
+/// How long the inbox may be out of reach before the command says so, and then until it says so again.
+const WARN_AFTER: Duration = Duration::from_secs(3);
+const WARN_AGAIN: Duration = Duration::from_secs(60);
+
+/// See the top of this file.
+#[derive(Default)]
+pub struct Outage {
+    was_admitted: bool,
+    since: Option<Instant>,
+    warned_at: Option<Instant>,
+    has_named_error: bool,
+}
+
+impl Outage {
+    /// Whether the error may pass. A key file may be replaced after its key was revoked, but at the start it is a mistake.
+    pub fn may_pass(&self, error: &ClientError) -> bool {
+        let is_of_key =
+            matches!(error, ClientError::KeyUnusable { .. }) || refusal_of(error) == Some(Refusal::NotPermitted);
+        matches!(error, ClientError::TimedOut { .. }) || is_of_key && self.was_admitted
+    }
+
+    /// Tries `open` until it works or fails for good; `None` once `stop` is set. It runs on a thread, since it may block for long.
+    pub fn outlast<T: Send + 'static>(
+        &mut self,
+        stop: &AtomicBool,
+        open: impl Fn() -> Result<T, ClientError> + Send + 'static,
+    ) -> Result<Option<T>, ClientError> {
+        let (order, orders) = channel();
+        let (report, reports) = channel();
+        thread::spawn(move || orders.iter().all(|()| report.send(open()).is_ok()));
+        let mut why = "no answer from the cluster; `helio status` says why".to_owned();
+        // If the thread is gone, receiving fails, too.
+        let _ = order.send(());
+        while !stop.load(Ordering::Acquire) {
+            match reports.recv_timeout(PAUSE) {
+                Ok(Ok(opened)) => {
+                    self.on_connected();
+                    return Ok(Some(opened));
+                }
+                Ok(Err(error)) if self.may_pass(&error) => {
+                    why = error.to_string();
+                    self.on_error(&why);
+                    thread::sleep(PAUSE);
+                    let _ = order.send(());
+                }
+                Ok(Err(error)) => return Err(error),
+                Err(RecvTimeoutError::Timeout) => self.on_silence(&why),
+                Err(RecvTimeoutError::Disconnected) => return Err(ClientError::ThreadEnded),
+            }
+        }
+        Ok(None)
+    }
+
+    /// There is no connection, which is usual for a moment.
+    pub fn on_silence(&mut self, why: impl Display) {
+        if self.since.get_or_insert_with(Instant::now).elapsed() >= WARN_AFTER {
+            self.warn(why);
+        }
+    }
+
+    pub fn on_connected(&mut self) {
+        if self.warned_at.is_some() {
+            note!("helio: the wait is over, and receiving goes on");
+        }
+        *self = Outage { was_admitted: true, ..Outage::default() };
+    }
+
+    /// The first error says more than the silence before it.
+    fn on_error(&mut self, why: &str) {
+        if !std::mem::replace(&mut self.has_named_error, true) {
+            self.warned_at = None;
+        }
+        self.warn(why);
+    }
+
+    fn warn(&mut self, why: impl Display) {
+        if self.warned_at.is_none_or(|at| at.elapsed() >= WARN_AGAIN) {
+            self.warned_at = Some(Instant::now());
+            note!("helio: {why}; trying again");
+        }
+    }
+}
