@@ -6,10 +6,10 @@ use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::{Client, ClientError, Credentials, KeySource, Options, Routing, status_of};
-use cluster::{Cluster, Problem, Setup, problem};
+use cluster::{Cluster, Problem, Process, Setup, problem};
 use gateway::Gateway;
 use proto::error::Refusal;
 use proto::ids::ClusterId;
@@ -58,10 +58,34 @@ impl Ground {
 
     /// Runs `helio` with this key.
     pub fn helio_with(&self, key: &Path, arguments: &[&str]) -> Result<String, Problem> {
-        run(cluster::command(HELIO)
-            .args(arguments)
-            .env("HELIO_KEY", key)
-            .env("HELIO_NODES", self.cluster.client_addresses().join(",")))
+        run(self.command(HELIO, key).args(arguments))
+    }
+
+    /// A program that has this key, and the folder of the keys as its own.
+    pub fn command(&self, program: &str, key: &Path) -> Command {
+        let mut command = cluster::command(program);
+        command.env("HELIO_KEY", key).env("HELIO_NODES", self.cluster.client_addresses().join(","));
+        command.current_dir(self.keys.path()).env("XDG_STATE_HOME", self.file("state")).env_remove("RUST_LOG");
+        command
+    }
+
+    /// Runs `helio` with the key file of `holder`.
+    pub fn run(&self, holder: &str, words: &str) -> Result<String, Problem> {
+        self.helio_with(&self.file(&format!("{holder}.pem")), &words.split(' ').collect::<Vec<_>>())
+    }
+
+    /// The same in the background. It prints into the file `log`.
+    pub fn start(&self, holder: &str, words: &str, log: &str) -> Result<Process, Problem> {
+        let mut command = self.command(HELIO, &self.file(&format!("{holder}.pem")));
+        Process::start(command.args(words.split(' ')), &self.file(log)).map_err(problem(words))
+    }
+
+    /// Waits until a file has `part`, and returns its text.
+    pub fn await_text(&self, log: &str, part: &str) -> Result<String, Problem> {
+        eventually(|| {
+            let text = fs::read_to_string(self.file(log)).map_err(problem(log))?;
+            ensure(text.contains(part), || format!("{log} lacks {part:?}: {text}")).map(|()| text)
+        })
     }
 
     /// Makes a client's key.
@@ -139,6 +163,32 @@ pub fn dated_key(authorities: &Path, name: &str, end: i64) -> Result<String, Pro
     let own = KeyPair::generate().map_err(problem("key pair"))?;
     let signed = params.signed_by(&own, &issuer).map_err(problem("sign"))?;
     Ok(format!("{}{}{certificate}", signed.pem(), own.serialize_pem()))
+}
+
+/// Repeats a check until it passes.
+pub fn eventually<T>(mut check: impl FnMut() -> Result<T, Problem>) -> Result<T, Problem> {
+    let began = Instant::now();
+    loop {
+        match check() {
+            Err(_) if began.elapsed() < PATIENCE => std::thread::sleep(Duration::from_millis(20)),
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Waits for the end of a process, which must succeed.
+pub fn await_success(process: &mut Process) -> Result<(), Problem> {
+    let status = process.wait(PATIENCE).map_err(problem("wait"))?;
+    ensure(status.is_some_and(|status| status.success()), || format!("a command ended with {status:?}"))
+}
+
+/// Checks that something fails with these words.
+pub fn ensure_refused<T: std::fmt::Debug>(
+    outcome: Result<T, impl std::fmt::Display>,
+    part: &str,
+) -> Result<(), Problem> {
+    let outcome = outcome.map_err(|error| error.to_string());
+    ensure(outcome.as_ref().is_err_and(|text| text.contains(part)), || format!("expected {part:?}, found {outcome:?}"))
 }
 
 /// Checks a fact.

@@ -10,12 +10,16 @@
 mod admission;
 mod attacks;
 mod capture;
+mod confined;
 mod files;
 mod ground;
 mod lagging;
+mod outages;
+mod restricted;
 mod revocation;
 mod rights;
 mod rotation;
+mod signing_in;
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -27,9 +31,13 @@ fn main() -> ExitCode {
     let is_full = arguments.iter().any(|argument| argument == "--full");
     let only = arguments.iter().position(|argument| argument == "--only").and_then(|at| arguments.get(at + 1));
     type Part = fn(bool) -> Result<String, Problem>;
-    let parts: [(&str, Part, bool); 8] = [
+    let parts: [(&str, Part, bool); 12] = [
         ("admission", admission::run, false),
         ("rights", rights::run, false),
+        ("restricted", restricted::run, false),
+        ("signing_in", signing_in::run, false),
+        ("outages", outages::run, false),
+        ("confined", confined::run, false),
         ("revocation", revocation::run, false),
         ("lagging", lagging::run, false),
         ("files", files::run, false),

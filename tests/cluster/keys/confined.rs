@@ -1,0 +1,48 @@
+//! Every command runs under `tools/container/seccomp.json`, and its unfinished files are private: see `confined.sh`.
+//!
+//! Here a forbidden system call kills the process. An error, as in a container, could hide behind a slower fallback.
+
+use std::fs;
+use std::process::Command;
+
+use cluster::{Problem, Process, problem};
+use serde_json::Value;
+
+use crate::ground::{Ground, HELIO, await_success, ensure, helio, text};
+
+const SCRIPT: &str = include_str!("confined.sh");
+
+pub fn run(_: bool) -> Result<String, Problem> {
+    let help = helio(&["-h"])?;
+    let listed = help.lines().skip_while(|line| *line != "Commands:").take_while(|line| !line.is_empty());
+    let names: Vec<&str> = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
+    ensure(names.contains(&"work"), || format!("no commands in {help}"))?;
+    for name in &names {
+        ensure(SCRIPT.contains(&format!("helio {name}")), || format!("add `helio {name}` to confined.sh"))?;
+    }
+    let mut ground = Ground::make(&[])?;
+    ground.cluster.stop(3)?;
+    build_launcher(&ground)?;
+    let mut command = ground.command(text(&ground.file("confine")), &ground.file("admin.pem"));
+    // If it hangs, `timeout` also ends what it has started.
+    command
+        .args(["timeout", "-k", "10", "180", "sh", "-c", SCRIPT])
+        .env("HELIO", HELIO)
+        .env("TOOLS", env!("CARGO_MANIFEST_DIR"));
+    command.env("CONFIG", ground.cluster.config_path(3)).env("DATA", ground.cluster.data_path(3));
+    let output = command.output().map_err(problem("start"))?;
+    ensure(output.status.success(), || format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr)))?;
+    Ok(format!("{} commands run under the profile", names.len()))
+}
+
+fn build_launcher(ground: &Ground) -> Result<(), Problem> {
+    let profile: Value =
+        serde_json::from_str(include_str!("../../../tools/container/seccomp.json")).map_err(problem("profile"))?;
+    let names = profile["syscalls"][0]["names"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let rules: String = names.map(|name| format!("#ifdef __NR_{name}\nALLOW(__NR_{name})\n#endif\n")).collect();
+    fs::write(ground.file("allowed.h"), rules).map_err(problem("write"))?;
+    fs::write(ground.file("confine.c"), include_str!("confine.c")).map_err(problem("write"))?;
+    let mut compiler = Command::new("cc");
+    compiler.args(["confine.c", "-o", "confine"]).current_dir(ground.file(""));
+    await_success(&mut Process::spawn(&mut compiler).map_err(problem("cc"))?)
+}
