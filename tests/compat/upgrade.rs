@@ -42,7 +42,7 @@ struct Released {
 
 fn main() -> ExitCode {
     let Some(program) = env::args().skip_while(|word| word != "--released").nth(1) else {
-        eprintln!("the upgrade needs the released program: run tests/compat/upgrade");
+        eprintln!("not run: the upgrade needs the released program: run tests/compat/upgrade");
         return ExitCode::SUCCESS;
     };
     let program = Path::new(&program);
