@@ -308,7 +308,7 @@ fn refusal_words(refusal: Refusal) -> (&'static str, &'static str) {
 
 fn unopened_line(own: &Option<PathBuf>, error: &Option<OpenError>) -> String {
     let file = own.as_ref().map_or_else(|| "the key file".to_owned(), |path| path.display().to_string());
-    let remedy = "or store it as it is with --keep-sealed";
+    let remedy = "or store it as it is with `helio inbox --keep-sealed`";
     match error {
         None => format!("it is sealed, and its key is not on this machine. Copy the key to {file}, {remedy}"),
         Some(error @ OpenError::OtherKey) => {

@@ -288,7 +288,7 @@ fn killed_worker_leaves_no_command_and_only_folders_of_dead_workers_are_removed(
     let live = fs::File::open(scratch.join("helio-job-live00000000")).unwrap();
     live.lock().unwrap();
     // The pipe takes that much only once the worker follows the command.
-    let script = "ls scratch >seen; sleep 100 & echo $! >child; head -c 99999 /dev/zero >&2; kill -9 $PPID; wait";
+    let script = "ls scratch >seen; timeout 100 sleep 100 & echo $! >child; sleep 0.2; head -c 99999 /dev/zero >&2; kill -9 $PPID; wait";
     let mut worker =
         Process::start(ground.work("detect", script).env("TMPDIR", &scratch), &ground.path("log")).unwrap();
     assert!(!worker.wait(PATIENCE).unwrap().unwrap().success());
@@ -342,4 +342,15 @@ fn follower_outlasts_a_script_that_is_being_rewritten() {
     ground.cluster.wait_for("the worker says so", PATIENCE, says).unwrap();
     fs::rename(ground.path("aside"), &script).unwrap();
     ground.wait_until("detect", |status| status.images == 0);
+}
+
+#[test]
+fn closed_standard_output_ends_the_worker_and_costs_no_attempt() {
+    let ground = Ground::new();
+    ground.helio("register detect --pool --attempts 1").ok();
+    ground.send("detect", &["a"]);
+    let unread = std::io::pipe().unwrap().1;
+    let ran = ground.work("detect", "yes").stdout(unread).output().unwrap();
+    assert_eq!(ran.status.code(), Some(10), "{ran:?}");
+    assert_eq!(ground.lines("peek detect --json")[0]["work"]["attempts"], 0);
 }

@@ -136,7 +136,12 @@ fn row_of(image: &WaitingImage, now_ms: u64) -> Vec<String> {
     row.extend(more.map(|cell| cell.unwrap_or_else(|| "-".to_owned())));
     row.extend(match &image.work {
         Some(work) => {
-            [work.stage.to_string(), work.attempts.to_string(), work.reason.lines().last().unwrap_or("-").to_owned()]
+            let words: Vec<&str> = work.reason.split_whitespace().collect();
+            [
+                work.stage.to_string(),
+                work.attempts.to_string(),
+                if words.is_empty() { "-".to_owned() } else { words.join(" ") },
+            ]
         }
         None => ["fresh", "0", "-"].map(str::to_owned),
     });

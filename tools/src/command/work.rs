@@ -3,10 +3,12 @@
 mod arguments;
 mod child;
 pub mod guard;
+mod killing;
 mod running;
 mod scratch;
 
 use std::io::{self, ErrorKind};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -14,6 +16,7 @@ use std::time::Duration;
 
 use client::file_name::printable;
 use client::{ClientError, Ending, Fault, FileSource, Job, Options, Worker};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::json;
 
 pub use self::arguments::WorkArguments;
@@ -36,6 +39,12 @@ pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
     let mut options = connect::options(&arguments.nodes)?;
     options.seals.own = connect::own_seal_key(arguments.seal_key.as_deref(), &arguments.name)?;
     options.seals.pinned.clone_from(&arguments.receiver_key);
+    if arguments.result_to.contains(&arguments.name) {
+        note!(
+            "helio: warning: results go back into {}, where they replace their images and are worked on again",
+            arguments.name
+        );
+    }
     scratch::sweep();
     let watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
     let mut workers = Vec::new();
@@ -112,7 +121,7 @@ impl Hand<'_> {
             };
             match self.work_on(&mut job) {
                 Ok(ending) => self.show(&job, &ending),
-                Err(Trouble::Cluster(failure)) => return Err(failure),
+                Err(Trouble::Final(failure)) => return Err(failure),
                 Err(Trouble::Here(failure, kind)) => {
                     self.worker.give_back(&job)?;
                     self.bear(failure, kind)?;
@@ -150,16 +159,30 @@ impl Hand<'_> {
         let output = result.as_ref().map(|file| running::Output { file, bytes_max: self.worker.result_bytes_max() });
         let task = child::Task { command: &self.arguments.command, job, input: &input, output, guard: self.guard };
         let failed = task.run(|| self.worker.overtime()).map_err(|error| {
-            let text = format!("cannot run {}: {error}", task.command[0].display());
+            let program = Path::new(&task.command[0]);
+            let is_there = error.kind() == ErrorKind::NotFound && program.is_file();
+            let hint = if is_there {
+                "; give its path, as in ./NAME, and check its first line and its line endings"
+            } else {
+                ""
+            };
+            let text = format!("cannot run {}: {error}{hint}", program.display());
             Trouble::Here(Failure::new(Cause::Usage, text), error.kind())
         })?;
         self.has_run.store(true, Ordering::Relaxed);
         if let Some((fault, summary)) = failed {
+            if result.is_none() && is_output_closed() {
+                self.worker.give_back(job)?;
+                return Err(Trouble::Final(Failure::new(
+                    Cause::File,
+                    "nobody reads standard output any more, so commands fail",
+                )));
+            }
             return Ok(self.worker.fail_with_summary(job, fault, &summary)?);
         }
         match result.map(FileSource::of).transpose()? {
             Some(result) if client::ImageSource::length(&result) > 0 => {
-                self.worker.send_result(job, Arc::new(result)).map_err(|error| Trouble::Cluster(send_failure(&error)))
+                self.worker.send_result(job, Arc::new(result)).map_err(|error| Trouble::Final(send_failure(&error)))
             }
             Some(_) if !self.arguments.allow_empty => {
                 let reason =
@@ -179,6 +202,9 @@ impl Hand<'_> {
         let (head, attempt) = (&job.head, job.attempt);
         let (how, reason) = match ending {
             Ending::Done => ("done", None),
+            Ending::Superseded if !self.arguments.json && self.stop.load(Ordering::Acquire) => {
+                ("not finished here", None)
+            }
             Ending::Superseded => ("superseded", None),
             Ending::Fault(Fault::Failed(reason)) => ("failed", Some(reason)),
             Ending::Fault(Fault::Rejected(reason)) => ("rejected", Some(reason)),
@@ -196,14 +222,14 @@ impl Hand<'_> {
 
 /// Why a job has no ending.
 enum Trouble {
-    Cluster(Failure),
+    Final(Failure),
     /// The image is still leased.
     Here(Failure, ErrorKind),
 }
 
 impl From<ClientError> for Trouble {
     fn from(error: ClientError) -> Trouble {
-        Trouble::Cluster(error.into())
+        Trouble::Final(error.into())
     }
 }
 
@@ -216,4 +242,11 @@ impl From<io::Error> for Trouble {
 
 fn text_of_unwritten(error: &io::Error) -> String {
     format!("{}: {error}; TMPDIR names another folder", std::env::temp_dir().display())
+}
+
+/// As after `| head`.
+fn is_output_closed() -> bool {
+    let output = io::stdout();
+    let mut watched = [PollFd::new(&output, PollFlags::empty())];
+    poll(&mut watched, Some(&Timespec::default())).is_ok() && watched[0].revents().contains(PollFlags::ERR)
 }

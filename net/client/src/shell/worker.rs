@@ -114,10 +114,18 @@ impl Worker {
     pub fn open(mut options: Options, name: &str) -> Result<Worker, ClientError> {
         options.idempotency_key = None;
         let mut client = Client::new(options.clone())?;
-        let pool = client.inbox(name)?;
+        let mut retrying = Retrying::default();
+        client.set_deadline(options.deadline.or(Some(WORKER_DEADLINE)));
+        let pool = loop {
+            match client.inbox(name) {
+                Err(error @ ClientError::TimedOut { .. }) if options.deadline.is_none() => retrying.wait(name, error),
+                pool => break pool?,
+            }
+        };
+        client.set_deadline(options.deadline);
         if pool.pool.is_none() {
             let text =
-                format!("{name:?} is an ordered inbox: only a name that was first registered with --pool has workers");
+                format!("{name:?} is an ordered inbox: workers need a new name from `helio register NAME --pool`");
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
         options.cluster = client.cluster();
@@ -129,7 +137,7 @@ impl Worker {
             lease: new_lease(),
             results: None,
             standing: Arc::new(Standing::of_this_process()),
-            retrying: Retrying::default(),
+            retrying,
             warns_of_no_result: true,
             reveals_details: false,
         })

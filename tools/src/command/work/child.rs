@@ -43,7 +43,8 @@ impl Task<'_> {
             End::Exited(status) => (status.code(), status.to_string()),
             End::Killed(reason) => (None, reason),
         };
-        let fault = match (code, String::from_utf8_lossy(&said).trim()) {
+        let fault = match (code, String::from_utf8_lossy(&said).trim_start_matches(char::REPLACEMENT_CHARACTER).trim())
+        {
             (Some(0), _) => return Ok(None),
             (Some(REJECTED), "") => Fault::Rejected(summary.clone()),
             (Some(REJECTED), said) => Fault::Rejected(said.to_owned()),

@@ -9,9 +9,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Pid;
 
-use super::scratch;
+use super::{killing, scratch};
 
 /// For the commands to end, and the worker's locks to be released.
 const SETTLE: Duration = Duration::from_millis(100);
@@ -72,10 +72,7 @@ pub fn run() {
     let last = io::stdin().lines().map_while(Result::ok).last().unwrap_or_default();
     // Group 1 would mean every process.
     let groups = last.split(' ').filter_map(|group| group.parse().ok()).filter(|group| *group > 1);
-    for group in groups.filter_map(Pid::from_raw) {
-        // It fails only if they have just ended.
-        let _ = kill_process_group(group, Signal::KILL);
-    }
+    groups.filter_map(Pid::from_raw).for_each(killing::kill);
     std::thread::sleep(SETTLE);
     scratch::sweep();
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use proto::pools::REASON_BYTES_MAX;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open, test_kill_process_group};
+use rustix::process::{Pid, PidfdFlags, pidfd_open, test_kill_process_group};
 
 use super::guard::Guard;
 
@@ -63,8 +63,7 @@ impl<'a> Running<'a> {
         let end = self.follow(overtime);
         if let Some(group) = self.group {
             if !matches!(end, Ok(End::Exited(_))) {
-                // It fails only if they have just ended.
-                let _ = kill_process_group(group, Signal::KILL);
+                super::killing::kill(group);
             }
             self.guard.set(group, false);
         }

@@ -126,6 +126,8 @@ impl Worker {
             | SendError::Client(ClientError::Session(SessionFailure::SessionUnknown { .. })) => true,
             // A full receiver can look like this, too.
             SendError::Unconfirmed { .. } => self.retrying.is_endless || self.client.inbox(&self.pool.name).is_ok(),
+            // Somebody may confirm the new key on this machine.
+            SendError::KeyChanged { .. } => self.retrying.is_endless,
             SendError::Client(error) => self.retrying.bears(error),
             _ => false,
         }

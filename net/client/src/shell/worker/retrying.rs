@@ -46,7 +46,7 @@ impl Retrying {
     }
 
     pub fn on_success(&mut self, pool: &str) {
-        if self.warned.take().is_some() {
+        if self.warned.take().is_some() && !self.is_stopped() {
             tracing::warn!(pool, "the wait is over, and work goes on");
         }
     }

@@ -1,0 +1,37 @@
+//! Kills a command with all that it has started, except daemons.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+
+struct Process {
+    parent: i32,
+    group: i32,
+    session: i32,
+}
+
+/// Kills a process group, and those that its children lead in the same session, as `timeout` does.
+pub fn kill(group: Pid) {
+    let all: BTreeMap<i32, Process> =
+        fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| read(&entry)).collect();
+    let mut groups = BTreeSet::from([group.as_raw_nonzero().get()]);
+    while let Some((&leader, _)) = all.iter().find(|&(id, process)| {
+        let is_ours = |parent: &Process| groups.contains(&parent.group) && parent.session == process.session;
+        *id == process.group && !groups.contains(id) && all.get(&process.parent).is_some_and(is_ours)
+    }) {
+        groups.insert(leader);
+    }
+    for group in groups.into_iter().filter_map(Pid::from_raw) {
+        // It fails only if they have just ended.
+        let _ = kill_process_group(group, Signal::KILL);
+    }
+}
+
+fn read(entry: &fs::DirEntry) -> Option<(i32, Process)> {
+    let id = entry.file_name().to_str()?.parse().ok()?;
+    let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
+    // After the name in parentheses comes the state.
+    let mut numbers = stat.rsplit_once(") ")?.1.split(' ').skip(1).map_while(|field| field.parse().ok());
+    Some((id, Process { parent: numbers.next()?, group: numbers.next()?, session: numbers.next()? }))
+}
