@@ -5,6 +5,7 @@
 
 import { type Answer, type Door, Retries, SILENCE_MS, parsed } from "./door.js";
 import { HeliographError, SilenceError, SupersededError, ours } from "./errors.js";
+import type { Outages } from "./outages.js";
 
 /** The gateway confirms a claim each second. A confirmation counts for this long. */
 const CONFIRMED_MS = 2500;
@@ -30,6 +31,7 @@ interface Facts {
 /** A claim on an inbox, until it is closed. */
 export class Claim {
   readonly #door: Door;
+  readonly #outages: Outages;
   readonly #path: string;
   readonly #onEvent: (hasEnded: boolean) => void;
   readonly #stop = new AbortController();
@@ -46,8 +48,12 @@ export class Claim {
   #wake = (): void => undefined;
 
   /** `onEvent` is called with false for each confirmation, and with true when the claim has ended. */
-  constructor(door: Door, path: string, onEvent: (hasEnded: boolean) => void) {
-    [this.#door, this.#path, this.#onEvent] = [door, path, onEvent];
+  constructor(door: Door, outages: Outages, path: string, onEvent: (hasEnded: boolean) => void) {
+    // Behind some proxies every claim fails and the receiver still works, so only `check` reports an outage.
+    this.#door = door.observed({ onProgress: () => outages.onProgress(false), onFailure: (failure) => outages.waitsOut(failure) });
+    this.#outages = outages;
+    this.#path = path;
+    this.#onEvent = onEvent;
     this.#keep().catch((error: unknown) => {
       if (this.#stop.signal.aborted) return;
       this.#end = error;
@@ -67,9 +73,14 @@ export class Claim {
     for (let isAtOnce = true; !signal?.aborted; isAtOnce = false) {
       const now = performance.now();
       if (this.#end) throw this.#end;
-      if (this.#from <= now && now < this.#until) return isAtOnce;
-      if (now - began >= this.#door.patience + (this.#failure ? 0 : SILENCE_MS)) {
-        throw this.#failure ?? new HeliographError(0, "the inbox cannot be claimed: check `helio status`");
+      if (this.#from <= now && now < this.#until) {
+        if (!isAtOnce && this.#until < Infinity) this.#outages.onProgress(true);
+        return isAtOnce;
+      }
+      const isLate = now - began >= this.#door.patience + (this.#failure ? 0 : SILENCE_MS);
+      if (this.#failure || isLate) {
+        const failure = this.#failure ?? new HeliographError(0, "the inbox cannot be claimed: check `helio status`");
+        if (!this.#outages.onFailure(failure) && isLate) throw failure;
       }
       await this.#sleep(50, signal);
     }

@@ -3,6 +3,7 @@
 import { ForeignError, HeliographError, SilenceError, UntrustedError, ours } from "./errors.js";
 import { type Key, KeyFile } from "./keys.js";
 import { type Outgoing, UNASKED_BYTES_MAX, isNode, request } from "./node.js";
+import { TIMER_MS_MAX, pause } from "./time.js";
 
 /** A node that is silent for this long is left for the next one. A node itself waits 30 seconds for its cluster. */
 export const SILENCE_MS = 35_000;
@@ -10,6 +11,10 @@ export const SILENCE_MS = 35_000;
 const UPLOAD_BYTES_PER_MS = 16;
 /** No JSON document of a gateway has more. */
 const DOCUMENT_BYTES_MAX = 4 << 20;
+const PAUSE_MS_MIN = 50;
+const PAUSE_MS_MAX = 2000;
+/** Shorter, so that a worker is back before its lease runs out. */
+const OUTAGE_PAUSE_MS_MAX = 1000;
 const CHECK = "check the address, and any proxy in between";
 
 /** What a request has beside its method and path. */
@@ -20,6 +25,17 @@ export interface Asking {
   cache?: "reload";
   /** A field of the answer. Any server can say 200; this shows that a gateway did. */
   expects?: string;
+  /** Statuses that are thrown at once, since the caller handles them. */
+  final?: number[];
+  /** In place of `SILENCE_MS`. */
+  silenceMs?: number;
+}
+
+/** Is told how repeated requests go. */
+export interface Observer {
+  onProgress(hadFailed: boolean): void;
+  /** True: the request is repeated, whatever its status and the patience. */
+  onFailure(failure: HeliographError): boolean;
 }
 
 /** An answer whose body is still to be read, or to be closed. */
@@ -91,12 +107,13 @@ export class Answer {
 
 /** Asks one gateway until it fails, then the next. */
 export class Door {
-  readonly addresses: string[];
+  addresses: string[];
+  observer: Observer | undefined;
   readonly patience: number;
   readonly #token: string | undefined;
-  readonly #keyFile: KeyFile | undefined;
+  #keyFile: KeyFile | undefined;
   /** Addresses whose last certificate was not from the cluster's authorities. */
-  readonly #public = new Set<string>();
+  #public = new Set<string>();
 
   constructor(addresses: string[], patience: number, token?: string, keyFile?: string) {
     this.addresses = addresses.map((address) => address.replace(/\/+$/, ""));
@@ -105,12 +122,29 @@ export class Door {
     this.#keyFile = keyFile === undefined ? undefined : new KeyFile(keyFile);
   }
 
+  get canReplaceKey(): boolean {
+    return !this.#token && this.#keyFile?.isText === false;
+  }
+
+  /** A view with an observer of its own. It shares the key, the connections and the order of the addresses. */
+  observed(observer: Observer, patience: number = this.patience): Door {
+    const view = new Door([], patience, this.#token);
+    view.addresses = this.addresses;
+    view.observer = observer;
+    view.#keyFile = this.#keyFile;
+    view.#public = this.#public;
+    return view;
+  }
+
   /** The answer to a request, which is repeated until there is one. */
   async json<T>(method: string, path: string, asking?: Asking): Promise<T> {
     for (const retries = new Retries(this); ; ) {
       try {
-        return await (await this.once(method, path, asking)).document<T>(asking?.expects);
+        const document = await (await this.once(method, path, asking)).document<T>(asking?.expects);
+        retries.onProgress();
+        return document;
       } catch (error) {
+        if (asking?.final?.includes(ours(error).status)) throw error;
         await retries.after(error);
       }
     }
@@ -128,8 +162,24 @@ export class Door {
   }
 
   /** One attempt, which fails unless the status is 2xx. */
-  async once(method: string, path: string, { body, cache, ...asking }: Asking = {}): Promise<Answer> {
+  async once(method: string, path: string, asking: Asking = {}): Promise<Answer> {
     const key = await this.#keyFile?.key();
+    try {
+      return await this.#ask(method, path, asking, key);
+    } catch (error) {
+      // The file may have been replaced since it was last read.
+      const fresh = this.canReplaceKey && isKeyRefused(ours(error)) ? await this.#keyFile?.freshKey() : key;
+      if (fresh?.token === key?.token) throw error;
+      return this.#ask(method, path, asking, fresh);
+    }
+  }
+
+  /** Goes on to the next address, unless another request has already left this one. */
+  leave(address: string = this.addresses[0]!): void {
+    if (address === this.addresses[0]) this.addresses.push(this.addresses.shift()!);
+  }
+
+  async #ask(method: string, path: string, { body, cache, silenceMs = SILENCE_MS, ...asking }: Asking, key?: Key): Promise<Answer> {
     const token = this.#token || key?.token;
     const headers = { ...asking.headers, ...(token && { Authorization: `Bearer ${token}` }) };
     new Headers(headers); // Fails at once for a value that no header can have.
@@ -137,7 +187,7 @@ export class Door {
     const bytes = body instanceof Blob ? body.size : (body?.length ?? 0);
     const stop = new AbortController();
     const end = (): void => stop.abort("timed out");
-    const heard = afterSilence(SILENCE_MS + bytes / UPLOAD_BYTES_PER_MS, end);
+    const heard = afterSilence(silenceMs + bytes / UPLOAD_BYTES_PER_MS, end);
     asking.signal?.addEventListener("abort", end);
     let response: Response;
     try {
@@ -158,11 +208,6 @@ export class Door {
     const failure = await answer.refusal();
     if (!isFinal(failure)) this.leave(address);
     throw failure;
-  }
-
-  /** Goes on to the next address, unless another request has already left this one. */
-  leave(address: string = this.addresses[0]!): void {
-    if (address === this.addresses[0]) this.addresses.push(this.addresses.shift()!);
   }
 
   async #send(address: string, path: string, outgoing: Outgoing, key?: Key): Promise<Response> {
@@ -187,34 +232,48 @@ export class Door {
 export class Retries {
   readonly #patience: number;
   readonly #addresses: number;
+  readonly #observer: Observer | undefined;
   #until: number | undefined;
-  #pause = 50;
+  #pause = PAUSE_MS_MIN;
   #untrusted = 0;
 
   constructor(door: Door, patience: number = door.patience) {
     this.#patience = patience;
     this.#addresses = door.addresses.length;
+    this.#observer = door.observer;
   }
 
   /** Earlier failures no longer count. */
   onProgress(): void {
-    [this.#until, this.#pause, this.#untrusted] = [undefined, 50, 0];
+    this.#observer?.onProgress(this.#pause > PAUSE_MS_MIN);
+    this.#until = undefined;
+    this.#pause = PAUSE_MS_MIN;
+    this.#untrusted = 0;
   }
 
   /** Waits until the next attempt is due, or throws the failure. */
   async after(error: unknown): Promise<void> {
     const failure = ours(error);
     this.#until ??= performance.now() + this.#patience;
+    if (this.#observer?.onFailure(failure)) return this.#wait(OUTAGE_PAUSE_MS_MAX);
     this.#untrusted = failure instanceof UntrustedError ? this.#untrusted + 1 : 0;
     if (isFinal(failure) || this.#untrusted >= this.#addresses || performance.now() >= this.#until) throw failure;
-    await new Promise((again) => setTimeout(again, this.#pause));
-    this.#pause = Math.min(this.#pause * 2, 2000);
+    await this.#wait(PAUSE_MS_MAX);
+  }
+
+  async #wait(pauseMsMax: number): Promise<void> {
+    await pause(this.#pause);
+    this.#pause = Math.min(this.#pause * 2, pauseMsMax);
   }
 }
 
 /** Whether another attempt would fail in the same way. */
 export function isFinal({ status }: HeliographError): boolean {
   return status >= 300 && status < 500 && status !== 408 && status !== 429;
+}
+
+export function isKeyRefused({ status }: HeliographError): boolean {
+  return status === 401 || status === 403;
 }
 
 /** A JSON object, if the text is one. */
@@ -241,7 +300,7 @@ async function fetched(url: string, outgoing: Outgoing): Promise<Response> {
 
 /** Calls `end` after a silence, unless the result is called first. What arrived while the program was busy is read before. */
 function afterSilence(ms: number, end: () => void): () => void {
-  let timer = setTimeout(() => (timer = setTimeout(end, 500)), Math.min(ms, 2 ** 31 - 1));
+  let timer = setTimeout(() => (timer = setTimeout(end, 500)), Math.min(ms, TIMER_MS_MAX));
   return () => clearTimeout(timer);
 }
 

@@ -6,15 +6,20 @@ import type { Writable } from "node:stream";
 import { isNode, processEnded, streamWritten } from "./node.js";
 
 type Steps = Generator<unknown, unknown, unknown> | AsyncGenerator<unknown, unknown, unknown>;
-/** Gets what a function yields, unless that is nothing. */
-export type OnYield = (value: unknown) => void;
+
+interface Finishing {
+  /** Gets what the function yields, unless that is nothing. */
+  onYield?: (value: unknown) => void;
+  /** Ends a generator at its next step, and kills a child process. */
+  signal?: AbortSignal;
+}
 
 /** The final value of what a function has returned. */
-export async function finish(returned: unknown, onYield?: OnYield): Promise<unknown> {
-  const value = await finishOne(returned, onYield);
+export async function finish(returned: unknown, finishing: Finishing = {}): Promise<unknown> {
+  const value = await finishOne(returned, finishing);
   const isPlain = value instanceof Object && Object.getPrototypeOf(value) === Object.prototype;
   const members: unknown[] = Array.isArray(value) || value instanceof Set ? [...value] : isPlain ? Object.values(value) : [];
-  await Promise.all(members.filter((member) => typeof member === "object").map((member) => finishOne(member, onYield)));
+  await Promise.all(members.filter((member) => typeof member === "object").map((member) => finishOne(member, finishing)));
   return value;
 }
 
@@ -23,21 +28,22 @@ export function isUncalled(value: unknown): boolean {
   return typeof value === "function" || has(value, "subscribe", "pipe") || (has(value, Symbol.asyncIterator) && !has(value, "write"));
 }
 
-async function finishOne(returned: unknown, onYield?: OnYield): Promise<unknown> {
+async function finishOne(returned: unknown, finishing: Finishing): Promise<unknown> {
   let value: unknown = await returned;
   // Known by their methods, since compilers and other realms have classes of their own.
-  while (has(value, "next", "return")) value = await drain(value as Steps, onYield);
-  if (isNode && has(value, "kill", "spawn")) return processEnded(value as ChildProcess);
+  while (has(value, "next", "return")) value = await drain(value as Steps, finishing);
+  if (isNode && has(value, "kill", "spawn")) return processEnded(value as ChildProcess, finishing.signal);
   if (isNode && has(value, "_write", "end", "listenerCount") && !has(value, "read")) await streamWritten(value as Writable);
   return value;
 }
 
-async function drain(steps: Steps, onYield?: OnYield): Promise<unknown> {
+async function drain(steps: Steps, finishing: Finishing): Promise<unknown> {
   try {
     let step = await steps.next();
     while (!step.done) {
-      const value = await finish(step.value, onYield);
-      if (value !== undefined && value !== null) onYield?.(value);
+      const value = await finish(step.value, finishing);
+      if (value !== undefined && value !== null) finishing.onYield?.(value);
+      finishing.signal?.throwIfAborted();
       step = await steps.next(value);
     }
     return step.value;

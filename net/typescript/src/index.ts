@@ -1,7 +1,7 @@
 // Sends images to named receivers through a Heliograph cluster, and receives them.
 //
 // Everything goes over HTTP to a node or to `helio gateway`. Requests that fail for now are repeated, at the next address if there are
-// several, for `patience` milliseconds after the first failure.
+// several, for `patience` milliseconds after the first failure. A worker or receiver that runs for ever waits out any outage.
 
 import { Claim } from "./claim.js";
 import { type Details, type Labels, labelQuery } from "./details.js";
@@ -9,11 +9,14 @@ import { Door } from "./door.js";
 import { type Wanted, download, downloadBlocks } from "./download.js";
 import { HeliographError } from "./errors.js";
 import { finish, isUncalled } from "./handler.js";
+import { withName } from "./identity.js";
 import { safeName, safePath } from "./names.js";
+import { Outages } from "./outages.js";
+import { type Rules, poolPath, queryOf } from "./pools.js";
 import { Reads } from "./reads.js";
 import { type Source, measure } from "./source.js";
 import { type Receipt, upload } from "./upload.js";
-import { type Rules, Worker, type Working, poolPath, queryOf } from "./work.js";
+import { Worker, type Working } from "./work.js";
 
 export { HeliographError, SupersededError } from "./errors.js";
 export { RejectedError } from "./work.js";
@@ -36,7 +39,7 @@ export interface Options {
   token?: string;
   /** The path of a client's key file, or its text: the token, and in Node.js also whom to trust for HTTPS. */
   keyFile?: string;
-  /** Milliseconds without progress after which a call fails. */
+  /** Milliseconds without progress after which a call fails, unless it runs for ever. */
   patience?: number;
 }
 
@@ -57,7 +60,7 @@ export interface Listing {
 }
 
 export interface Receiving {
-  /** If false, `receive` returns when no image waits. */
+  /** If false, `receive` returns when no image waits, and does not wait out outages. */
   forever?: boolean;
   /** Ends `receive` after the present image. */
   signal?: AbortSignal;
@@ -122,9 +125,11 @@ export class Image {
   readonly attempt: number;
   readonly #door: Door;
   readonly #wanted: Wanted;
+  #signal: AbortSignal | undefined;
 
   /** @internal */
-  constructor(door: Door, page: Pick<Page, "name" | "inbox" | "filter">, facts: Facts, reads = newReads(door, page)) {
+  constructor(door: Door, page: Pick<Page, "name" | "inbox" | "filter">, facts: Facts, reads = newReads(door, page), signal?: AbortSignal) {
+    this.#signal = signal;
     readsOf.set(this, reads);
     this.to = page.name;
     this.inbox = page.inbox;
@@ -149,6 +154,11 @@ export class Image {
   /** The same when the image comes again. No other image has it. */
   get id(): string {
     return `${this.inbox}-${this.place}`;
+  }
+
+  /** Aborts when a worker's function has used up the pool's time for an attempt. Outside `work` it never does. */
+  get signal(): AbortSignal {
+    return (this.#signal ??= new AbortController().signal);
   }
 
   /** The name as `helio inbox` writes it: it cannot lead out of a folder, and has at most 200 bytes. */
@@ -197,13 +207,15 @@ export class Heliograph {
    * Calls `handle` for images of a pool, as one of its workers. Returns how many it has finished.
    *
    * Bytes that `handle` returns or yields go to `resultTo`. It may run twice for one image, but only one result arrives. What it throws is a
-   * failed attempt. The lease is renewed by a timer, so `handle` must not block the event loop for long.
+   * failed attempt. The lease is renewed by a timer, so `handle` must not block the event loop for long. After the pool's time
+   * for an attempt, `image.signal` aborts and the worker goes on without it.
    */
   work(name: string, handle: (image: Image) => unknown, working: Working = {}): Promise<number> {
-    return new Worker<Facts>(this.#door, name, working).run((lease, facts) => {
-      const image = new Image(this.#door, lease, facts);
-      return { run: () => handle(image), checkRead: () => checkRead(image) };
-    });
+    const jobOf = (door: Door, inbox: string, facts: Facts, signal: AbortSignal) => {
+      const image = new Image(door, { name, inbox }, facts, undefined, signal);
+      return { run: () => handle(image), checkRead: () => checkRead(image), isUnread: () => !readsOf.get(image)!.isClear(image.place) };
+    };
+    return withName(working.worker, (worker) => new Worker(this.#door, name, { ...working, worker }, jobOf).run());
   }
 
   /** Sends an image, and returns once it is accepted. */
@@ -216,16 +228,19 @@ export class Heliograph {
 
   /** The first images that wait for a receiver, or those that follow an image. They stay. The list is empty only at the end. */
   async waiting(name: string, after?: Image, { labels }: Listing = {}): Promise<Image[]> {
-    const wanted = labelQuery(labels);
+    return this.#list(this.#door, name, after, labelQuery(labels));
+  }
+
+  async #list(door: Door, name: string, after: Image | undefined, wanted: string, signal?: AbortSignal): Promise<Image[]> {
     for (let start = following(after); ; ) {
       const ask = async () => {
-        const page = await this.#door.json<Page>("GET", inbox(name) + (start + wanted).replace(/^&/, "?"), { expects: "received_upto" });
+        const page = await door.json<Page>("GET", inbox(name) + (start + wanted).replace(/^&/, "?"), { expects: "received_upto", signal });
         return page.filter || !wanted ? page : undefined;
       };
-      const page = await this.#door.jsonOfNewer(ask, "filter by label");
+      const page = await door.jsonOfNewer(ask, "filter by label");
       if (page.images.length || !page.next_after) {
-        const reads = (after && readsOf.get(after)) ?? newReads(this.#door, page);
-        const images = page.images.map((facts) => new Image(this.#door, page, facts, reads));
+        const reads = (after && readsOf.get(after)) ?? newReads(door, page);
+        const images = page.images.map((facts) => new Image(door, page, facts, reads));
         if (after && filtered.has(after)) for (const image of images) filtered.add(image);
         return images;
       }
@@ -256,13 +271,18 @@ export class Heliograph {
   ): Promise<number> {
     let [count, toldAt] = [0, Date.now()];
     let done: Image | undefined, told: Image | undefined;
+    const outages = new Outages(this.#door, `receiver ${name}`, forever, signal);
+    const door = this.#door.observed(outages);
     const acknowledge = async () => {
-      if (done && done !== told) await this.acknowledge(done);
+      if (done && done !== told) {
+        await checkRead(done);
+        await door.json(...acknowledgement(done));
+      }
       [told, toldAt] = [done, Date.now()];
     };
     if (signal?.aborted) return count;
     // While a handler runs for long, a successor must not get the images before it again.
-    const claim = new Claim(this.#door, inbox(name), (hasEnded) => {
+    const claim = new Claim(this.#door, outages, inbox(name), (hasEnded) => {
       const image = done;
       if (!image || image === told || (!hasEnded && Date.now() - toldAt <= ACKNOWLEDGE_MS)) return;
       if (!readsOf.get(image)!.isClear(image.place)) return;
@@ -271,7 +291,7 @@ export class Heliograph {
     });
     try {
       for (await claim.check(signal); !signal?.aborted; await claim.check(signal)) {
-        const images = await this.waiting(name, done);
+        const images = await this.#list(door, name, done, "", signal).catch((error) => (signal?.aborted ? [] : Promise.reject(error)));
         for (const image of images) {
           if (!(await claim.check(signal)) && (signal?.aborted || image !== images[0])) break;
           if (!(await this.#offer(image, handle))) break;
@@ -286,9 +306,12 @@ export class Heliograph {
           await claim.wait(signal);
         }
       }
+    } catch (error) {
+      outages.throwUnlessStopped(error);
     } finally {
       claim.close();
-      await acknowledge();
+      outages.close();
+      await acknowledge().catch((error) => outages.throwUnlessStopped(error));
     }
     return count;
   }

@@ -15,6 +15,7 @@ export interface Key {
 
 /** A client's key file, by its path or its text. */
 export class KeyFile {
+  readonly isText: boolean;
   readonly #source: string;
   #key: Promise<Key> | undefined;
   #last: Key | undefined;
@@ -22,6 +23,7 @@ export class KeyFile {
 
   constructor(source: string) {
     this.#source = source;
+    this.isText = /\n|Token:/.test(source);
   }
 
   key(): Promise<Key> {
@@ -33,13 +35,18 @@ export class KeyFile {
     return this.#key;
   }
 
+  /** What the file says at this moment. */
+  freshKey(): Promise<Key> {
+    this.#key = undefined;
+    return this.key();
+  }
+
   async #read(): Promise<Key> {
-    const isText = /\n|Token:/.test(this.#source);
-    const text = (isText ? this.#source : await readText(this.#source)).replace(/^\ufeff|\r/g, "");
+    const text = (this.isText ? this.#source : await readText(this.#source)).replace(/^\ufeff|\r/g, "");
     const token = /^Token:[ \t]*([0-9a-fA-F]{64})\s*$/m.exec(text)?.[1];
     const authorities = text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g)?.join("\n");
     if (!token || !authorities) {
-      throw new TypeError(`${isText ? "this" : this.#source} is not the key file of a client: make one with \`helio keys client\``);
+      throw new TypeError(`${this.isText ? "this" : this.#source} is not the key file of a client: make one with \`helio keys client\``);
     }
     const known = this.#last?.authorities === authorities ? this.#last.agent : undefined;
     this.#last = { token, authorities, agent: known ?? (isNode ? await clusterAgent(authorities) : undefined) };

@@ -6,6 +6,7 @@ import type { ChildProcess } from "node:child_process";
 import type * as Files from "node:fs/promises";
 import type * as Http from "node:http";
 import type * as Https from "node:https";
+import type * as Os from "node:os";
 import type * as Streams from "node:stream";
 
 import { pieces } from "./source.js";
@@ -36,12 +37,20 @@ export async function readText(path: string): Promise<string> {
   return new TextDecoder(encoding).decode(bytes);
 }
 
-/** Fails unless the process ends with code 0. */
-export async function processEnded(child: ChildProcess): Promise<void> {
+export async function hostName(): Promise<string> {
+  return (await load<typeof Os>("node:os")).hostname();
+}
+
+/** Fails unless the process ends with code 0. The signal kills it. */
+export async function processEnded(child: ChildProcess, signal?: AbortSignal): Promise<void> {
   if (child.exitCode === null && child.signalCode === null) {
     // It could not end with a full pipe.
     for (const pipe of [child.stdout, child.stderr]) if (pipe?.readableFlowing === null) pipe.resume();
-    await new Promise((resolve, reject) => child.once("close", resolve).once("error", reject));
+    const closed = new Promise((resolve, reject) => child.once("close", resolve).once("error", reject));
+    const kill = (): void => void child.kill("SIGKILL");
+    if (signal?.aborted) kill();
+    signal?.addEventListener("abort", kill);
+    await closed.finally(() => signal?.removeEventListener("abort", kill));
   }
   if (child.exitCode !== 0) throw new Error(`the process that the function returned ended with ${child.signalCode ?? child.exitCode}`);
 }

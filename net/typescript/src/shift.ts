@@ -1,32 +1,46 @@
 // An image that may have crashed its worker runs alone in this process, or those beside it would lose their attempts, too.
+//
+// Any job may hang, so both waits are bounded. Two suspect images never run at once.
+
+import { pause } from "./time.js";
+
+/** A suspect image waits this long for running jobs, and then has the process to itself for as long. */
+const ALONE_MS = 10_000;
+const POLL_MS = 25;
 
 const shifts = new Set<Shift>();
-const waiters: (() => void)[] = [];
-const floor: { alone?: Shift } = {};
+let suspect: { shift: Shift; aloneUntil: number } | undefined;
 
-function changed(): Promise<void> {
-  return new Promise((resolve) => waiters.push(resolve));
+/** Whether a worker of this process has a suspect image. */
+export function hasSuspect(): boolean {
+  return suspect !== undefined;
 }
 
-/** A worker's time from asking for an image until its job has ended. */
+/** A worker's time from asking for an image until its job has ended, hangs, or only waits. */
 export class Shift {
-  /** Waits while another worker has a suspect image. */
-  async begin(): Promise<void> {
-    while (floor.alone) await changed();
+  /** Waits while a suspect image has the process to itself. */
+  async begin(stop?: AbortSignal): Promise<void> {
+    while (suspect && performance.now() < suspect.aloneUntil && !stop?.aborted) await pause(POLL_MS);
     shifts.add(this);
   }
 
-  /** Waits for all other shifts to end. False if one of them does that already. */
-  async beAlone(): Promise<boolean> {
-    if (floor.alone) return false;
-    floor.alone = this;
-    while (shifts.size > 1) await changed();
+  /** Waits for the other shifts to end. False if one of them has a suspect image already. */
+  async beAlone(stop?: AbortSignal): Promise<boolean> {
+    if (suspect) return false;
+    suspect = { shift: this, aloneUntil: Infinity };
+    const until = performance.now() + ALONE_MS;
+    while (shifts.size > 1 && performance.now() < until && !stop?.aborted) await pause(POLL_MS);
+    suspect = { shift: this, aloneUntil: performance.now() + ALONE_MS };
     return true;
   }
 
+  get hasEnded(): boolean {
+    return !shifts.has(this);
+  }
+
+  /** May be called more than once. */
   end(): void {
     shifts.delete(this);
-    if (floor.alone === this) delete floor.alone;
-    for (const resolve of waiters.splice(0)) resolve();
+    if (suspect?.shift === this) suspect = undefined;
   }
 }

@@ -59,9 +59,10 @@ export async function upload(
   return checked(picture, receipt);
 }
 
-/** Sends a worker's result. It needs no key: an image has only one. */
+/** Sends a worker's result. It needs no key: an image has only one. The worker itself handles a refused key and a full receiver. */
 export async function uploadResult(door: Door, picture: Picture, path: string): Promise<void> {
-  checked(picture, await door.json<Receipt>("POST", path, { headers: bodyHeaders(picture), body: picture.body, expects: "checksum" }));
+  const asking = { headers: bodyHeaders(picture), body: picture.body, expects: "checksum", final: [403, 507] };
+  checked(picture, await door.json<Receipt>("POST", path, asking));
 }
 
 function bodyHeaders({ checksum }: Picture): Record<string, string> {

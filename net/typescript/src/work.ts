@@ -1,225 +1,266 @@
-// A worker of a pool: it leases one image at a time, and keeps the lease while the user's function runs.
+// A worker of a pool: it leases one image at a time, runs the user's function, and decides whose fault a failure is.
 
-import type { Door } from "./door.js";
-import { ForeignError, HeliographError } from "./errors.js";
-import { finish } from "./handler.js";
-import { Shift } from "./shift.js";
-import { measure } from "./source.js";
-import { uploadResult } from "./upload.js";
+import type { Door, Observer } from "./door.js";
+import { HeliographError } from "./errors.js";
+import { Health } from "./health.js";
+import { randomHex } from "./identity.js";
+import { Lease, type LeaseRoutes, type Renewal } from "./lease.js";
+import { Reminder, logError, warn } from "./log.js";
+import { Outages } from "./outages.js";
+import { type Query, poolPath } from "./pools.js";
+import { reasonOfFailure, reasonOfRejection } from "./reason.js";
+import { type Input, Results } from "./results.js";
+import { Shift, hasSuspect } from "./shift.js";
+import { pause } from "./time.js";
 
 /** How long a request for a lease waits. A worker that is told to end waits for its answer. */
 const WAIT_MS = 1000;
 /** The same for a worker that ends when the pool is drained. */
 const WAIT_FOR_END_MS = 200;
-/** The pause before a result is offered again to a receiver that is full. */
-const PAUSE_MS = 250;
-const REASON_CHARACTERS_MAX = 400;
-/** No cluster takes a larger image. */
-const RESULT_BYTES_MAX = 1 << 30;
+/** The pause after an image was given back untouched, since the next lease may get it again. */
+const UNTOUCHED_MS = 200;
+/** Hung functions that ignore their signal keep their memory. With this many, a worker takes no more images. */
+const ABANDONED_MAX = 32;
 
 /** A worker's function throws this for an image with which no attempt can succeed. */
 export class RejectedError extends Error {
   override name = "RejectedError";
 }
 
-/** The rules of a pool. One that is left out stays as it is, and 0 removes it. */
-export interface Rules {
-  maxImages?: number;
-  maxBytes?: number;
-  dropsOldest?: boolean;
-  keepForMs?: number;
-  attempts?: number;
-  retryAfterMs?: number;
-  leaseMs?: number;
-  attemptTimeMs?: number;
-}
-
 export interface Working {
   /** Who receives the results. */
   resultTo?: string | string[];
-  /** Who sends them; by default the pool's name. */
+  /** Who sends them; by default the pool's name if the key allows that, or else the key's name. */
   from?: string;
-  /** If false, `work` returns when only failed images are left. */
+  /** The worker's name in reasons and logs, of at most 64 bytes; by default `HOST:PID`. */
+  worker?: string;
+  /** If false, `work` returns when only failed images are left, and does not wait out outages. */
   forever?: boolean;
   /** Ends `work` after the present image. */
   signal?: AbortSignal;
 }
 
-/** What the gateway says about a lease. */
-export interface Lease<Facts> {
+/** What a worker needs to know of an image. */
+interface Leased {
+  place: number;
   name: string;
+  work?: { attempts: number; is_suspect: boolean };
+}
+
+/** The answer to a request for a lease. */
+interface Offer<Facts> extends Renewal {
   inbox: string;
   image: Facts | null;
-  lease_ms: number;
-  is_over: boolean;
 }
 
 /** The user's function for one image, and a check that fails if the image could not be read. */
-export interface Job {
+interface Job {
   run(): unknown;
   checkRead(): Promise<void>;
+  /** Whether the function has asked for the image, and has not got it. */
+  isUnread(): boolean;
 }
 
-type Query = Record<string, string | number | boolean>;
+/** The job reads its image through `door`. */
+type JobOf<Facts> = (door: Door, inbox: string, image: Facts, signal: AbortSignal) => Job;
 
-export function poolPath(name: string, rest: string, query: Query): string {
-  const pairs = Object.entries(query).map(([key, value]): [string, string] => [key, String(value)]);
-  return `/v1/pools/${encodeURIComponent(name)}${rest}?${new URLSearchParams(pairs).toString()}`;
-}
-
-export function queryOf(rules: Rules): Query {
-  const given = Object.entries(rules as Partial<Query>).filter((pair): pair is [string, Query[string]] => pair[1] !== undefined);
-  return Object.fromEntries(given.map(([key, value]) => [key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`), value]));
-}
+type Ending = "finished" | "failed" | "untouched";
 
 /** One worker. */
-export class Worker<Facts extends { place: number; work?: { is_suspect: boolean } }> {
+export class Worker<Facts extends Leased> {
   readonly #door: Door;
+  readonly #pool: string;
   readonly #name: string;
-  readonly #working: Working;
-  /** The receivers of results; empty if there are none. */
-  readonly #to: string;
-  #hasWarned = false;
-  #query: Query = {};
-  #lease = newLease();
+  readonly #who: string;
+  readonly #isForever: boolean;
+  readonly #stop: AbortSignal | undefined;
+  readonly #jobOf: JobOf<Facts>;
+  readonly #outages: Outages;
+  readonly #health: Health;
+  readonly #results: Results;
+  /** Calls of the function that have not ended. Between jobs, these are the abandoned ones. */
+  #calls = 0;
+  #inbox: string | undefined;
+  #leaseId = randomHex(8);
 
-  constructor(door: Door, name: string, working: Working) {
+  constructor(door: Door, pool: string, working: Working & { worker: string }, jobOf: JobOf<Facts>) {
     this.#door = door;
-    this.#name = name;
-    this.#working = working;
-    this.#to = [working.resultTo ?? []].flat().join();
+    this.#pool = pool;
+    this.#name = working.worker;
+    this.#who = `worker ${working.worker} of ${pool}`;
+    this.#isForever = working.forever ?? true;
+    this.#stop = working.signal;
+    this.#jobOf = jobOf;
+    this.#outages = new Outages(door, this.#who, this.#isForever, this.#stop);
+    this.#health = new Health(this.#who);
+    this.#results = new Results(pool, [working.resultTo ?? []].flat().join(), working.from);
   }
 
   /** Returns how many images it has finished. */
-  async run(jobOf: (lease: Lease<Facts>, image: Facts) => Job): Promise<number> {
-    const { forever = true, signal } = this.#working;
-    const shift = new Shift();
+  async run(): Promise<number> {
     let count = 0;
-    while (!signal?.aborted) {
-      let renewing: ReturnType<typeof setInterval> | undefined;
-      await shift.begin();
-      try {
-        const lease = await this.#ask<Lease<Facts>>("PUT", "", "is_over", { wait_ms: forever ? WAIT_MS : WAIT_FOR_END_MS });
-        this.#query = { inbox: lease.inbox };
-        if (lease.image) {
-          renewing = this.#renew(lease.lease_ms);
-          const mayRun = (!lease.image.work?.is_suspect || (await shift.beAlone())) && !signal?.aborted;
-          if (!mayRun) await this.#giveBack("untouched");
-          else if (await this.#workOn(lease.image.place, jobOf(lease, lease.image))) count++;
-        } else if (!forever && (await this.#isDrained(lease.inbox))) {
-          break;
-        }
-        if (lease.image || lease.is_over) this.#lease = newLease();
-      } finally {
-        clearInterval(renewing);
-        shift.end();
+    try {
+      while (!this.#stop?.aborted) {
+        const ending = await this.#takeNext();
+        if (ending === "finished") count++;
+        else if (ending === "untouched") await pause(UNTOUCHED_MS, this.#stop);
+        else if (!this.#isForever && !this.#stop?.aborted && (await this.#isDrained())) break;
+        await this.#holdBack();
       }
+    } catch (error) {
+      this.#outages.throwUnlessStopped(error);
     }
     return count;
   }
 
-  async #workOn(place: number, job: Job): Promise<boolean> {
+  /** Nothing if there was no image. */
+  async #takeNext(): Promise<Ending | undefined> {
+    const shift = new Shift();
+    await shift.begin(this.#stop);
+    try {
+      if (this.#stop?.aborted) return undefined;
+      const offer = await this.#askForLease();
+      this.#inbox = offer.inbox;
+      const ending = offer.image ? await this.#workOn(this.#inputOf(offer, offer.image, shift), offer.image) : undefined;
+      if (offer.image || offer.is_over) this.#leaseId = randomHex(8);
+      return ending;
+    } finally {
+      shift.end();
+    }
+  }
+
+  #askForLease(): Promise<Offer<Facts>> {
+    // Without patience, a stop ends the wait for the cluster at once.
+    const door = this.#door.observed(this.#outages, this.#isForever ? 0 : this.#door.patience);
+    const query = { wait_ms: this.#isForever ? WAIT_MS : WAIT_FOR_END_MS, ...(hasSuspect() && { avoid_suspects: true }) };
+    return door.json("PUT", this.#routes().lease("", query), { expects: "is_over" });
+  }
+
+  #inputOf(offer: Offer<Facts>, image: Facts, shift: Shift): Input {
+    const attempt = image.work?.attempts ?? 1;
+    const subject = `${this.#who}, image ${image.place} ${JSON.stringify(image.name)}, attempt ${attempt}`;
+    const door = this.#door.observed({
+      onProgress: (hadFailed) => this.#outages.onProgress(hadFailed),
+      onFailure: (failure) => {
+        shift.end();
+        return this.#outages.onFailure(failure);
+      },
+    });
+    const lease = new Lease(door, this.#routes(), subject, offer.lease_ms);
+    return { inbox: offer.inbox, place: image.place, attempt, subject, door, lease, shift };
+  }
+
+  async #workOn(input: Input, image: Facts): Promise<Ending> {
+    const { lease, shift } = input;
+    try {
+      // The wait for other jobs is no part of the attempt. A failed request ends the shift, and with it the image's turn.
+      const mayRun = !image.work?.is_suspect || ((await shift.beAlone(this.#stop)) && (await lease.restart()) && !shift.hasEnded);
+      const ending = mayRun && !this.#stop?.aborted ? await this.#attempt(input, image) : "untouched";
+      if (ending === "untouched") await lease.giveBack("untouched");
+      if (ending === "finished") this.#health.onSuccess();
+      return ending;
+    } catch (error) {
+      // One try, since the error may be that the cluster is away.
+      const path = this.#routes().lease("/back", { how: "untouched" });
+      await this.#door.once("POST", path).then((answer) => answer.text(), () => undefined);
+      throw error;
+    } finally {
+      lease.close();
+    }
+  }
+
+  async #attempt(input: Input, image: Facts): Promise<Ending> {
+    const abort = new AbortController();
+    const reading = new Reading(this.#outages);
+    const job = this.#jobOf(this.#door.observed(reading), input.inbox, image, abort.signal);
     let result: unknown;
     try {
-      result = await this.#resultOf(job);
+      this.#calls++;
+      result = await input.lease.limit(abort, () => this.#results.collect(job.run, abort.signal).finally(() => this.#calls--));
     } catch (error) {
-      await this.#giveBack(error instanceof RejectedError ? "rejected" : "failed", String(error));
-      return false;
+      if (!abort.signal.aborted) return reading.outage ? this.#leaveUnread(input, reading.outage) : this.#fail(input, error);
+      // An outage that is over may have used up the attempt's time. Renewals notice a silent gateway long before a download does.
+      const outage = reading.lastOutage ?? (job.isUnread() ? input.lease.outage : undefined);
+      return outage ? this.#leaveUnread(input, outage) : this.#fail(input, String(error));
     }
+    if (reading.outage) return this.#leaveUnread(input, reading.outage);
     try {
       await job.checkRead();
-      if (result !== undefined && result !== null) return await this.#send(place, result);
-      this.#warnOfNoResult();
-      await this.#door.json("POST", poolPath(this.#name, `/images/${place}/done`, this.#query), { expects: "images" });
-      return true;
+      return (await this.#results.deliver(input, result, this.#stop)) ? "finished" : "untouched";
     } catch (error) {
-      // Only the size and the labels of a result are the fault of its image.
-      if (error instanceof HeliographError && [413, 422].includes(error.status)) {
-        await this.#giveBack("failed", String(error));
-        return false;
-      }
-      await this.#giveBack("untouched").catch(() => undefined);
-      throw error;
+      // Only the type, the size and the labels of a result are the fault of its image.
+      if (!(error instanceof HeliographError) || ![413, 422].includes(error.status)) throw error;
+      return this.#fail(input, error.status === 413 ? `the result is too large: ${error.message}` : error.message);
     }
   }
 
-  /** What the function returns, or all that it yields. Bytes are copied, since it may use its buffer again. */
-  async #resultOf(job: Job): Promise<unknown> {
-    const pieces: Uint8Array[] = [];
-    let length = 0;
-    const value = await finish(job.run(), (piece) => {
-      if (piece instanceof Uint8Array) {
-        pieces.push(new Uint8Array(piece));
-        length += piece.length;
-      } else if (this.#to) {
-        throw new TypeError("a worker's function yields its result as pieces of type Uint8Array");
-      }
-      if (length > RESULT_BYTES_MAX) throw new RangeError("the result is larger than any cluster takes");
-    });
-    if (!pieces.length) return value instanceof Uint8Array ? new Uint8Array(value) : value;
-    if (value !== undefined && value !== null) throw new TypeError("a worker's function yields its result or returns it, but not both");
-    return new Uint8Array(await new Blob(pieces as BlobPart[]).arrayBuffer());
+  #leaveUnread({ subject }: Input, outage: HeliographError): Ending {
+    if (!this.#isForever) throw outage;
+    warn(`${subject}: the image could not be read, which costs no attempt: ${outage.message}`);
+    return "untouched";
   }
 
-  /** Only once, since a filter returns nothing on purpose. */
-  #warnOfNoResult(): void {
-    if (!this.#to || this.#hasWarned) return;
-    this.#hasWarned = true;
-    console.warn(`heliograph: the function returned nothing: such images of ${this.#name} are deleted, and ${this.#to} gets no result`);
-  }
-
-  async #send(place: number, result: unknown): Promise<boolean> {
-    const { from = this.#name } = this.#working;
-    if (!this.#to || !(result instanceof Uint8Array)) {
-      throw new TypeError("a worker's function returns nothing, or a Uint8Array if `resultTo` names its receivers");
+  async #fail({ subject, attempt, lease }: Input, error: unknown): Promise<Ending> {
+    if (error instanceof RejectedError) {
+      warn(`${subject}: rejected: ${error.message}`);
+      await lease.giveBack("rejected", reasonOfRejection(error));
+    } else {
+      logError(`${subject} failed`, error);
+      this.#health.onFailure(attempt);
+      await lease.giveBack("failed", reasonOfFailure(error));
     }
-    if (!result.length) throw new HeliographError(422, "the result is empty: return nothing for an image that has none");
-    const path = poolPath(this.#name, `/images/${place}/result`, { ...this.#query, from, to: this.#to });
-    const picture = await measure(result);
-    for (;;) {
-      try {
-        await uploadResult(this.#door, picture, path);
-        return true;
-      } catch (error) {
-        if (!(error instanceof HeliographError) || error instanceof ForeignError || ![404, 507].includes(error.status)) throw error;
-        if ((await this.#ask<Lease<Facts>>("POST", "/renew", "is_over")).is_over) return false;
-        // The image is still leased, so it is a receiver that was not found.
-        if (error.status === 404) throw error;
-        await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
-      }
+    return "failed";
+  }
+
+  /** Waits until this worker is fit for another image. */
+  async #holdBack(): Promise<void> {
+    const pauseMs = this.#health.takePauseMs();
+    if (pauseMs) await pause(pauseMs, this.#stop);
+    const reminder = new Reminder();
+    while (this.#calls >= ABANDONED_MAX) {
+      if (this.#stop?.aborted) return;
+      const text = `${this.#who} takes no images while ${this.#calls} calls of its function hang: end them when \`image.signal\` aborts`;
+      if (!this.#isForever) throw new HeliographError(0, text);
+      reminder.warn(text);
+      await pause(WAIT_MS, this.#stop);
     }
+    reminder.end(`${this.#who} takes images again`);
   }
 
-  /** The worker meets the errors of this when its job ends. */
-  #renew(leaseMs: number): ReturnType<typeof setInterval> {
-    let isAsking = false;
-    const done = (): void => {
-      isAsking = false;
-    };
-    const renew = (): void => {
-      if (isAsking) return;
-      isAsking = true;
-      this.#ask("POST", "/renew", "is_over").then(done, done);
-    };
-    return setInterval(renew, Math.max(leaseMs, 400) / 4);
-  }
-
-  async #giveBack(how: string, reason = ""): Promise<void> {
-    await this.#ask("POST", "/back", "images", { how, reason: reason.slice(0, REASON_CHARACTERS_MAX) });
-  }
-
-  async #isDrained(inbox: string): Promise<boolean> {
-    const path = `/v1/inboxes/${encodeURIComponent(this.#name)}?inbox=${inbox}&limit=1`;
-    const page = await this.#door.json<{ waiting: number; pool: { failed: number } }>("GET", path, { expects: "pool" });
+  async #isDrained(): Promise<boolean> {
+    const page = await this.#door.json<{ waiting: number; pool: { failed: number } }>("GET", this.#routes().listing, { expects: "pool" });
     return page.waiting === page.pool.failed;
   }
 
-  /** About the present lease. */
-  #ask<T>(method: string, rest: string, expects: string, query: Query = {}): Promise<T> {
-    return this.#door.json<T>(method, poolPath(this.#name, `/leases/${this.#lease}${rest}`, { ...this.#query, ...query }), { expects });
+  /** Of the present lease. */
+  #routes(): LeaseRoutes {
+    const id = this.#leaseId;
+    const known: Query = { ...(this.#inbox && { inbox: this.#inbox }), worker: this.#name };
+    return {
+      lease: (rest, query) => poolPath(this.#pool, `/leases/${id}${rest}`, { ...known, failures: this.#health.failures, ...query }),
+      listing: `/v1/inboxes/${encodeURIComponent(this.#pool)}?inbox=${this.#inbox}&limit=1`,
+    };
   }
 }
 
-function newLease(): string {
-  return Array.from(crypto.getRandomValues(new Uint8Array(8)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+/** Notes whether an outage kept a function from its image, whatever the function makes of the error. */
+class Reading implements Observer {
+  outage: HeliographError | undefined;
+  /** Stays when the outage is over. */
+  lastOutage: HeliographError | undefined;
+  readonly #outages: Outages;
+
+  constructor(outages: Outages) {
+    this.#outages = outages;
+  }
+
+  onProgress(): void {
+    this.outage = undefined;
+  }
+
+  onFailure(failure: HeliographError): boolean {
+    this.outage = this.#outages.isPassing(failure) ? failure : undefined;
+    this.lastOutage = this.outage ?? this.lastOutage;
+    return false;
+  }
 }

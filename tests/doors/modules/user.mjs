@@ -190,6 +190,32 @@ async function workWarnings() {
   return warnings;
 }
 
+/** Each kind hangs until the worker ends it. What it gives after that is no result. */
+async function workHung() {
+  const ended = [];
+  const kinds = [
+    async (image) => {
+      await once(image.signal, "abort");
+      ended.push(image.signal.reason.name);
+      return Buffer.from("half");
+    },
+    () => spawn("sleep", ["50"]).on("exit", (_code, signal) => ended.push(signal)),
+    async function* () {
+      try {
+        for (;;) yield setTimeout(50, Buffer.from("piece"));
+      } finally {
+        ended.push("generator");
+      }
+    },
+  ];
+  await helio.registerPool(job.name, { attemptTimeMs: 1000 });
+  await Promise.all(kinds.map(() => sent(Buffer.from("picture"))));
+  assert.deepEqual(await Promise.all(kinds.map(() => workWith((image) => kinds[image.place - 1](image)))), [0, 0, 0]);
+  while (ended.length < kinds.length) await setTimeout(20);
+  assert.deepEqual(ended.sort(), ["SIGKILL", "TimeoutError", "generator"]);
+  assert.deepEqual(await helio.waiting(job.to), []);
+}
+
 async function acknowledgeReadable() {
   for (const image of await helio.waiting(job.name)) {
     if (await image.bytes().catch(() => undefined)) await helio.acknowledge(image);
@@ -217,6 +243,7 @@ const jobs = {
   receive_kinds: receiveKinds,
   receive_undone: receiveUndone,
   work_kinds: workKinds,
+  work_hung: workHung,
   work_warnings: workWarnings,
   work_carelessly: () => workWith((image) => image.bytes().catch(() => Buffer.from("placeholder"))),
   acknowledge_readable: acknowledgeReadable,

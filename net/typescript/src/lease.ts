@@ -1,0 +1,135 @@
+// A lease that has an image: it is renewed beside the worker's function, and knows when that has run for too long.
+
+import { type Door, isFinal } from "./door.js";
+import { HeliographError } from "./errors.js";
+import { warn } from "./log.js";
+import type { Query } from "./pools.js";
+import { TIMER_MS_MAX, pause } from "./time.js";
+
+const RENEW_MS_MIN = 100;
+const RETRY_MS_MAX = 1000;
+/** A silent gateway is left after a third of the lease, but has at least this long. */
+const SILENCE_MS_MIN = 2000;
+/** That of a pool without the rule. */
+const ATTEMPT_MS_DEFAULT = 3_600_000;
+/** The cluster starts an attempt's clock a little before the worker does. */
+const CLOCK_LEAD_MS = 500;
+
+export interface Renewal {
+  lease_ms: number;
+  is_over: boolean;
+  attempt_ms?: number;
+}
+
+export interface LeaseRoutes {
+  lease(rest: string, query: Query): string;
+  /** Lists the pool. */
+  listing: string;
+}
+
+/** Is renewed until it is closed or over. */
+export class Lease {
+  /** Why a renewal last went unanswered, if one did. */
+  outage: HeliographError | undefined;
+  readonly #door: Door;
+  readonly #routes: LeaseRoutes;
+  readonly #subject: string;
+  readonly #closed = new AbortController();
+  #attemptMs: number | undefined;
+  /** While the function runs. */
+  #running: { since: number; onHung: (attemptMs: number) => void } | undefined;
+  #deadline: ReturnType<typeof setTimeout> | undefined;
+
+  /** `subject` names the image in the log. */
+  constructor(door: Door, routes: LeaseRoutes, subject: string, leaseMs: number) {
+    this.#door = door;
+    this.#routes = routes;
+    this.#subject = subject;
+    void this.#keep(leaseMs);
+  }
+
+  /** Runs the function. If the time for an attempt ends first, that aborts its signal and throws. */
+  async limit<T>(abort: AbortController, run: () => Promise<T>): Promise<T> {
+    try {
+      return await new Promise<T>((resolve, reject) => {
+        const onHung = (attemptMs: number): void => {
+          const text = `the function did not end within the time for an attempt, ${attemptMs / 1000} s`;
+          const error = new DOMException(text, "TimeoutError");
+          reject(error);
+          abort.abort(error);
+        };
+        this.#running = { since: performance.now(), onHung };
+        this.#setDeadline();
+        run().then(resolve, reject);
+      });
+    } finally {
+      this.#running = undefined;
+      this.#setDeadline();
+    }
+  }
+
+  /** Starts the attempt's time anew. False if the lease is over. */
+  async restart(): Promise<boolean> {
+    const renewal = await this.#door.json<Renewal>("POST", this.#routes.lease("/renew", { waits: true }), { expects: "is_over" });
+    return !renewal.is_over;
+  }
+
+  async giveBack(how: "failed" | "rejected" | "untouched", reason = ""): Promise<void> {
+    await this.#door.json("POST", this.#routes.lease("/back", { how, reason }), { expects: "images" });
+  }
+
+  close(): void {
+    this.#closed.abort();
+  }
+
+  async #keep(firstMs: number): Promise<void> {
+    const { signal } = this.#closed;
+    let leaseMs = firstMs;
+    let pauseMs = leaseMs / 4;
+    for (;;) {
+      await pause(Math.max(pauseMs, RENEW_MS_MIN), signal);
+      if (signal.aborted) return;
+      const renewal = await this.#renew(Math.max(leaseMs / 3, SILENCE_MS_MIN));
+      this.#setDeadline();
+      if (renewal?.is_over) break;
+      leaseMs = renewal?.lease_ms ?? leaseMs;
+      pauseMs = renewal ? leaseMs / 4 : Math.min(leaseMs / 4, RETRY_MS_MAX);
+    }
+    if (this.#running && this.#leftMs() > CLOCK_LEAD_MS) {
+      warn(`${this.#subject}: the lease ran out, so another worker may get the image; the function goes on`);
+    }
+  }
+
+  /** One try. The worker meets a lasting error by itself when its job ends. */
+  async #renew(silenceMs: number): Promise<Renewal | undefined> {
+    const ask = async <T>(method: string, path: string, expects: string): Promise<T> =>
+      (await this.#door.once(method, path, { silenceMs, signal: this.#closed.signal })).document<T>(expects);
+    try {
+      const renewal = await ask<Renewal>("POST", this.#routes.lease("/renew", this.#running ? {} : { waits: true }), "is_over");
+      this.#attemptMs = renewal.attempt_ms;
+      // An older gateway tells the time only with the pool's rules.
+      if (renewal.is_over && this.#attemptMs === undefined) {
+        const page = await ask<{ rules?: { attempt_time_ms?: number } }>("GET", this.#routes.listing, "pool");
+        this.#attemptMs = page.rules?.attempt_time_ms || ATTEMPT_MS_DEFAULT;
+      }
+      return renewal;
+    } catch (error) {
+      if (!(error instanceof HeliographError)) return undefined;
+      if (isFinal(error)) this.#attemptMs ??= ATTEMPT_MS_DEFAULT;
+      else this.outage = error;
+      return undefined;
+    }
+  }
+
+  #leftMs(): number {
+    return (this.#running?.since ?? Infinity) + (this.#attemptMs ?? Infinity) - performance.now();
+  }
+
+  #setDeadline(): void {
+    clearTimeout(this.#deadline);
+    if (!this.#running || this.#attemptMs === undefined) return;
+    const leftMs = this.#leftMs();
+    if (leftMs <= 0) this.#running.onHung(this.#attemptMs);
+    else this.#deadline = setTimeout(() => this.#setDeadline(), Math.min(leftMs, TIMER_MS_MAX));
+  }
+}

@@ -1,0 +1,131 @@
+// What a worker's function gives, and how that reaches its receivers.
+
+import { type Door, isFinal } from "./door.js";
+import { ForeignError, HeliographError, ours } from "./errors.js";
+import { finish } from "./handler.js";
+import type { Lease } from "./lease.js";
+import { Reminder, warn } from "./log.js";
+import { poolPath } from "./pools.js";
+import type { Shift } from "./shift.js";
+import { measure } from "./source.js";
+import { pause } from "./time.js";
+import { uploadResult } from "./upload.js";
+
+/** The pauses before a result is offered again. */
+const PAUSE_MS_MIN = 250;
+const PAUSE_MS_MAX = 2000;
+/** A key that is refused this often, while it may renew the lease, lacks a right. The pauses outlast the spread of a revocation. */
+const REFUSALS_MAX = 4;
+/** No cluster takes a larger image. */
+const RESULT_BYTES_MAX = 1 << 30;
+
+/** An image that a worker has leased. */
+export interface Input {
+  inbox: string;
+  place: number;
+  attempt: number;
+  /** Names it in the log. */
+  subject: string;
+  /** For requests about its ending. */
+  door: Door;
+  lease: Lease;
+  shift: Shift;
+}
+
+/** The results of one worker. */
+export class Results {
+  readonly #pool: string;
+  /** Their receivers; empty if there are none. */
+  readonly #to: string;
+  readonly #from: string | undefined;
+  #defaultFrom: string | undefined;
+  #hasWarned = false;
+
+  constructor(pool: string, to: string, from?: string) {
+    this.#pool = pool;
+    this.#to = to;
+    this.#from = from;
+  }
+
+  /** What the function returns, or all that it yields. Bytes are copied, since it may use its buffer again. */
+  async collect(run: () => unknown, signal: AbortSignal): Promise<unknown> {
+    const pieces: Uint8Array[] = [];
+    let length = 0;
+    const onYield = (piece: unknown): void => {
+      if (piece instanceof Uint8Array) {
+        pieces.push(new Uint8Array(piece));
+        length += piece.length;
+      } else if (this.#to) {
+        throw new TypeError("a worker's function yields its result as pieces of type Uint8Array");
+      }
+      if (length > RESULT_BYTES_MAX) throw new RangeError("the result is larger than any cluster takes");
+    };
+    const value = await finish(run(), { onYield, signal });
+    if (!pieces.length) return value instanceof Uint8Array ? new Uint8Array(value) : value;
+    if (value !== undefined && value !== null) throw new TypeError("a worker's function yields its result or returns it, but not both");
+    return new Uint8Array(await new Blob(pieces as BlobPart[]).arrayBuffer());
+  }
+
+  /** Finishes the image. False if it is gone, or at a stop while a receiver is full. Statuses 413 and 422 are the result's fault. */
+  async deliver(input: Input, result: unknown, stop?: AbortSignal): Promise<boolean> {
+    if (result === undefined || result === null) {
+      this.#warnOfNoResult();
+      await input.door.json("POST", poolPath(this.#pool, `/images/${input.place}/done`, { inbox: input.inbox }), { expects: "images" });
+      return true;
+    }
+    if (!this.#to) throw new TypeError("a worker's function returns nothing, or a Uint8Array if `resultTo` names its receivers");
+    if (!(result instanceof Uint8Array)) throw new HeliographError(422, `the result has the type ${typeof result}: return a Uint8Array`);
+    if (!result.length) throw new HeliographError(422, "the result is empty: return nothing for an image that has none");
+    return this.#send(input, result, stop);
+  }
+
+  async #send({ door, inbox, place, subject, lease, shift }: Input, result: Uint8Array, stop?: AbortSignal): Promise<boolean> {
+    const picture = await measure(result);
+    const full = new Reminder();
+    let refusals = 0;
+    for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(pauseMs * 2, PAUSE_MS_MAX)) {
+      const from = this.#from ?? (this.#defaultFrom ??= await allowedSender(door, this.#pool));
+      const path = poolPath(this.#pool, `/images/${place}/result`, { inbox, from, to: this.#to });
+      const failure = await uploadResult(door, picture, path).then(() => undefined, ours);
+      if (!failure) break;
+      if (failure.status === 404 ? failure instanceof ForeignError : ![403, 507].includes(failure.status)) throw failure;
+      shift.end();
+      // If the key was revoked, this waits for a new one.
+      const isLeased = await lease.restart();
+      if (failure.status === 404 && !isLeased) return false;
+      refusals = failure.status === 403 ? refusals + 1 : 0;
+      // With 404 for an image that is still leased, it is a receiver that was not found.
+      if (failure.status === 404 || refusals >= REFUSALS_MAX) throw failure;
+      if (refusals) this.#defaultFrom = undefined;
+      else full.warn(`${subject}: the result waits, since a receiver is full: ${failure.message}`);
+      if (stop?.aborted) return false;
+      await pause(pauseMs, stop);
+    }
+    full.end(`${subject}: the result is delivered`);
+    return true;
+  }
+
+  /** Only once, since a filter returns nothing on purpose. */
+  #warnOfNoResult(): void {
+    if (!this.#to || this.#hasWarned) return;
+    this.#hasWarned = true;
+    warn(`the function returned nothing: such images of ${this.#pool} are deleted, and ${this.#to} gets no result`);
+  }
+}
+
+/** The pool's name if the key may send under it, or else a name under which it may. */
+async function allowedSender(door: Door, pool: string): Promise<string> {
+  try {
+    const key = await door.json<{ name: string; send_as: string[] }>("GET", "/v1/rights", { expects: "send_as", final: [403, 404] });
+    const names = [pool, key.name, ...key.send_as.filter((pattern) => !pattern.includes("*"))];
+    return names.find((name) => key.send_as.some((pattern) => matches(pattern, name))) ?? pool;
+  } catch (error) {
+    // A proxy may not pass this route on.
+    if (isFinal(ours(error))) return pool;
+    throw error;
+  }
+}
+
+function matches(pattern: string, name: string): boolean {
+  return new RegExp(`^${pattern.replace(/[^\w*]/g, "\\$&").replace(/\*+/g, ".*")}$`).test(name);
+}
