@@ -1,0 +1,94 @@
+//! A worker, or a receiver, that runs until SIGTERM. Its function does what the name of each image says.
+//!
+//! `tests/workers` runs it beside the same program in other languages; `stage.py` there explains the steps and the environment.
+
+use std::error::Error;
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use client::{DirectoryInbox, Fault, Job, KeySource, Options, Worker};
+use signal_hook::consts::{SIGKILL, SIGTERM};
+
+const POLL: Duration = Duration::from_millis(200);
+
+fn main() -> Result<(), Box<dyn Error>> {
+    tracing_subscriber::fmt().with_ansi(false).with_writer(std::io::stderr).init();
+    let stop = Arc::new(AtomicBool::new(false));
+    signal_hook::flag::register(SIGTERM, stop.clone())?;
+
+    let mut options = Options::new(setting("HELIO_NODES").split(','));
+    options.key = Some(KeySource::File(setting("HELIO_KEY").into()));
+    options.seals.own = std::env::var_os("SEAL_KEY").map(Into::into);
+    options.deadline = None;
+    if setting("ROLE") == "receive" {
+        return receive(options, &stop);
+    }
+
+    let mut threads = Vec::new();
+    for _ in 0..setting("JOBS").parse::<u32>()? {
+        let mut worker = open(options.clone())?.with_stop(stop.clone());
+        threads.push(std::thread::spawn(move || worker.run(handle).map_err(|error| error.to_string())));
+    }
+    for thread in threads {
+        thread.join().map_err(|_| "a worker has panicked")??;
+    }
+    Ok(())
+}
+
+fn open(options: Options) -> Result<Worker, Box<dyn Error>> {
+    let worker = Worker::open(options, &setting("INBOX"))?;
+    let mut worker = worker.with_results_to(&setting("SENDER"), &[setting("RESULTS")])?;
+    if let Ok(name) = std::env::var("WORKER") {
+        worker = worker.with_name(&name)?;
+    }
+    if std::env::var_os("REVEAL").is_some() {
+        worker = worker.with_revealed_details();
+    }
+    Ok(worker)
+}
+
+fn handle(job: &Job, bytes: Vec<u8>) -> Result<Option<Vec<u8>>, Fault> {
+    let script = format!("{}{}", job.head.name, setting("ALWAYS"));
+    let mut steps = script.split('.');
+    let tag = steps.next().unwrap_or_default();
+    let line = format!("{tag} {} {}\n", job.attempt, std::process::id());
+    OpenOptions::new().append(true).open(setting("CALLS"))?.write_all(line.as_bytes())?;
+
+    for step in steps {
+        match step {
+            "once" if job.attempt > 1 => break,
+            "wait" => {
+                while !Path::new(&format!("go-{tag}")).exists() {
+                    std::thread::sleep(POLL);
+                }
+            }
+            "hang" => std::thread::sleep(Duration::from_secs(3600)),
+            "fail" => return Err(Fault::Failed("no model".to_owned())),
+            "ramble" => return Err(Fault::Failed("é".repeat(3000))),
+            "reject" => return Err(Fault::Rejected("not a cat".to_owned())),
+            "panic" => panic!("out of bounds"),
+            "crash" => signal_hook::low_level::raise(SIGKILL)?,
+            "empty" => return Ok(Some(Vec::new())),
+            "huge" => return Ok(Some(vec![0; 2 << 20])),
+            _ => {}
+        }
+    }
+    Ok(Some([b"seen ".as_slice(), &bytes].concat()))
+}
+
+fn receive(options: Options, stop: &AtomicBool) -> Result<(), Box<dyn Error>> {
+    let mut inbox = DirectoryInbox::open(options, &setting("INBOX"), Path::new("received"))?;
+    while !stop.load(Ordering::Relaxed) {
+        inbox.receive(POLL)?;
+    }
+    inbox.flush(Duration::from_secs(10))?;
+    Ok(())
+}
+
+fn setting(name: &str) -> String {
+    std::env::var(name).unwrap_or_default()
+}
