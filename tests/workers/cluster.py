@@ -1,0 +1,111 @@
+"""Nodes with keys, on loopback addresses of their own, and their administrator."""
+
+import http.client
+import json
+import os
+import random
+import re
+import secrets
+import subprocess
+import threading
+import time
+from urllib.parse import urlencode
+
+#: Only a failing test waits so long.
+TIMEOUT = 90
+INTERRUPTED = threading.Event()
+
+
+def pause(seconds):
+    assert not INTERRUPTED.wait(seconds), "interrupted"
+
+
+def until(what, condition, timeout=TIMEOUT):
+    """Returns the first true value of `condition`."""
+    deadline = time.monotonic() + timeout
+    while not (value := condition()):
+        assert time.monotonic() < deadline, f"waited in vain for {what}"
+        pause(0.25)
+    return value
+
+
+def equal(found, expected):
+    assert found == expected, f"found {found!r}, expected {expected!r}"
+
+
+class Cluster:
+    def __init__(self, helio, folder, size=1):
+        folder.mkdir()
+        self.helio = helio
+        self.folder = folder
+        self.hosts = ["127." + ".".join(str(random.randint(2, 250)) for _ in range(3)) for _ in range(size)]
+        self.nodes = []
+        self.environment = {
+            "PATH": os.environ["PATH"],
+            "HOME": str(folder),
+            "HELIO_NODES": ",".join(f"{host}:7400" for host in self.hosts),
+        }
+
+    def __enter__(self):
+        try:
+            self.run("keys", "init", "--nodes", str(len(self.hosts)))
+            self.start()
+            self.run("keys", "client", "tester", "--admin", "--timeout", str(TIMEOUT))
+            self.token = re.search(r"^Token: (.*)", (self.folder / "tester.pem").read_text(), re.M)[1]
+        except BaseException:
+            self.kill()
+            raise
+        return self
+
+    def __exit__(self, *_):
+        self.kill()
+
+    def start(self):
+        members = [f"--member={number}={host}:7400,{host}:7500" for number, host in enumerate(self.hosts, 1)]
+        for number, host in enumerate(self.hosts, 1):
+            own = [f"--id={number}", f"--data=data-{number}", f"--key=heliograph-keys/node-{number}.pem", f"--http={host}:7480"]
+            command = [self.helio, "node", *own, *members, "--cores=1", "--segment-bytes=4M", "--image-bytes-max=1M"]
+            with open(self.folder / f"node-{number}.log", "a") as log:
+                self.nodes.append(subprocess.Popen(command, cwd=self.folder, env=self.environment, stdout=log, stderr=log))
+
+    def kill(self):
+        for node in self.nodes:
+            node.kill()
+        while self.nodes:
+            self.nodes.pop().wait()
+
+    def run(self, *arguments):
+        environment = {**self.environment, "HELIO_KEY": "heliograph-keys/admin.pem"}
+        ended = subprocess.run([self.helio, *arguments], cwd=self.folder, env=environment, capture_output=True, text=True)
+        assert ended.returncode == 0, f"helio {arguments}: {ended.stderr}"
+
+    def request(self, method, path, body=None, /, **query):
+        """The body of the answer, as soon as the cluster is there."""
+        headers = {"Authorization": f"Bearer {self.token}", "Idempotency-Key": secrets.token_hex(16)}
+
+        def attempt():
+            connection = http.client.HTTPConnection(self.hosts[0], 7480, timeout=TIMEOUT)
+            try:
+                connection.request(method, f"/v1/{path}?{urlencode(query)}", body, headers)
+                answer = connection.getresponse()
+                return answer.status not in (429, 503, 504) and (answer.status, answer.read())
+            except ConnectionError:
+                return None
+            finally:
+                connection.close()
+
+        status, content = until(f"an answer to {method} {path}", attempt)
+        assert status < 300, f"{method} {path}: {status} {content}"
+        return content
+
+    def page(self, name, **query):
+        return json.loads(self.request("GET", f"inboxes/{name}", **query))
+
+    def images(self, name):
+        images = []
+        after = 0
+        while after is not None:
+            page = self.page(name, after=after)
+            images += page["images"]
+            after = page["next_after"]
+        return images

@@ -1,0 +1,21 @@
+#!/bin/sh
+# The command for `helio work`. It does what the image's name says: see stage.py.
+tag=${HELIO_IMAGE_PATH%%.*}
+echo "$tag $HELIO_IMAGE_ATTEMPT $PPID" >>"$CALLS"
+IFS=.
+for step in $HELIO_IMAGE_PATH$ALWAYS; do
+    case $step in
+        once) [ "$HELIO_IMAGE_ATTEMPT" = 1 ] || break ;;
+        wait) until [ -e "go-$tag" ]; do sleep 0.5; done ;;
+        hang) sleep 3600 ;;
+        fail) echo "no model" >&2 && exit 3 ;;
+        ramble) printf '%3000s\n' '' | sed 's/ /é/g' >&2 && exit 3 ;;
+        reject) echo "not a cat" >&2 && exit 65 ;;
+        panic) kill -9 $$ ;;
+        crash) kill -9 "$PPID" $$ ;;
+        empty) exit 0 ;;
+        huge) exec head -c 2097152 /dev/zero ;;
+    esac
+done
+printf 'seen '
+exec cat "$1"

@@ -1,0 +1,45 @@
+"""What the plain and the asyncio program share: the steps of an image, which stage.py explains, and their options."""
+
+import asyncio
+import os
+import signal
+import sys
+from os import environ
+
+from heliograph import RejectedError
+
+ADDRESSES = environ["ADDRESSES"].split(",")
+CLIENT = {"key_file": environ["HELIO_KEY"], "patience": float(environ["PATIENCE"])}
+WORK = {"result_to": environ["RESULTS"], "worker": environ.get("WORKER")}
+BAD_RESULTS = {"empty": b"", "huge": bytes(2 << 20), "number": 7}
+
+
+def begin(image):
+    """Notes the call, and returns the image's tag and the steps of this attempt."""
+    tag, *steps = (image.name + environ["ALWAYS"]).split(".")
+    with open(environ["CALLS"], "a") as calls:
+        calls.write(f"{tag} {image.attempt} {os.getpid()}\n")
+    return tag, [] if "once" in steps and image.attempt > 1 else steps
+
+
+def must_wait(tag, steps):
+    return "hang" in steps or "wait" in steps and not os.path.exists(f"go-{tag}")
+
+
+def conclude(steps, picture):
+    for step in steps:
+        if step == "fail":
+            raise ValueError("no model")
+        if step == "ramble":
+            raise ValueError("é" * 3000)
+        if step == "reject":
+            raise RejectedError("not a cat")
+        if step == "panic":
+            raise asyncio.CancelledError
+        if step == "exit":
+            sys.exit(3)
+        if step == "crash":
+            os.kill(os.getpid(), signal.SIGKILL)
+        if step in BAD_RESULTS:
+            return BAD_RESULTS[step]
+    return b"seen " + picture

@@ -1,0 +1,35 @@
+"""The asyncio worker and receiver."""
+
+import asyncio
+import signal
+from os import environ
+from pathlib import Path
+
+from heliograph.aio import AsyncHeliograph
+from steps import ADDRESSES, CLIENT, WORK, begin, conclude, must_wait
+
+
+async def handle(image):
+    picture = None if ".lazy" in image.name else await image.read()
+    tag, steps = begin(image)
+    while must_wait(tag, steps):
+        await asyncio.sleep(0.2)
+    return conclude(steps, picture or await image.read())
+
+
+async def store(image):
+    await handle(image)
+    Path(f"received/{image.place}-{image.name}").write_bytes(await image.read())
+
+
+async def main():
+    stop = asyncio.Event()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
+    async with AsyncHeliograph(ADDRESSES, **CLIENT) as helio:
+        if environ["ROLE"] == "receive":
+            await helio.receive(environ["INBOX"], store, stop=stop)
+        else:
+            await asyncio.gather(*(helio.work(environ["INBOX"], handle, stop=stop, **WORK) for _ in range(int(environ["JOBS"]))))
+
+
+asyncio.run(main())

@@ -1,0 +1,41 @@
+// The TypeScript module's worker and receiver. It does what the image's name says: see stage.py.
+import { appendFileSync, existsSync, writeFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Heliograph, RejectedError } from "heliograph";
+
+const { env } = process;
+
+async function handle(image) {
+  const picture = image.name.includes(".lazy") ? null : await image.bytes();
+  const [tag, ...steps] = (image.name + env.ALWAYS).split(".");
+  appendFileSync(env.CALLS, `${tag} ${image.attempt} ${process.pid}\n`);
+  for (const step of steps) {
+    if (step === "once" && image.attempt > 1) break;
+    while (step === "wait" && !existsSync(`go-${tag}`)) await sleep(200);
+    if (step === "hang") await new Promise(() => {});
+    if (step === "fail") throw new RangeError("no model");
+    if (step === "ramble") throw new RangeError("é".repeat(3000));
+    if (step === "reject") throw new RejectedError("not a cat");
+    if (step === "panic") throw null;
+    if (step === "crash") process.kill(process.pid, "SIGKILL");
+    if (step === "empty") return new Uint8Array(0);
+    if (step === "huge") return new Uint8Array(2 << 20);
+    if (step === "number") return 7;
+  }
+  return Buffer.concat([Buffer.from("seen "), picture ?? (await image.bytes())]);
+}
+
+async function store(image) {
+  await handle(image);
+  writeFileSync(`received/${image.place}-${image.name}`, await image.bytes());
+}
+
+const stop = new AbortController();
+process.on("SIGTERM", () => stop.abort());
+const helio = new Heliograph(env.ADDRESSES.split(","), { keyFile: env.HELIO_KEY, patience: env.PATIENCE * 1000 });
+if (env.ROLE === "receive") {
+  await helio.receive(env.INBOX, store, { signal: stop.signal });
+} else {
+  const options = { resultTo: env.RESULTS, worker: env.WORKER, signal: stop.signal };
+  await Promise.all(Array.from({ length: Number(env.JOBS) }, () => helio.work(env.INBOX, handle, options)));
+}

@@ -1,0 +1,41 @@
+"""The plain Python worker and receiver."""
+
+import signal
+import threading
+import time
+from os import environ
+from pathlib import Path
+
+from heliograph import Heliograph
+from steps import ADDRESSES, CLIENT, WORK, begin, conclude, must_wait
+
+
+def handle(image):
+    picture = None if ".lazy" in image.name else image.read()
+    tag, steps = begin(image)
+    while must_wait(tag, steps):
+        time.sleep(0.2)
+    return conclude(steps, picture or image.read())
+
+
+def store(image):
+    handle(image)
+    Path(f"received/{image.place}-{image.name}").write_bytes(image.read())
+
+
+def work():
+    helio.work(environ["INBOX"], handle, stop=stop, **WORK)
+
+
+stop = threading.Event()
+signal.signal(signal.SIGTERM, lambda *_: stop.set())
+helio = Heliograph(ADDRESSES, **CLIENT)
+if environ["ROLE"] == "receive":
+    helio.receive(environ["INBOX"], store, stop=stop)
+else:
+    others = [threading.Thread(target=work, daemon=True) for _ in range(int(environ["JOBS"]) - 1)]
+    for thread in others:
+        thread.start()
+    work()
+    for thread in others:
+        thread.join()

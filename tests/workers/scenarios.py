@@ -1,0 +1,514 @@
+"""The table: how every worker behaves. A pool allows one attempt unless a scenario says otherwise, so a result proves that none was lost.
+
+A pause gives a fault time to show. No scenario needs a worker to be quick, beyond renewing a lease within `SHORT_MS`.
+"""
+
+import re
+import signal
+import socket
+import time
+from collections import namedtuple
+
+from cluster import equal, pause
+from stage import KINDS
+
+MODULES = ("python", "asyncio", "typescript")
+PYTHON = ("python", "asyncio")
+#: These open sealed images.
+NATIVE = ("command", "rust")
+#: These cannot end a hung function.
+BLOCKING = ("rust", "python")
+
+#: A lease, or the time for an attempt, whose end a scenario awaits.
+SHORT_MS = 6000
+LONGER_SECONDS = 9
+#: The timeout of ordinary calls, where an outage must last longer.
+PATIENCE = 3
+
+Scenario = namedtuple("Scenario", "play kinds has_own_cluster")
+TABLE = []
+
+
+def scenario(kinds=KINDS, has_own_cluster=False):
+    return lambda play: TABLE.append(Scenario(play, kinds, has_own_cluster))
+
+
+def matches(text, pattern):
+    assert re.search(pattern, text, re.S), f"{text!r} does not match {pattern!r}"
+
+
+def numbered(count, steps=""):
+    return [f"image{number}{steps}" for number in range(count)]
+
+
+def make_suspects(stage, *tags):
+    """Kills a worker that has these images, and waits until their leases have run out."""
+    stage.rules(attempts=2, lease_ms=SHORT_MS)
+    stage.send(*(f"{tag}.wait" for tag in tags))
+    victim = stage.start(jobs=len(tags))
+    stage.begun(*tags)
+    victim.kill()
+    stage.until("suspects", lambda: all(stage.work()[tag]["is_suspect"] for tag in tags))
+
+
+# Suspect images. These scenarios take longest, so they come first.
+
+
+@scenario()
+def suspects_run_one_at_a_time_and_hold_up_nobody(stage):
+    make_suspects(stage, "a", "b")
+    stage.start(jobs=3)
+    stage.until("a second attempt", lambda: len(stage.calls()) > 2)
+    stage.works("good")
+    equal([call.attempt for call in stage.calls()].count(2), 1)
+    stage.until("one lease", lambda: stage.cluster.page(stage.pool)["pool"]["leased"] == 1)
+    stage.release("a", "b")
+    stage.done("a", "b")
+
+
+@scenario()
+def suspect_does_not_wait_for_a_hung_job(stage):
+    stage.rules(attempts=2, lease_ms=SHORT_MS)
+    stage.send("suspect.once.hang")
+    victim = stage.start()
+    stage.begun("suspect")
+    stage.send("stuck.hang")
+    stage.start(jobs=2)
+    stage.begun("stuck")
+    victim.kill()
+    stage.done("suspect")
+    stage.works("good")
+
+
+@scenario()
+def crashing_image_costs_its_neighbour_one_attempt(stage):
+    stage.rules(attempts=2, lease_ms=SHORT_MS)
+    stage.send("poison.wait.crash", "good.once.hang")
+    first = stage.start(jobs=2)
+    stage.begun("poison", "good")
+    stage.release("poison")
+    equal(first.exit_code(), -signal.SIGKILL)
+    (stage.folder / "go-poison").unlink()
+    second = stage.start(jobs=2, worker="second")
+    stage.until("a second attempt", lambda: stage.attempts("poison") == [1, 2])
+    stage.until("one lease", lambda: stage.cluster.page(stage.pool)["pool"]["leased"] == 1)
+    pause(3)
+    stage.release("poison")
+    equal(second.exit_code(), -signal.SIGKILL)
+    stage.start()
+    stage.done("good")
+    matches(stage.failed("poison"), r"lease ran out.*\(worker second\)$")
+
+
+# Nobody's failures.
+
+
+@scenario(has_own_cluster=True)
+def outage_costs_no_attempt_and_no_result(stage):
+    stage.send("kept.wait", "unread.lazy.wait", "bad.wait.fail")
+    worker = stage.start(jobs=4, patience=PATIENCE)
+    stage.begun("kept", "unread", "bad")
+    stage.cluster.kill()
+    stage.release("kept", "unread", "bad")
+    pause(LONGER_SECONDS)
+    stage.cluster.start()
+    stage.done("kept", "unread")
+    equal(stage.attempts("kept"), [1])
+    matches(stage.failed("bad"), "no model")
+    stage.works("after")
+    worker.stop()
+
+
+@scenario(has_own_cluster=True)
+def worker_starts_and_stops_in_an_outage(stage):
+    stage.cluster.kill()
+    worker = stage.start(patience=PATIENCE)
+    pause(LONGER_SECONDS)
+    worker.says(stage.cluster.hosts[0])
+    stage.cluster.start()
+    stage.works("good")
+    stage.cluster.kill()
+    worker.stop()
+
+
+@scenario(has_own_cluster=True)
+def outage_and_its_end_are_logged(stage):
+    worker = stage.start(patience=PATIENCE)
+    stage.works("good")
+    before = len(worker.output())
+    stage.cluster.kill()
+    worker.says(rf"{stage.cluster.hosts[0]}.*\n", after=before)
+    during = len(worker.output())
+    stage.cluster.start()
+    worker.says("over|again|back", after=during)
+
+
+@scenario(has_own_cluster=True)
+def receiver_outlasts_outages_and_stops_in_one(stage):
+    stage.allow("--receive", stage.receiver)
+    stage.cluster.kill()
+    receiver = stage.start_receiver(patience=PATIENCE)
+    for name in ("first", "second"):
+        pause(LONGER_SECONDS)
+        stage.cluster.start()
+        stage.receives(name)
+        pause(1)
+        stage.cluster.kill()
+    receiver.stop()
+
+
+@scenario()
+def full_receiver_costs_no_attempt_and_no_result(stage):
+    stage.limit_results(1)
+    worker = stage.start()
+    stage.works("first")
+    stage.rules(attempt_time_ms=SHORT_MS)
+    stage.send("kept")
+    worker.says("full")
+    pause(LONGER_SECONDS)
+    stage.limit_results(2)
+    stage.done("kept")
+    equal(stage.attempts("kept"), [1])
+    stage.send("left")
+    stage.begun("left")
+    worker.stop()
+    stage.untouched("left")
+
+
+@scenario()
+def worker_that_has_left_costs_no_attempt(stage):
+    worker = stage.start(jobs=2)
+    stage.works("first")
+    pause(1)
+    worker.kill()
+    stage.send("a", "b")
+    pause(3)
+    stage.untouched("a")
+    stage.untouched("b")
+
+
+# Hangs and leases.
+
+
+@scenario()
+def hung_handler_loses_its_lease_under_changed_rules(stage):
+    worker = stage.start(jobs=2 if stage.kind in BLOCKING else 1, worker="gpu")
+    stage.works("first")
+    stage.rules(attempt_time_ms=SHORT_MS)
+    stage.send("stuck.hang")
+    worker.says("time for an attempt")
+    stage.until("the true reason", lambda: "time for an attempt" in stage.failed("stuck"))
+    matches(stage.failed("stuck"), r"handle.*\(worker gpu\)$" if stage.kind in PYTHON else r"\(worker gpu\)$")
+    stage.rules(attempt_time_ms=0)
+    stage.works("good")
+    if stage.kind not in BLOCKING:
+        worker.stop()
+        stage.until("the end of all its processes", lambda: not worker.session())
+
+
+@scenario(BLOCKING)
+def late_result_of_a_hung_function_is_delivered(stage):
+    stage.rules(attempts=2, attempt_time_ms=SHORT_MS)
+    stage.send("late.wait")
+    stage.start().says("time for an attempt")
+    stage.release("late")
+    stage.done("late")
+    equal(stage.attempts("late"), [1])
+
+
+@scenario()
+def slow_job_keeps_its_lease_under_changed_rules(stage):
+    stage.rules(lease_ms=SHORT_MS, attempt_time_ms=SHORT_MS)
+    stage.start()
+    stage.works("first")
+    stage.rules(attempt_time_ms=0)
+    stage.send("slow.wait")
+    stage.begun("slow")
+    pause(LONGER_SECONDS)
+    equal(stage.work()["slow"]["stage"], "leased")
+    stage.release("slow")
+    stage.done("slow")
+
+
+@scenario()
+def lease_that_ran_out_is_logged_and_its_job_still_counts(stage):
+    stage.rules(attempts=2, lease_ms=SHORT_MS, retry_after_ms=600_000)
+    stage.send("good.wait", "bad.wait.reject")
+    worker = stage.start(jobs=2, worker="frozen")
+    stage.begun("good", "bad")
+    worker.signal(signal.SIGSTOP)
+    stage.until("the end of the leases", lambda: all(work["reason"] for work in stage.work().values()))
+    matches(stage.work()["good"]["reason"], r"lease ran out.*\(worker frozen\)$")
+    worker.signal(signal.SIGCONT)
+    worker.says("lease ran out")
+    stage.release("bad")
+    matches(stage.failed("bad"), "not a cat")
+    stage.release("good")
+    stage.done("good")
+
+
+# The worker's failures.
+
+
+@scenario()
+def broken_worker_slows_down_and_recovers(stage):
+    worker = stage.start()
+    stage.send("first.wait", *numbered(11, ".fail"), "good")
+    stage.begun("first")
+    began = time.monotonic()
+    stage.release("first")
+    stage.done("good")
+    assert time.monotonic() - began >= 0.5 + 1 + 2 + 4, "it did not pause after the last four failures"
+    worker.says("in a row.*slows down")
+    worker.says("recovered")
+    before = len(worker.output())
+    stage.send(*(f"more{number}.fail" for number in range(10)))
+    worker.says("slows down", after=before)
+    worker.stop()
+
+
+@scenario()
+def rejections_and_retries_slow_nobody_down(stage):
+    stage.rules(attempts=3)
+    stage.send(*numbered(7, ".fail"), *(f"dog{number}.reject" for number in range(9)))
+    worker = stage.start()
+    stage.until("16 failed images", lambda: stage.cluster.page(stage.pool)["pool"]["failed"] == 16)
+    worker.stop()
+    assert "slows down" not in worker.output()
+
+
+@scenario()
+def broken_worker_fails_no_image_beside_a_busy_healthy_one(stage):
+    stage.rules(attempts=2)
+    stage.send("slow.wait")
+    stage.start()
+    stage.begun("slow")
+    stage.send(*numbered(20))
+    broken = stage.start(always=".fail")
+    broken.says("slows down")
+    pause(2)
+    stage.release("slow")
+    stage.done(*numbered(20))
+    equal({call.attempt for call in stage.calls() if call.pid == broken.pid}, {1})
+
+
+# The image's failures.
+
+TRACEBACK = {"fail": "in conclude.*ValueError: no model", "ramble": "in conclude.*ValueError: é", "panic": "CancelledError", "number": "int"}
+REASONS = {
+    "command": {"fail": "no model.*exit status: 3", "ramble": "é.*exit status: 3", "panic": "signal: 9"},
+    "rust": {"fail": "no model", "ramble": "é", "panic": "panicked: out of bounds"},
+    "python": TRACEBACK,
+    "asyncio": TRACEBACK,
+    "typescript": {"fail": "handle.*RangeError: no model", "ramble": "handle.*RangeError: é", "panic": "null", "number": "number"},
+}
+
+
+@scenario()
+def every_end_of_a_handler_costs_an_attempt_and_has_its_reason(stage):
+    reasons = {**REASONS[stage.kind], "empty": "empty|nothing", "huge": "large|1048576"}
+    stage.rules(attempts=2)
+    stage.send(*(f"bad-{step}.{step}" for step in reasons), "dog.reject", "flaky.once.fail", "good")
+    worker = stage.start(worker="gpu 1&é")
+    stage.done("flaky", "good")
+    for step, pattern in reasons.items():
+        reason = stage.failed(f"bad-{step}")
+        matches(reason, rf"({pattern}).* \(worker gpu 1&é\)$")
+        assert len(reason.encode()) <= 512, reason
+        equal(stage.attempts(f"bad-{step}"), [1, 2])
+        worker.says(f"bad-{step}")
+    matches(stage.failed("dog"), "not a cat$")
+    equal(stage.attempts("dog"), [1])
+    worker.says("attempt[ =]2")
+    worker.says("no model")
+    if stage.kind != "command":  # It has only one pool.
+        worker.says(stage.pool)
+    worker.stop()
+
+
+@scenario()
+def worker_is_named_after_its_host_and_process(stage):
+    stage.send("bad.fail")
+    assert stage.start(worker="x" * 65).exit_code() > 0
+    stage.untouched("bad")
+    worker = stage.start()
+    matches(stage.failed("bad"), rf"\(worker {re.escape(socket.gethostname()[:40])}\S*:{worker.pid}\)$")
+
+
+@scenario(["command"])
+def image_that_does_not_fit_holds_up_no_other(stage):
+    stage.send("large", picture=bytes(900_000))
+    # A limit on the size of files stands in for a small disk, which only root could mount.
+    stage.start(wrapper=["sh", "-c", 'trap "" XFSZ; ulimit -f 256; exec "$@"', "sh"])
+    matches(stage.failed("large"), "TMPDIR")
+    stage.works("good")
+
+
+@scenario(PYTHON)
+def system_exit_costs_an_attempt_and_ctrl_c_none(stage):
+    stage.send("bad.exit", "left.hang")
+    equal(stage.start().exit_code(), 3)
+    matches(stage.failed("bad"), "SystemExit")
+    worker = stage.start()
+    stage.begun("left")
+    worker.signal(signal.SIGINT)
+    equal(worker.exit_code(), -signal.SIGINT)
+    stage.untouched("left")
+
+
+# Keys, stops and lasting errors.
+
+
+@scenario()
+def worker_takes_up_new_keys(stage):
+    worker = stage.start(jobs=3, patience=PATIENCE)
+    stage.works("first")
+    stage.rotate_key()
+    pause(2)
+    stage.works("rotated")
+    stage.send("kept.wait", "unread.lazy.wait")
+    stage.begun("kept", "unread")
+    stage.revoke_key()
+    pause(2)
+    stage.release("kept", "unread")
+    pause(PATIENCE)
+    stage.key.unlink()
+    pause(PATIENCE)
+    stage.replace_key()
+    stage.done("kept", "unread")
+    equal(stage.attempts("kept"), [1])
+    worker.stop()
+
+
+@scenario()
+def receiver_takes_up_new_keys(stage):
+    stage.allow("--receive", stage.receiver)
+    receiver = stage.start_receiver(patience=PATIENCE)
+    stage.receives("first")
+    stage.rotate_key()
+    pause(2)
+    stage.receives("rotated")
+    stage.revoke_key()
+    pause(PATIENCE)
+    stage.key.unlink()
+    pause(PATIENCE)
+    stage.replace_key()
+    stage.receives("replaced")
+    receiver.stop()
+
+
+@scenario()
+def refused_key_is_an_error_at_the_start(stage):
+    stage.allow("--receive", "*", "--send-to", "*")
+    stage.revoke_key()
+    for process in (stage.start(), stage.start_receiver()):
+        assert process.exit_code() > 0
+        process.says("revoked")
+
+
+@scenario()
+def stop_lets_running_jobs_finish(stage):
+    stage.send("a.wait", "b.lazy.wait", "left")
+    worker = stage.start(jobs=2)
+    stage.begun("a", "b")
+    worker.signal(signal.SIGTERM)
+    pause(3)
+    stage.release("a", "b")
+    equal(worker.exit_code(), 0)
+    stage.done("a", "b")
+    stage.untouched("left")
+
+
+@scenario(MODULES)
+def stop_lets_a_receiver_finish_its_image(stage):
+    stage.allow("--receive", stage.receiver)
+    stage.send("a.wait", "left", to=stage.receiver)
+    receiver = stage.start_receiver()
+    stage.begun("a")
+    receiver.signal(signal.SIGTERM)
+    pause(3)
+    stage.release("a")
+    equal(receiver.exit_code(), 0)
+    equal(stage.received(), ["a.wait"])
+    equal(stage.results(), ["left"])
+
+
+@scenario()
+def pool_that_is_registered_anew_ends_the_worker(stage):
+    stage.send("old.wait")
+    worker = stage.start()
+    stage.begun("old")
+    stage.cluster.run("unregister", stage.pool, "--yes")
+    stage.rules(attempts=1)
+    stage.send("new")
+    stage.release("old")
+    assert worker.exit_code() > 0
+    stage.untouched("new")
+    equal(stage.results(), [])
+
+
+@scenario()
+def unknown_receiver_ends_the_worker_and_costs_no_attempt(stage):
+    stage.send("left.wait")
+    worker = stage.start()
+    stage.begun("left")
+    stage.cluster.run("unregister", stage.receiver, "--yes")
+    stage.release("left")
+    assert worker.exit_code() > 0
+    worker.says(stage.receiver)
+    stage.untouched("left")
+
+
+# Results, files and secrets.
+
+
+@scenario()
+def result_has_the_details_of_its_image_and_the_sender_of_the_key(stage):
+    stage.start()
+    stage.works("cat")
+    [result] = stage.cluster.images(stage.receiver)
+    equal(result["from"], stage.client)
+    equal(sorted(result["labels"]), ["input", "line"])
+    equal(stage.cluster.request("GET", f"inboxes/{stage.receiver}/1"), b"seen cat")
+
+
+@scenario(MODULES)
+def result_comes_from_the_pool_if_the_key_allows_that(stage):
+    stage.allow(*stage.rights, "--send-as", "*")
+    stage.start()
+    stage.works("cat")
+    equal(stage.cluster.images(stage.receiver)[0]["from"], stage.pool)
+
+
+@scenario()
+def files_are_private_and_nothing_outlives_a_kill(stage):
+    temporary = stage.folder / "tmp"
+    stage.send("stuck.hang")
+    worker = stage.start(wrapper=["sh", "-c", 'umask 0; exec "$@"', "sh"])
+    stage.begun("stuck")
+    assert stage.kind != "command" or list(temporary.iterdir())
+    equal([path for path in temporary.iterdir() if path.stat().st_mode & 0o077], [])
+    worker.kill()
+    stage.until("the end of all its processes", lambda: not worker.session())
+    worker = stage.start()
+    stage.works("good")
+    worker.stop()
+    stage.until("an empty TMPDIR", lambda: not list(temporary.iterdir()))
+
+
+@scenario(NATIVE)
+def details_of_a_sealed_image_are_revealed_only_on_request(stage):
+    key = stage.folder / "seal-key"
+    stage.cluster.run("register", stage.pool, "--pool", "--seal", "--seal-key", key)
+    files = [stage.folder / name for name in ("patient.fail", "patient")]
+    for file in files:
+        file.write_text("x-ray")
+    for count, settings in enumerate([{}, {"reveal": 1}], 1):
+        stage.cluster.run("send", *files, "--to", stage.pool, "--label", "diagnosis=fracture")
+        worker = stage.start(seal_key=key, **settings)
+        stage.until("the result", lambda count=count: len(stage.results()) == count)
+        worker.stop()
+        worker.says("no model")
+        equal(stage.cluster.request("GET", f"inboxes/{stage.receiver}/{count}"), b"seen x-ray")
+        known = str(stage.cluster.images(stage.pool) + stage.cluster.images(stage.receiver))
+        equal([secret in known for secret in ("patient", "fracture", "no model")], [bool(settings)] * 3)

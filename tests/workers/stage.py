@@ -1,0 +1,246 @@
+"""What one scenario has: a pool, a receiver of results, a key for both, and processes of one kind of worker.
+
+All five programs act alike. An image is named TAG.STEP.STEP; the handler appends "TAG ATTEMPT PID" to the file $CALLS, takes the
+steps, and returns "seen " and the image's bytes.
+
+    once     later attempts take no steps          fail, ramble   an error with a short or a very long message
+    wait     until the file go-TAG exists          reject         rejects the image
+    hang     for ever                              panic          the language's odd end: signal, panic, CancelledError, throw null
+    lazy     modules read only after waiting       crash, exit    kill -9 of the worker; Python's SystemExit
+    empty, huge, number    results that no cluster takes
+
+The environment has ROLE (work or receive), INBOX, RESULTS, JOBS, WORKER (its name), ALWAYS (steps for every image), PATIENCE (the
+timeout of ordinary calls), SEAL_KEY and REVEAL. SIGTERM makes the program stop its workers.
+"""
+
+import contextlib
+import os
+import re
+import signal
+import subprocess
+from collections import namedtuple
+from pathlib import Path
+
+from cluster import equal, until
+
+KINDS = ("command", "rust", "python", "asyncio", "typescript")
+Call = namedtuple("Call", "tag attempt pid")
+
+
+def tag_of(name):
+    return name.split(".")[0]
+
+
+def rust_worker(helio):
+    return helio.parent / "examples/scripted_worker"
+
+
+class Process:
+    """A program in a session of its own. It must keep running until the scenario expects its end."""
+
+    def __init__(self, command, log, environment):
+        self.log = log
+        self.may_end = False
+        with open(log, "w") as file:
+            self.child = subprocess.Popen(
+                command, cwd=log.parent, env=environment, stdin=subprocess.DEVNULL, stdout=file, stderr=file, start_new_session=True
+            )
+        self.pid = self.child.pid
+
+    def output(self):
+        return self.log.read_text(errors="replace")
+
+    def has_ended(self):
+        return self.child.poll() is not None
+
+    def says(self, pattern, after=0):
+        until(f"{pattern!r} in {self.log.name}", lambda: self.has_ended() or re.search(pattern, self.output()[after:]))
+        assert re.search(pattern, self.output()[after:]), f"it ended without saying {pattern!r}"
+
+    def signal(self, number):
+        self.child.send_signal(number)
+
+    def exit_code(self):
+        self.may_end = True
+        until(f"the end of the process of {self.log.name}", self.has_ended)
+        return self.child.returncode
+
+    def stop(self):
+        assert not self.has_ended(), "it ended before it was stopped"
+        self.signal(signal.SIGTERM)
+        equal(self.exit_code(), 0)
+
+    def kill(self):
+        self.may_end = True
+        self.child.kill()
+        self.child.wait()
+
+    def session(self):
+        """The ids of this process and of all that it has started, as far as they live."""
+        found = []
+        for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+            with contextlib.suppress(OSError):
+                if os.getsid(pid) == self.pid and ") Z " not in Path(f"/proc/{pid}/stat").read_text():
+                    found.append(pid)
+        return found
+
+    def kill_session(self):
+        for pid in self.session():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        self.kill()
+
+
+class Stage:
+    def __init__(self, cluster, folder, kind):
+        """The parent of `folder` has the installed modules and the programs."""
+        self.cluster = cluster
+        self.folder = folder
+        self.kind = kind
+        self.pool = f"pool-{folder.name}"
+        self.receiver = f"results-{folder.name}"
+        self.client = f"gpu-{folder.name}"
+        self.key = folder / "key.pem"
+        self.rights = ["--receive", self.pool, "--send-to", self.receiver]
+        self.processes = []
+        for name in ("tmp", "received"):
+            (folder / name).mkdir()
+        (folder / "calls").touch()
+
+    def __enter__(self):
+        # Tests that lose no attempt need only one. A slow machine must not cost it.
+        self.rules(attempts=1, retry_after_ms=100, lease_ms=60_000)
+        self.cluster.request("PUT", f"inboxes/{self.receiver}")
+        self.replace_key()
+        return self
+
+    def __exit__(self, *_):
+        for process in self.processes:
+            process.kill_session()
+
+    def rules(self, **rules):
+        self.cluster.request("PUT", f"pools/{self.pool}", **rules)
+
+    def limit_results(self, images):
+        self.cluster.request("PUT", f"inboxes/{self.receiver}/rules", max_images=images)
+
+    def replace_key(self):
+        self.cluster.run("keys", "client", self.client, *self.rights, "--out", self.key)
+
+    def revoke_key(self):
+        self.cluster.run("keys", "revoke", self.client)
+
+    def rotate_key(self):
+        former = self.folder / "former.pem"
+        former.write_bytes(self.key.read_bytes())
+        self.replace_key()
+        self.cluster.run("keys", "revoke", "--file", former)
+
+    def spawn(self, command, **environment):
+        own = {"HOME": str(self.folder), "TMPDIR": str(self.folder / "tmp"), "LC_ALL": "C.UTF-8"}
+        log = self.folder / f"process-{len(self.processes) + 1}.log"
+        self.processes.append(Process(command, log, {**self.cluster.environment, **own, **environment}))
+        return self.processes[-1]
+
+    def start(self, kind=None, wrapper=(), **chosen):
+        settings = {
+            "role": "work",
+            "inbox": self.pool,
+            "results": self.receiver,
+            "sender": self.client,
+            "jobs": 1,
+            "always": "",
+            "patience": 60,
+            "calls": self.folder / "calls",
+            "helio_key": self.key,
+            "addresses": ",".join(f"https://{host}:7480" for host in self.cluster.hosts),
+            **chosen,
+        }
+        site = self.folder.parent
+        command = {
+            "command": [self.cluster.helio, *arguments_of(settings, site / "programs/command.sh")],
+            "rust": [rust_worker(self.cluster.helio)],
+            "python": [site / "python/bin/python", site / "programs/with_threads.py"],
+            "asyncio": [site / "python/bin/python", site / "programs/with_asyncio.py"],
+            "typescript": ["node", site / "programs/with_node.mjs"],
+        }[kind or self.kind]
+        return self.spawn([*wrapper, *command], **{name.upper(): str(value) for name, value in settings.items()})
+
+    def start_receiver(self, **settings):
+        return self.start(role="receive", inbox=self.receiver, **settings)
+
+    def allow(self, *rights):
+        self.rights = rights
+        self.replace_key()
+
+    def send(self, *names, to=None, picture=None):
+        for name in names:
+            query = {"from": "camera", "to": to or self.pool, "name": name, "label": "line=3"}
+            self.cluster.request("POST", "images", picture or name.encode(), **query)
+
+    def release(self, *tags):
+        for tag in tags:
+            (self.folder / f"go-{tag}").touch()
+
+    def calls(self, tag=None):
+        lines = [line.split() for line in (self.folder / "calls").read_text().split("\n")[:-1]]
+        return [Call(own, int(attempt), int(pid)) for own, attempt, pid in lines if tag in (None, own)]
+
+    def attempts(self, tag):
+        return [call.attempt for call in self.calls(tag)]
+
+    def work(self):
+        """By tag, what the cluster knows about each image of the pool."""
+        fresh = {"stage": "fresh", "attempts": 0, "reason": "", "is_suspect": False}
+        return {tag_of(image["name"]): image.get("work") or fresh for image in self.cluster.images(self.pool)}
+
+    def results(self):
+        return [tag_of(image["name"]) for image in self.cluster.images(self.receiver)]
+
+    def until(self, what, condition, **timeout):
+        def look():
+            for process in self.processes:
+                assert process.may_end or not process.has_ended(), f"exit code {process.child.returncode} while waiting for {what}"
+            return condition()
+
+        return until(what, look, **timeout)
+
+    def begun(self, *tags):
+        self.until(f"calls for {tags}", lambda: all(map(self.calls, tags)))
+
+    def done(self, *tags):
+        """Waits until these images have left the pool, with one result each."""
+        self.until(f"the end of {tags}", lambda: all(work["stage"] == "failed" for tag, work in self.work().items() if tag in tags))
+        equal({tag: work for tag, work in self.work().items() if tag in tags}, {})
+        equal(sorted(tag for tag in self.results() if tag in tags), sorted(tags))
+
+    def works(self, tag):
+        self.send(tag)
+        self.done(tag)
+
+    def failed(self, tag):
+        """Waits until the image has failed for good, and returns the reason."""
+        self.until(f"the failure of {tag}", lambda: self.work()[tag]["stage"] == "failed")
+        return self.work()[tag]["reason"]
+
+    def untouched(self, tag):
+        work = self.work()[tag]
+        assert work["attempts"] == 0 and work["stage"] not in ("leased", "failed"), work
+
+    def received(self):
+        return sorted(path.read_text() for path in (self.folder / "received").glob("[0-9]*"))
+
+    def receives(self, name):
+        self.send(name, to=self.receiver)
+        self.until(f"the acknowledgement of {name}", lambda: not self.results())
+        equal(self.received().count(name), 1)
+
+
+def arguments_of(settings, script):
+    """The same settings for `helio`."""
+    arguments = [settings["inbox"], "--follow", f"--timeout={settings['patience']}"]
+    if settings["role"] == "receive":
+        return ["inbox", *arguments, "--out=received"]
+    flags = {"results": "--result-to={}", "jobs": "--jobs={}", "worker": "--name={}", "seal_key": "--seal-key={}", "reveal": "--reveal-details"}
+    arguments += [flag.format(settings[name]) for name, flag in flags.items() if name in settings]
+    return ["work", *arguments, "--", "sh", script, "{}"]
