@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use client::{DirectoryInbox, Fault, Job, KeySource, Options, Worker};
+use client::{ClientError, DirectoryInbox, Fault, Job, KeySource, Options, Worker};
 use signal_hook::consts::{SIGKILL, SIGTERM};
 
 const POLL: Duration = Duration::from_millis(200);
@@ -80,12 +80,22 @@ fn handle(job: &Job, bytes: Vec<u8>) -> Result<Option<Vec<u8>>, Fault> {
     Ok(Some([b"seen ".as_slice(), &bytes].concat()))
 }
 
+/// An inbox outlasts outages by itself. After a refused key it must be opened anew.
 fn receive(options: Options, stop: &AtomicBool) -> Result<(), Box<dyn Error>> {
-    let mut inbox = DirectoryInbox::open(options, &setting("INBOX"), Path::new("received"))?;
+    let open = || DirectoryInbox::open(options.clone(), &setting("INBOX"), Path::new("received"));
+    let mut opened = Ok(open()?);
     while !stop.load(Ordering::Relaxed) {
-        inbox.receive(POLL)?;
+        opened = match opened {
+            Ok(mut inbox) => inbox.receive(POLL).map(|_| inbox),
+            Err(error @ (ClientError::Session(_) | ClientError::KeyUnusable { .. })) => {
+                tracing::warn!("{error}; trying again");
+                std::thread::sleep(POLL);
+                open()
+            }
+            Err(error) => return Err(error.into()),
+        };
     }
-    inbox.flush(Duration::from_secs(10))?;
+    opened?.flush(Duration::from_secs(10))?;
     Ok(())
 }
 
