@@ -1,6 +1,6 @@
 """Makes a receiver the only one of its name, and tells it when images come.
 
-A thread reads the gateway's stream of events, so the claim is kept, and renewed at another gateway, however long a handler runs.
+A thread or task reads the stream of events, so the claim is kept, and renewed at another gateway, however long a handler runs.
 The receiver begins an image only while the gateway has just confirmed the claim.
 """
 
@@ -11,11 +11,12 @@ import math
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable
 from typing import final
 
 from ._door import SILENCE_SECONDS, Answer, Door, Retries, document
-from ._errors import HeliographError, SupersededError
+from ._errors import HeliographError, StoppedError, SupersededError
+from ._outage import POLL_SECONDS, Outages
 
 #: The gateway confirms a claim each second. A confirmation counts for this long.
 _CONFIRMED_SECONDS = 2.5
@@ -33,79 +34,88 @@ _LOOK_SECONDS, _LOOK_UNTOLD_SECONDS = 30.0, 2.0
 class Claim:
     """A claim on the inbox at `path`, from entering to leaving.
 
-    The claim's thread calls `on_event` with False for each confirmation, and with True when the claim has ended.
+    In the background it calls `on_event` with False for each confirmation, and with True when the claim has ended.
     """
 
-    def __init__(self, door: Door, path: str, on_event: Callable[[bool], None]) -> None:
-        self._door, self._path, self._on_event = door, path, on_event
+    def __init__(self, door: Door, outages: Outages, path: str, on_event: Callable[[bool], Awaitable[None]]) -> None:
+        self._door = door
+        self._outages = outages
+        self._path = path
+        self._on_event = on_event
         self._query = ""  # names the inbox, once it is known
-        self._changed = threading.Condition()  # guards what follows
-        self._link: socket.socket | None = None
+        self._changed = door.runtime.wakeup()
+        self._lock = threading.Lock()  # guards what follows; never held across a wait
+        self._wake_reader: Callable[[], None] = lambda: None
         self._from = self._until = -math.inf  # images may begin between these times
         self._has_news = False
         self._failure: HeliographError | None = None  # of the last attempt
         self._end: HeliographError | None = None
 
     def __enter__(self) -> Claim:
-        threading.Thread(target=self._keep, name="heliograph-claim", daemon=True).start()
+        self._cancel = self._door.runtime.spawn(self._keep(), "heliograph-claim")
         return self
 
     def __exit__(self, *_: object) -> None:
-        with self._changed, contextlib.suppress(OSError):
+        with self._lock, contextlib.suppress(OSError):
             self._end = self._end or HeliographError(0, "the receiver has ended")
-            if self._link:
-                # Wakes the thread. The method of a TLS socket would change what the thread is using.
-                socket.socket.shutdown(self._link, socket.SHUT_RDWR)
+            self._wake_reader()
+        self._cancel()
 
-    def check(self) -> bool:
+    async def check(self) -> bool:
         """Returns once an image may begin: True if at once, False if the inbox may have changed meanwhile."""
-        began, is_at_once = time.monotonic(), True
-        with self._changed:
-            while not self._end:
+        until = math.inf if self._outages.forever else time.monotonic() + self._door.patience
+        is_at_once = True
+        while not self._outages.is_stopped():
+            with self._lock:
                 now = time.monotonic()
+                if self._end:
+                    raise self._end
                 if self._from <= now < self._until:
                     return is_at_once
-                if now - began >= self._door.patience + (0 if self._failure else SILENCE_SECONDS):
+                if now >= until + (0 if self._failure else SILENCE_SECONDS):
                     raise self._failure or HeliographError(0, "the inbox cannot be claimed: check `helio status`")
-                self._changed.wait(0.05)
-                is_at_once = False
-            raise self._end
+            await self._changed.wait(POLL_SECONDS)
+            is_at_once = False
+        raise StoppedError(0, "the receiver was stopped")
 
-    def wait(self) -> None:
+    async def wait(self) -> None:
         """Returns when an image has come since the last call, or after a while."""
         began = time.monotonic()
-        with self._changed:
-            while not self._has_news and not self._end:
-                is_told = time.monotonic() < self._until < math.inf
-                if time.monotonic() - began >= (_LOOK_SECONDS if is_told else _LOOK_UNTOLD_SECONDS):
-                    break
-                self._changed.wait(1.0)
+        while not self._has_news and not self._end and not self._outages.is_stopped():
+            is_told = time.monotonic() < self._until < math.inf
+            if time.monotonic() - began >= (_LOOK_SECONDS if is_told else _LOOK_UNTOLD_SECONDS):
+                break
+            await self._changed.wait(POLL_SECONDS)
+        with self._lock:
             self._has_news = False
 
-    def _keep(self) -> None:
-        retries = Retries(self._door, math.inf)
+    async def _keep(self) -> None:
+        retries = Retries(self._door, math.inf, self._outages.outlasts)
         try:
             while not self._end:
                 try:
-                    self._listen(retries)
-                    retries.after(HeliographError(0, "the claim was lost"))
+                    await self._listen(retries)
+                    await retries.after(HeliographError(0, "the claim was lost"))
                 except HeliographError as failure:
                     self._failure = failure
-                    retries.after(failure)
+                    await retries.after(failure)
+                    # Behind a proxy that holds back streams, the receiver goes on meanwhile.
+                    if self._until != math.inf and not self._end:
+                        self._outages.on_failure(failure)
         except (HeliographError, KeyError, TypeError, ValueError) as error:
             end = error if isinstance(error, HeliographError) else HeliographError(0, f"the claim failed: {error!r}")
-            with self._changed:
+            with self._lock:
                 self._end = self._end or end
-                self._changed.notify_all()
-            self._on_event(True)
+                self._changed.set()
+            await self._on_event(True)
 
-    def _listen(self, retries: Retries) -> None:
+    async def _listen(self, retries: Retries) -> None:
         """Claims the inbox, and returns when the claim is lost."""
         try:
-            answer = self._door.once("POST", f"{self._path}/claim{self._query}", on_link=self._on_claiming)
+            answer = await self._door.once("POST", f"{self._path}/claim{self._query}", on_stream=self._on_claiming)
         except HeliographError as failure:
             if failure.status == 405:
-                return self._watch()
+                return await self._watch()
             if failure.status in (404, 501):
                 # A proxy does not pass claims on. Or the name is unknown, which the receiver hears by itself.
                 return self._permit(0, math.inf)
@@ -116,14 +126,14 @@ class Claim:
         with answer:
             if not answer.headers.get("Content-Type", "text/event-stream").startswith("text/event-stream"):
                 return self._permit(0, math.inf)
-            self._follow(answer, retries)
+            await self._follow(answer, retries)
 
-    def _follow(self, answer: Answer, retries: Retries) -> None:
+    async def _follow(self, answer: Answer, retries: Retries) -> None:
         last = None
-        assert self._link
-        self._link.settimeout(_SILENT_SECONDS)
+        answer.silence_seconds = _SILENT_SECONDS
         try:
-            for event, data in _events(answer):
+            while found := await _next_event(answer):
+                event, data = found
                 facts = document(data)
                 if event == "superseded":
                     raise SupersededError(409, facts["detail"])
@@ -131,7 +141,9 @@ class Claim:
                     raise HeliographError(503, facts["detail"])
                 if event == "held":
                     retries.on_progress()
-                    self._on_held(facts["inbox"], is_shared=facts["waiting"] > 0, has_news=facts["last"] != last)
+                    if last is None:
+                        self._outages.on_answer()
+                    await self._on_held(facts["inbox"], is_shared=facts["waiting"] > 0, has_news=facts["last"] != last)
                     last = facts["last"]
             raise HeliographError(0, "the gateway does not confirm the claim: check `helio status`")
         except HeliographError as failure:
@@ -140,50 +152,51 @@ class Claim:
         finally:
             self._permit(0, 0)
 
-    def _on_held(self, inbox: str, *, is_shared: bool, has_news: bool) -> None:
-        with self._changed:
+    async def _on_held(self, inbox: str, *, is_shared: bool, has_news: bool) -> None:
+        with self._lock:
             now = time.monotonic()
             has_lapsed = 0 < self._until < now
             if has_lapsed or (is_shared and not self._query):
                 self._from = now + _SETTLE_SECONDS
             self._query, self._until, self._failure = f"?inbox={inbox}", now + _CONFIRMED_SECONDS, None
             self._has_news |= has_news
-            self._changed.notify_all()
-        self._on_event(False)
+            self._changed.set()
+        await self._on_event(False)
 
-    def _watch(self) -> None:
+    async def _watch(self) -> None:
         """An older gateway knows no claims. It only tells when images come."""
         self._permit(0, math.inf)
         path = f"{self._path}/events"
-        with contextlib.suppress(HeliographError), self._door.once("GET", path, on_link=self._on_link) as answer:
-            for _ in _events(answer):
-                with self._changed:
+        with contextlib.suppress(HeliographError), await self._door.once("GET", path, on_stream=self._on_stream) as answer:
+            while await _next_event(answer):
+                with self._lock:
                     self._has_news = True
-                    self._changed.notify_all()
+                    self._changed.set()
 
-    def _on_claiming(self, link: socket.socket) -> None:
-        self._on_link(link)
+    def _on_claiming(self, wake_reader: Callable[[], None]) -> None:
+        self._on_stream(wake_reader)
         if self._until != math.inf:
             self._permit(time.monotonic() + _HELD_BACK_SECONDS, math.inf)
 
-    def _on_link(self, link: socket.socket) -> None:
-        with self._changed:
+    def _on_stream(self, wake_reader: Callable[[], None]) -> None:
+        with self._lock:
             if self._end:
                 raise self._end
-            self._link = link
+            self._wake_reader = wake_reader
 
     def _permit(self, start: float, end: float) -> None:
-        with self._changed:
+        with self._lock:
             self._from, self._until = start, end
-            self._changed.notify_all()
+            self._changed.set()
 
 
-def _events(answer: Answer) -> Iterator[tuple[str, str]]:
-    """The name and data of each event. A gateway writes the data in one line."""
+async def _next_event(answer: Answer) -> tuple[str, str] | None:
+    """The name and data of an event; none at the end. A gateway writes the data in one line."""
     event = ""
-    while (line := answer.line().decode(errors="replace")).endswith("\n"):
+    while (line := (await answer.line()).decode(errors="replace")).endswith("\n"):
         field, _, value = line.partition(":")
         if field == "event":
             event = value.strip()
         elif field == "data":
-            yield event, value
+            return event, value
+    return None

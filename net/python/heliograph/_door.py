@@ -1,8 +1,9 @@
-"""The gateways of a cluster: which one is asked, over which connection, and when a request is repeated."""
+"""The gateways of a cluster: which one is asked, with which key, and when a request is repeated."""
 
 from __future__ import annotations
 
 import contextlib
+import copy
 import http.client
 import json
 import os
@@ -10,93 +11,94 @@ import re
 import socket
 import ssl
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from typing import Any, final
 from urllib.parse import quote, urlsplit
 
 from ._errors import ForeignError, HeliographError, SourceError, UntrustedError
-from ._keys import cluster_context, public_context, read_key
-from ._wire import exchange
+from ._keys import Keys, cluster_context, public_context
+from ._runtime import Body, OnStream, Origin, Request, Response, Runtime
 
 #: A node that is silent for this long is left for the next one. A node itself waits 30 seconds for its cluster.
 SILENCE_SECONDS = 35.0
-#: Connections that are kept for later requests, to each address.
-_IDLE_MAX = 64
+#: The same for a request that must not hold up its caller, as after Ctrl-C.
+_HURRIED_SECONDS = 3.0
+#: Between attempts. A lease must be renewed soon after an outage.
+_PAUSE_SECONDS_MIN = 0.05
+_PAUSE_SECONDS_MAX = 1.0
+_TEXT_PIECE_BYTES = 64 << 10
 #: No JSON document of a gateway has more.
 _DOCUMENT_BYTES_MAX = 4 << 20
 _BROKEN = (OSError, http.client.HTTPException)
 
-#: The length of a body, and a function that gives its bytes anew.
-Body = tuple[int, Callable[[], Iterable[bytes]]]
-
 
 class _Gateway:
-    """One address, and the idle connections to it. Threads share it: `append` and `pop` of a list are atomic."""
+    """One address."""
 
     def __init__(self, address: str) -> None:
-        self.idle: list[tuple[int, socket.socket]] = []  # each with the process that opened it
         parts = urlsplit(address)
         if parts.scheme not in ("http", "https") or not parts.hostname or "@" in parts.netloc:
             raise ValueError(f"{address!r} is not an address such as http://127.0.0.1:7480")
         self.address = address
-        self.is_secure = parts.scheme == "https"
-        self.host, self.port = parts.hostname, parts.port or (443 if self.is_secure else 80)
+        is_secure = parts.scheme == "https"
+        self.origin = Origin(parts.hostname, parts.port or (443 if is_secure else 80), is_secure)
         self.authority = parts.netloc if parts.netloc.isascii() else parts.netloc.encode("idna").decode()
         self.prefix = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
         #: Its last certificate was not from the cluster's authorities.
         self.is_public = False
 
-    def take(self) -> socket.socket | None:
-        with contextlib.suppress(IndexError):
-            while True:
-                process, link = self.idle.pop()
-                if process == os.getpid():
-                    return link
-                link.close()
-        return None
 
-    def __del__(self) -> None:
-        for _, link in self.idle:
-            link.close()
+class _Gateways:
+    """All addresses, and the one that is asked."""
+
+    def __init__(self, addresses: str | Iterable[str]) -> None:
+        self.all = [_Gateway(address) for address in ([addresses] if isinstance(addresses, str) else addresses)]
+        if not self.all:
+            raise ValueError("name at least one address, such as http://127.0.0.1:7480")
+        self.present = self.all[0]
 
 
 @final
 class Answer:
     """An answer whose body is still to be read. Closing it frees its connection."""
 
-    def __init__(self, door: Door, gateway: _Gateway, link: socket.socket, answer: http.client.HTTPResponse) -> None:
-        self._door, self._gateway, self._link, self._answer = door, gateway, link, answer
-        self.status, self.headers = answer.status, answer.headers
+    def __init__(self, door: Door, gateway: _Gateway, response: Response) -> None:
+        self.status = response.status
+        self.headers = response.headers
+        self.silence_seconds = door.silence_seconds
+        self._door = door
+        self._gateway = gateway
+        self._response = response
+        self._text = b""  # has arrived, and is in no line yet
 
     def __enter__(self) -> Answer:
         return self
 
-    def __exit__(self, failure: type[BaseException] | None, *_: object) -> None:
-        is_read = self._answer.length == 0 or (self._answer.chunked and self._answer.isclosed())
-        self._answer.close()
-        if is_read and not failure and not self._answer.will_close and len(self._gateway.idle) < _IDLE_MAX:
-            self._gateway.idle.append((os.getpid(), self._link))
-        else:
-            self._link.close()
+    def __exit__(self, *_: object) -> None:
+        self._response.close()
 
-    def piece(self, bytes_max: int) -> bytes:
+    async def piece(self, bytes_max: int) -> bytes:
         """The bytes that have arrived; none at the end."""
         with self._reading():
-            return self._answer.read1(bytes_max)
+            return await self._response.piece(bytes_max, self.silence_seconds)
 
-    def line(self) -> bytes:
+    async def line(self) -> bytes:
         """The next line of a stream; empty if it ended, broke or fell silent."""
         try:
-            return self._answer.readline(_DOCUMENT_BYTES_MAX)
+            while b"\n" not in self._text:
+                if not await self._read_more():
+                    return b""
         except _BROKEN as error:
             if isinstance(error, socket.timeout):
                 self._door.leave(self._gateway)
             return b""
+        line, _, self._text = self._text.partition(b"\n")
+        return line + b"\n"
 
-    def document(self, expects: str | None = None) -> dict[str, Any]:
+    async def document(self, expects: str | None = None) -> dict[str, Any]:
         """The body, which is a JSON object. Any server can say 200; the field `expects` shows that a gateway did."""
         with self._reading():
-            text = self._answer.read(_DOCUMENT_BYTES_MAX)
+            text = await self._whole()
         with contextlib.suppress(HeliographError):
             found = document(text)
             if expects is None or expects in found:
@@ -108,11 +110,11 @@ class Answer:
         self._door.leave(self._gateway)
         return HeliographError(0, f"{self._gateway.address} {what}: check the address, and any proxy in between")
 
-    def refusal(self) -> HeliographError:
+    async def refusal(self) -> HeliographError:
         """The error that this answer reports."""
         text = b""
         with contextlib.suppress(*_BROKEN):
-            text = self._answer.read(_DOCUMENT_BYTES_MAX)
+            text = await self._whole()
         with contextlib.suppress(HeliographError, KeyError):
             problem = document(text)
             # Many web frameworks write a `detail`, too.
@@ -125,6 +127,16 @@ class Answer:
             remedy = f"use the address that it names, {self.headers.get('Location')}"
         return ForeignError(self.status, f"{self._gateway.address} answered {self.status} with {_gist(text)}: {remedy}")
 
+    async def _whole(self) -> bytes:
+        while await self._read_more():
+            pass
+        return self._text
+
+    async def _read_more(self) -> bool:
+        piece = await self._response.piece(_TEXT_PIECE_BYTES, self.silence_seconds)
+        self._text += piece
+        return bool(piece) and len(self._text) < _DOCUMENT_BYTES_MAX
+
     @contextlib.contextmanager
     def _reading(self) -> Iterator[None]:
         try:
@@ -134,22 +146,41 @@ class Answer:
 
 
 class Door:
-    """Asks one gateway until it fails, then the next. Many threads may ask at once."""
+    """Asks one gateway until it fails, then the next. Many threads or tasks may ask at once."""
 
     def __init__(
-        self, addresses: list[str], token: str | None, key_file: str | os.PathLike[str] | None, patience: float
+        self, runtime: Runtime, addresses: str | Iterable[str], token: str | None, key_file: str | os.PathLike[str] | None, patience: float
     ) -> None:
-        self._gateways = [_Gateway(address) for address in addresses]
-        self._present = self._gateways[0]
-        self._token = token
-        self._key_file = None if key_file is None else os.path.abspath(key_file)
-        self._key = None if key_file is None else read_key(key_file)
+        self._gateways = _Gateways(addresses)
+        self._retries: Callable[[Door], Retries] = Retries
+        self.runtime = runtime
+        self.keys = Keys(token, key_file)
         self.patience = patience
+        self.silence_seconds = SILENCE_SECONDS
 
     def __len__(self) -> int:
-        return len(self._gateways)
+        return len(self._gateways.all)
 
-    def json(
+    def __getstate__(self) -> dict[str, object]:
+        """A copy of an image does not belong to its receiver."""
+        return {**vars(self), "_retries": Retries}
+
+    def with_retries(self, retries: Callable[[Door], Retries]) -> Door:
+        """The same gateways, keys and connections, with another rule for repeating requests."""
+        door = copy.copy(self)
+        door._retries = retries
+        return door
+
+    def hurried(self, silence_seconds: float = _HURRIED_SECONDS) -> Door:
+        """The same, for requests that try each address once, and briefly."""
+        door = self.with_retries(_OneRound)
+        door.silence_seconds = min(silence_seconds, SILENCE_SECONDS)
+        return door
+
+    def retries(self) -> Retries:
+        return self._retries(self)
+
+    async def json(
         self,
         method: str,
         path: str,
@@ -159,119 +190,144 @@ class Door:
         body: Body | None = None,
     ) -> dict[str, Any]:
         """The answer to a request, which is repeated until there is one."""
-        retries = Retries(self)
+        retries = self.retries()
         while True:
             try:
-                with self.once(method, path, headers=headers, body=body) as answer:
-                    return answer.document(expects)
+                with await self.once(method, path, headers=headers, body=body) as answer:
+                    found = await answer.document(expects)
+                retries.on_progress()
+                return found
             except HeliographError as failure:
-                retries.after(failure)
+                await retries.after(failure)
 
-    def json_of_newer(self, ask: Callable[[], dict[str, Any] | None], what: str) -> dict[str, Any]:
+    async def json_of_newer(self, ask: Callable[[], Awaitable[dict[str, Any] | None]], what: str) -> dict[str, Any]:
         """The answer of the first gateway that knows labels. `ask` returns none if the present one is older."""
-        for _ in self._gateways:
-            if (answer := ask()) is not None:
+        for _ in self._gateways.all:
+            if (answer := await ask()) is not None:
                 return answer
             self.leave()
         raise HeliographError(501, f"the gateway is too old to {what}: upgrade it")
 
-    def once(
+    async def once(
         self,
         method: str,
         path: str,
         *,
         headers: Mapping[str, str] | None = None,
         body: Body | None = None,
-        on_link: Callable[[socket.socket], None] | None = None,
+        on_stream: OnStream | None = None,
     ) -> Answer:
-        """One attempt, which fails unless the status is 2xx. With `on_link` the request has a connection of its own."""
-        gateway = self._present
-        link = None if on_link else gateway.take()
-        while True:
-            is_reused = link is not None
-            try:
-                link = link or self._connect(gateway)
-                if on_link:
-                    on_link(link)
-                head = self._head(gateway, f"{method} {gateway.prefix}{path}", headers or {}, body)
-                response = exchange(link, method, head, body[1]() if body else ())
-                break
-            except BaseException as error:
-                if link:
-                    link.close()
-                if not isinstance(error, _BROKEN):
-                    raise
-                # Servers close connections that were idle for a while.
-                if not is_reused or isinstance(error, (socket.timeout, TimeoutError)):
-                    self.leave(gateway)
-                    raise _unreachable(gateway.address, error) from error
-                link = None
-        response.will_close |= on_link is not None
-        answer = Answer(self, gateway, link, response)
+        """One attempt, which fails unless the status is 2xx. A key that is refused and was just replaced gets a second one."""
+        gateway = self._gateways.present
+        request = Request(gateway.origin, method, gateway.prefix + path, headers or {}, body, self.silence_seconds, on_stream)
+        await self.keys.refresh(self.runtime)
+        key = self.keys.key
+        try:
+            return await self._ask(gateway, request)
+        except HeliographError as failure:
+            if not is_key_refused(failure) and not isinstance(failure, UntrustedError):
+                raise
+            await self.keys.refresh(self.runtime, is_refused=True)
+            if self.keys.key == key:
+                raise
+        return await self._ask(gateway, request)
+
+    def leave(self, gateway: _Gateway | None = None) -> None:
+        """Goes on to the next address, unless another request has already left `gateway`."""
+        gateways = self._gateways
+        present = gateways.present
+        if gateway in (None, present):
+            gateways.present = gateways.all[(gateways.all.index(present) + 1) % len(self)]
+
+    async def _ask(self, gateway: _Gateway, request: Request) -> Answer:
+        try:
+            response = await self._exchange(gateway, request._replace(headers=self._headers(gateway, request)))
+        except _BROKEN as error:
+            self.leave(gateway)
+            raise _unreachable(gateway.address, error) from error
+        answer = Answer(self, gateway, response)
         if 200 <= answer.status < 300:
             return answer
         with answer:
-            failure = answer.refusal()
+            failure = await answer.refusal()
         if not is_final(failure):
             self.leave(gateway)
         raise failure
 
-    def leave(self, gateway: _Gateway | None = None) -> None:
-        """Goes on to the next address, unless another thread has already left `gateway`."""
-        present = self._present
-        if gateway in (None, present):
-            self._present = self._gateways[(self._gateways.index(present) + 1) % len(self._gateways)]
-
-    def _head(self, gateway: _Gateway, line: str, headers: Mapping[str, str], body: Body | None) -> bytes:
-        fields = {"Host": gateway.authority, "Accept-Encoding": "identity", **headers}
-        if body or line.startswith(("POST", "PUT")):
-            fields["Content-Length"] = str(body[0] if body else 0)
-        if token := self._token or (self._key and self._key.token):
+    def _headers(self, gateway: _Gateway, request: Request) -> dict[str, str]:
+        fields = {"Host": gateway.authority, "Accept-Encoding": "identity", **request.headers}
+        if request.body or request.method in ("POST", "PUT"):
+            fields["Content-Length"] = str(request.body.length if request.body else 0)
+        if token := self.keys.token:
             fields["Authorization"] = f"Bearer {token}"
         for name, value in fields.items():
             if re.search(r"[\0\r\n]", value):
                 raise ValueError(f"the header {name} cannot have a line break")
-        lines = [f"{line} HTTP/1.1", *(f"{name}: {value}" for name, value in fields.items()), "", ""]
-        return "\r\n".join(lines).encode("latin-1")
+        return fields
 
-    def _connect(self, gateway: _Gateway) -> socket.socket:
-        if self._key_file:
-            # The file may be replaced at any time. While it is half written, the former key stays in use.
-            with contextlib.suppress(OSError, ValueError):
-                self._key = read_key(self._key_file)
-        if not gateway.is_secure:
-            return _dial(gateway, None)
-        key, is_public = self._key, gateway.is_public
-        if key is None:
-            return _dial(gateway, public_context())
-        with contextlib.suppress(ssl.SSLCertVerificationError):
-            return _dial(gateway, public_context() if is_public else cluster_context(key))
-        link = _dial(gateway, cluster_context(key) if is_public else public_context())
+    async def _exchange(self, gateway: _Gateway, request: Request) -> Response:
+        if not gateway.origin.is_secure:
+            return await self.runtime.exchange(request, None)
+        is_public = gateway.is_public
+        try:
+            return await self.runtime.exchange(request, await self._context(is_public))
+        except ssl.SSLCertVerificationError:
+            if self.keys.key is None:
+                raise
+        response = await self.runtime.exchange(request, await self._context(not is_public))
         gateway.is_public = not is_public
-        return link
+        return response
+
+    async def _context(self, is_public: bool) -> ssl.SSLContext:
+        key = self.keys.key
+        return await self.runtime.load_keys(public_context) if is_public or key is None else cluster_context(key)
 
 
 class Retries:
-    """The pauses between the attempts of one request, and their end."""
+    """The pauses between the attempts of one request, and their end. Failures that it `outlasts` never end them."""
 
-    def __init__(self, door: Door, patience: float | None = None) -> None:
+    def __init__(self, door: Door, patience: float | None = None, outlasts: Callable[[HeliographError], bool] = lambda _: False) -> None:
+        self._door = door
         self._patience = door.patience if patience is None else patience
-        self._addresses = len(door)
-        self.on_progress()
+        self._outlasts = outlasts
+        self._reset()
+
+    def _reset(self) -> None:
+        self._until = 0.0  # until the first failure
+        self._pause = _PAUSE_SECONDS_MIN
+        self._untrusted = 0
 
     def on_progress(self) -> None:
         """Earlier failures no longer count."""
-        self._until: float | None = None
-        self._pause, self._untrusted = 0.05, 0
+        self._reset()
 
-    def after(self, failure: HeliographError) -> None:
+    async def after(self, failure: HeliographError) -> None:
         """Waits until the next attempt is due, or raises the failure."""
         self._until = self._until or time.monotonic() + self._patience
         self._untrusted = self._untrusted + 1 if isinstance(failure, UntrustedError) else 0
-        if is_final(failure) or self._untrusted >= self._addresses or time.monotonic() >= self._until:
+        is_over = is_final(failure) or self._untrusted >= len(self._door) or time.monotonic() >= self._until
+        if is_over and not self._outlasts(failure):
             raise failure
-        time.sleep(self._pause)
-        self._pause = min(self._pause * 2, 2.0)
+        if is_final(failure):
+            self._door.leave()
+        await self._door.runtime.sleep(self._pause)
+        self._pause = min(self._pause * 2, _PAUSE_SECONDS_MAX)
+
+
+class _OneRound(Retries):
+    def __init__(self, door: Door) -> None:
+        super().__init__(door, door.silence_seconds)
+        self._attempts_left = len(door)
+
+    async def after(self, failure: HeliographError) -> None:
+        self._attempts_left -= 1
+        if not self._attempts_left:
+            raise failure
+        await super().after(failure)
+
+
+def is_key_refused(failure: HeliographError) -> bool:
+    return failure.status in (401, 403)
 
 
 def is_final(failure: HeliographError) -> bool:
@@ -285,12 +341,6 @@ def document(text: bytes | str) -> dict[str, Any]:
         if isinstance(found := json.loads(text), dict):
             return found
     raise HeliographError(0, "an answer makes no sense: check the address, and any proxy in between")
-
-
-def _dial(gateway: _Gateway, context: ssl.SSLContext | None) -> socket.socket:
-    link = socket.create_connection((gateway.host, gateway.port), SILENCE_SECONDS)
-    link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return context.wrap_socket(link, server_hostname=gateway.host) if context else link
 
 
 def _unreachable(address: str, error: BaseException) -> HeliographError:

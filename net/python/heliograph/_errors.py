@@ -26,3 +26,15 @@ class UntrustedError(HeliographError):
 
 class SourceError(HeliographError):
     """The picture changed while it was being sent, or cannot be read any more."""
+
+
+class UnreadError(HeliographError):
+    """An image is not acknowledged, since the program wanted it and did not get it. The cause says why."""
+
+
+class StoppedError(HeliographError):
+    """A worker or receiver was stopped while it waited."""
+
+
+class RejectedError(Exception):
+    """A worker's function raises this for an image with which no attempt can succeed."""

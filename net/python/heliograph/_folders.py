@@ -11,11 +11,11 @@ import hashlib
 import json
 import os
 import shlex
-import uuid
-import warnings
 from pathlib import Path
 
+from ._drafts import Draft
 from ._location import Location, locate
+from ._log import warn
 
 #: Of each kind. Above that, the quarter that was unused for longest is deleted.
 _NOTES_MAX = 4096
@@ -104,20 +104,15 @@ def _keep(note: Path, location: Location) -> None:
         if not location.is_on_system:
             risk = f"after a restart, nothing notices if {location.mount} is not mounted"
             remedy = "set HELIO_KNOWN_FOLDERS to a folder that can be written"
-            warnings.warn(f"{note.parent}: {error.strerror}; {risk}: {remedy}", RuntimeWarning, stacklevel=5)
+            warn(f"{note.parent}: {error.strerror}; {risk}: {remedy}")
 
 
 def _write(note: Path, text: str) -> None:
     make(note.parent)
-    partial = note.with_name(f".{uuid.uuid4().hex}")
-    try:
-        with partial.open("x") as file:
-            file.write(text)
-            file.flush()
-            os.fsync(file.fileno())
-        partial.replace(note)
-    finally:
-        partial.unlink(missing_ok=True)
+    with Draft(note.parent) as draft:
+        draft.file.write(text.encode())
+        draft.finish()
+        os.replace(draft.path, note)
     sync(note.parent)
     kind = note.name.partition(".")[2]
     names = [name for name in os.listdir(note.parent) if name.endswith(kind)]

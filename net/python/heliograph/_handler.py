@@ -5,6 +5,7 @@ Only what it returns tells whether work is left: a decorator, a lambda or `parti
 
 from __future__ import annotations
 
+import abc
 import asyncio
 import contextlib
 import functools
@@ -13,90 +14,85 @@ import subprocess
 import threading
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
-from concurrent.futures import ThreadPoolExecutor
 from multiprocessing.pool import AsyncResult
 from multiprocessing.process import BaseProcess
-from typing import Any, final
+from typing import Any, Protocol
 
-_OWN_LOOP = "run your own event loop in another thread, and return `asyncio.run_coroutine_threadsafe(handle(image), loop)`"
+from ._log import Frames
+
+#: These come from outside a function, and are not its failures.
+INTERRUPTS = (KeyboardInterrupt, asyncio.CancelledError)
+
+OnYield = Callable[[object], None]
 
 
-@final
-class Handler:
-    """A user's function, from entering to leaving. Its coroutines share one event loop, so they can keep connections."""
+class Handler(Protocol):
+    """A user's function, for one image at a time."""
 
-    def __init__(self, handle: Callable[[Any], object], patience: float) -> None:
-        if not callable(handle):
-            raise TypeError(f"expected a function that takes an image, not {type(handle).__name__}")
-        self._handle = handle
-        self._patience = patience
-        self._loop: asyncio.AbstractEventLoop | None = None
-        self._thread = ThreadPoolExecutor(1, "heliograph-handler")  # starts only if the caller's thread has a running loop
-        self._on_yield: Callable[[object], None] | None = None
-        self._unseen: BaseException | None = None  # of a task or future that nobody awaited
-
-    def __enter__(self) -> Handler:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        with self._thread:
-            if self._loop:
-                with contextlib.closing(self._loop):
-                    self._run_on(self._loop, _shut_down())
-
-    def run(self, image: object, on_yield: Callable[[object], None] | None = None) -> object:
+    async def run(self, image: object, on_yield: OnYield | None = None) -> object:
         """The function's final value. `on_yield` gets what it yields, except None."""
+
+    def frames(self) -> Frames:
+        """Where the running function is."""
+
+    def abort(self) -> None:
+        """Makes `run` fail, if the running function can be ended or left behind."""
+
+    def abandoned(self) -> int:
+        """How many calls were left behind, and still run."""
+
+
+class Call(abc.ABC):
+    """Finishes what one call of the function has returned. Each client waits in its own way."""
+
+    def __init__(self, on_yield: OnYield | None) -> None:
         self._on_yield = on_yield
-        self._unseen = None
-        try:
-            value = self._finish(self._handle(image))
-            if self._unseen:
-                raise RuntimeError(f"a task that the function did not await has failed: {self._unseen!r}") from self._unseen
-            return value
-        except asyncio.CancelledError as error:
-            raise RuntimeError("the function was cancelled before its end") from error
-        finally:
-            # What a failed attempt leaves must not fail the next image.
-            if self._loop and asyncio.all_tasks(self._loop):
-                self._run_on(self._loop, _cancel_other_tasks())
+        self._started: object = None  # the thread or process that is waited for
 
-    def _new_loop(self) -> asyncio.AbstractEventLoop:
-        def on_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-            if "future" in context:
-                self._unseen = context.get("exception")
-            loop.default_exception_handler(context)
+    @abc.abstractmethod
+    async def wait_for(self, awaitable: Awaitable[object]) -> object: ...
 
-        loop = asyncio.new_event_loop()
-        loop.set_exception_handler(on_error)
-        return loop
+    @abc.abstractmethod
+    async def result_of(self, future: Any) -> object: ...
 
-    def _finish(self, value: object) -> object:
-        value = self._finish_one(value)
+    @abc.abstractmethod
+    async def block_on(self, wait: Callable[[], object]) -> object: ...
+
+    def kill_process(self) -> None:
+        if isinstance(self._started, (BaseProcess, subprocess.Popen, asyncio.subprocess.Process)):
+            # It may have ended, and been closed.
+            with contextlib.suppress(OSError, ValueError):
+                self._started.kill()
+
+    async def finish(self, value: object) -> object:
+        value = await self._finish_one(value)
         if isinstance(value, (list, tuple, set, dict)):
             for member in list(value.values() if isinstance(value, dict) else value):
-                self._finish_one(member)
+                await self._finish_one(member)
         return value
 
-    def _finish_one(self, value: Any) -> object:
+    async def _finish_one(self, value: Any) -> object:
         while value is not None:
             if asyncio.isfuture(value):
-                value = value.result() if value.done() else self._run_on(value.get_loop(), value)
+                value = await self.wait_for(value)
             elif callable(getattr(type(value), "done", None)) and callable(getattr(type(value), "result", None)):
-                value = value.result()
+                value = await self.result_of(value)
             elif inspect.isawaitable(value):
-                self._loop = self._loop or self._new_loop()
-                value = self._run_on(self._loop, self._with_tasks(value))
+                value = await self.wait_for(value)
             elif isinstance(value, AsyncGenerator):
                 value = self._drain_async(value)
             elif isinstance(value, Generator):
-                value = self._drain(value)
+                value = await self._drain(value)
             elif isinstance(value, (map, filter)):
-                value = self._drain(item for item in value)
+                value = await self._drain(item for item in value)
             elif isinstance(value, AsyncResult):
-                value = value.get()
+                value = await self.block_on(value.get)
             elif isinstance(value, (threading.Thread, BaseProcess, subprocess.Popen)):
-                _join(value)
-                return None
+                self._started = value
+                return await self.block_on(functools.partial(_join, value))
+            elif isinstance(value, asyncio.subprocess.Process):
+                self._started = value
+                value = _join_async(value)
             elif isinstance(value, subprocess.CompletedProcess):
                 value.check_returncode()
                 break
@@ -104,59 +100,56 @@ class Handler:
                 break
         return value
 
-    def _drain(self, generator: Generator[object, None, object]) -> object:
+    async def _drain(self, generator: Generator[object, None, object]) -> object:
         with contextlib.closing(generator):
             while True:
                 try:
                     item = next(generator)
                 except StopIteration as end:
                     return end.value
-                self._take(item)
+                await self._take(item)
 
     async def _drain_async(self, generator: AsyncGenerator[object, object]) -> None:
         try:
             async for item in generator:
-                self._take(await item if inspect.isawaitable(item) else item)
+                await self._take(await item if inspect.isawaitable(item) else item)
         finally:
             await generator.aclose()
 
-    def _take(self, item: object) -> None:
-        item = self._finish(item)
+    async def _take(self, item: object) -> None:
+        item = await self.finish(item)
         if item is not None and self._on_yield:
             self._on_yield(item)
 
-    async def _with_tasks(self, awaitable: Awaitable[object]) -> object:
-        """Also waits for the tasks that it starts: the loop stands still between images."""
-        value = await awaitable
-        until = time.monotonic() + self._patience
-        while tasks := _other_tasks():
-            done, _ = await asyncio.wait(tasks, timeout=until - time.monotonic(), return_when=asyncio.FIRST_COMPLETED)
-            for task in done:
-                if not task.cancelled():
-                    task.result()
-            if _other_tasks() and time.monotonic() >= until:
-                raise RuntimeError(f"the function left tasks running, so its image stays: await them, or {_OWN_LOOP}")
-        return value
 
-    def _run_on(self, loop: asyncio.AbstractEventLoop, awaitable: Awaitable[object]) -> object:
-        blocked = None
-        with contextlib.suppress(RuntimeError):
-            blocked = asyncio.get_running_loop()
-        if loop is blocked:
-            raise TypeError(f"the function returned a task of the event loop that this call blocks: {_OWN_LOOP}")
-        if loop.is_running():
-            return asyncio.run_coroutine_threadsafe(asyncio.wait_for(awaitable, None), loop).result()
-        if not blocked:
-            return loop.run_until_complete(awaitable)
-        # One thread cannot run two loops, and that of a notebook always has one.
-        task = asyncio.ensure_future(awaitable, loop=loop)
-        running = self._thread.submit(loop.run_until_complete, task)
-        try:
-            return running.result()
-        finally:
-            # Ctrl-C reaches only this thread.
-            loop.call_soon_threadsafe(task.cancel)
-            running.exception()
+def checked_function(handle: Callable[[Any], object]) -> Callable[[Any], object]:
+    if not callable(handle):
+        raise TypeError(f"expected a function that takes an image, not {type(handle).__name__}")
+    return handle
+
+
+def cancelled(error: asyncio.CancelledError) -> RuntimeError:
+    """The failure of a function that was cancelled while its caller was not."""
+    return RuntimeError("the function was cancelled before its end (CancelledError)").with_traceback(error.__traceback__)
+
+
+async def wait_for_tasks(left: Callable[[], set[asyncio.Task[Any]]], patience: float, remedy: str) -> None:
+    """Waits for the tasks that a function has left. Their failures are its own."""
+    until = time.monotonic() + patience
+    while tasks := left():
+        done, _ = await asyncio.wait(tasks, timeout=until - time.monotonic(), return_when=asyncio.FIRST_COMPLETED)
+        for task in done:
+            if not task.cancelled():
+                task.result()
+        if left() and time.monotonic() >= until:
+            raise RuntimeError(f"the function left tasks running, so its image stays: {remedy}")
+
+
+def frames_of(coroutine: Any) -> Frames:
+    """Where a coroutine waits."""
+    while frame := getattr(coroutine, "cr_frame", None):
+        yield frame, frame.f_lineno
+        coroutine = coroutine.cr_await
 
 
 def is_uncalled(value: object) -> bool:
@@ -176,21 +169,16 @@ def _join(started: threading.Thread | BaseProcess | subprocess.Popen[Any]) -> No
     else:
         started.join()
         code = getattr(started, "exitcode", 0)
+    _check_code(code)
+
+
+async def _join_async(process: asyncio.subprocess.Process) -> None:
+    if process.stdin:
+        process.stdin.close()
+    await process.communicate()
+    _check_code(process.returncode)
+
+
+def _check_code(code: int | None) -> None:
     if code:
         raise RuntimeError(f"the process that the function returned ended with code {code}")
-
-
-def _other_tasks() -> set[asyncio.Task[Any]]:
-    return asyncio.all_tasks() - {asyncio.current_task()}
-
-
-async def _cancel_other_tasks() -> None:
-    tasks = _other_tasks()
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
-
-
-async def _shut_down() -> None:
-    await asyncio.get_running_loop().shutdown_asyncgens()
-    await asyncio.get_running_loop().shutdown_default_executor()

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import os
 import re
 import ssl
+import time
 from dataclasses import dataclass, field
+
+from ._runtime import Runtime
 
 #: A key file has less.
 _FILE_BYTES_MAX = 256 << 10
+#: A key file is read again after this time, and whenever its key is refused.
+_FRESH_SECONDS = 1.0
 
 
 @dataclass(frozen=True)
@@ -21,7 +27,29 @@ class Key:
     authorities: str
 
 
-def read_key(path: str | os.PathLike[str]) -> Key:
+class Keys:
+    """A client's token, or its key file, which may be replaced at any time."""
+
+    def __init__(self, token: str | None, path: str | os.PathLike[str] | None) -> None:
+        self.key = None if path is None else _read_key(path)
+        self.is_replaceable = path is not None and not token
+        self._token = token
+        self._path = None if path is None else os.path.abspath(path)
+        self._read_at = time.monotonic()
+
+    @property
+    def token(self) -> str | None:
+        return self._token or (self.key.token if self.key else None)
+
+    async def refresh(self, runtime: Runtime, is_refused: bool = False) -> None:
+        if self._path and (is_refused or time.monotonic() - self._read_at >= _FRESH_SECONDS):
+            self._read_at = time.monotonic()
+            # While the file is missing or half written, the former key stays in use.
+            with contextlib.suppress(OSError, ValueError):
+                self.key = await runtime.load_keys(functools.partial(_read_key, self._path))
+
+
+def _read_key(path: str | os.PathLike[str]) -> Key:
     """Reads a client's key file."""
     with open(path, "rb") as file:
         text = _text_of(file.read(_FILE_BYTES_MAX))

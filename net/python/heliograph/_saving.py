@@ -6,41 +6,37 @@ import contextlib
 import filecmp
 import os
 import stat
-import time
-import uuid
-import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import IO
 
 from . import _folders
+from ._drafts import Draft
+from ._log import warn
 
 #: How often other writers may take a path before saving fails.
 _ATTEMPTS_MAX = 100
 
 
-def save(path: str, write: Callable[[IO[bytes]], None], modified_ns: int | None, overwrite: bool) -> None:
-    """Without `overwrite`, a file at `path` that has other bytes gets another name."""
+@contextlib.contextmanager
+def saving(path: str, modified_ns: int | None, overwrite: bool) -> Iterator[tuple[IO[bytes], Callable[[], None]]]:
+    """An empty file, and a function that puts it at `path`. Without `overwrite`, a file there with other bytes gets another name."""
     folder = Path(path).absolute().parent
     location = _folders.check(folder)
     _folders.make(folder)
-    partial = os.path.join(folder, f".heliograph-{uuid.uuid4().hex}")
-    try:
-        with open(partial, "xb") as file:
-            write(file)
-            file.flush()
-            if modified_ns is not None:
-                os.utime(partial, ns=(time.time_ns(), modified_ns))
-            os.fsync(file.fileno())
+
+    def publish() -> None:
+        draft.finish(modified_ns)
         if overwrite:
-            os.replace(partial, path)
+            os.replace(draft.path, path)
         else:
-            _publish(partial, path)
-    finally:
-        with contextlib.suppress(OSError):
-            os.unlink(partial)
-    _folders.sync(folder)
-    _folders.remember(folder, location)
+            _publish(draft.path, path)
+        draft.remove()
+        _folders.sync(folder)
+        _folders.remember(folder, location)
+
+    with Draft(folder) as draft:
+        yield draft.file, publish
 
 
 def _publish(partial: str, path: str) -> None:
@@ -67,6 +63,6 @@ def _set_aside(path: str) -> None:
     stem, extension = os.path.splitext(name)
     # Python shows and remembers each text once, so this one names no file.
     text = f"`save` found another file at its path in {folder or '.'}, and keeps that as NAME.replaced-ID"
-    warnings.warn(f"{text}: give each image a path of its own, or pass overwrite=True", RuntimeWarning, stacklevel=5)
+    warn(f"{text}: give each image a path of its own, or pass overwrite=True")
     # At four bytes a character, this still fits into a name.
     os.rename(path, os.path.join(folder, f"{stem[:48]}.replaced-{os.urandom(8).hex()}{extension[:8]}"))

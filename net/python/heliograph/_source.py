@@ -7,16 +7,21 @@ import io
 import os
 import stat
 import tempfile
+import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, contextmanager, suppress
 from typing import IO, Any
 
 from ._checksum import crc64
 from ._errors import SourceError
+from ._runtime import LIGHT_BYTES_MAX, Body, Runtime, entered
 
 PIECE_BYTES = 1 << 20
 #: Larger copies of an image wait in a temporary file.
 MEMORY_BYTES_MAX = 8 << 20
+#: No cluster takes a larger image.
+IMAGE_BYTES_MAX = 1 << 30
+BYTES = (bytes, bytearray, memoryview)
 
 
 class Picture:
@@ -25,6 +30,7 @@ class Picture:
     def __init__(self, file: IO[bytes], path: str | None = None) -> None:
         """`path` is given if others can write to the file."""
         self._file, self._path = file, path
+        self._lock = threading.Lock()  # an attempt that was given up may still be reading
         self._version = self._present_version()
         #: When its file was last changed, if it has one.
         self.modified_ns = self._version[1] if self._version else None
@@ -33,12 +39,16 @@ class Picture:
         while piece := file.read(PIECE_BYTES):
             self.length, self.checksum = self.length + len(piece), crc64(piece, self.checksum)
 
+    def body(self, start: int, end: int) -> Body:
+        return Body(end - start, lambda: self.pieces(start, end), is_light=self._path is None and self.length <= LIGHT_BYTES_MAX)
+
     def pieces(self, start: int, end: int) -> Iterator[bytes]:
         """A part of the bytes. Fails before it gives out any that a changed file has."""
-        self._file.seek(start)
         while start < end:
             try:
-                piece = self._file.read(min(end - start, PIECE_BYTES))
+                with self._lock:
+                    self._file.seek(start)
+                    piece = self._file.read(min(end - start, PIECE_BYTES))
             except OSError as error:
                 raise SourceError(0, f"{self._path or 'the picture'} cannot be read any more: {error}") from error
             if not piece or self._present_version() != self._version:
@@ -53,10 +63,25 @@ class Picture:
         return facts.st_size, facts.st_mtime_ns
 
 
-@contextmanager
-def opened(image: Any) -> Iterator[Picture]:
+def picture_of(runtime: Runtime, image: object) -> AbstractAsyncContextManager[Picture]:
     """The whole picture at a path, in memory, or in an open file, which stays open."""
-    if isinstance(image, (bytes, bytearray, memoryview)):
+    return entered(runtime, _opened(image), is_light=isinstance(image, BYTES) and memoryview(image).nbytes <= LIGHT_BYTES_MAX)
+
+
+def checked_piece(piece: bytes | str | None) -> bytes:
+    """What a user's file gave."""
+    if piece is None:
+        raise ValueError("the file does not wait for its bytes, so its end is unknown: open it in blocking mode")
+    if isinstance(piece, str):
+        raise TypeError('the file is open as text: open it with "rb"')
+    return piece
+
+
+@contextmanager
+def _opened(image: Any) -> Iterator[Picture]:
+    if isinstance(image, Picture):
+        yield image
+    elif isinstance(image, BYTES):
         yield Picture(io.BytesIO(bytes(image)))
     elif isinstance(image, (str, os.PathLike)):
         with open(image, "rb", buffering=0) as file:
@@ -78,11 +103,7 @@ def _copied(file: Any) -> Iterator[Picture]:
     modified_ns = _modified_ns(file)
     with tempfile.SpooledTemporaryFile(MEMORY_BYTES_MAX) as copy:
         while (piece := file.read(PIECE_BYTES)) != b"":
-            if piece is None:
-                raise ValueError("the file does not wait for its bytes, so its end is unknown: open it in blocking mode")
-            if isinstance(piece, str):
-                raise TypeError('the file is open as text: open it with "rb"')
-            copy.write(piece)
+            copy.write(checked_piece(piece))
         picture = Picture(copy)
         picture.modified_ns = modified_ns
         if _modified_ns(file) != modified_ns:

@@ -8,12 +8,11 @@ import re
 import uuid
 from base64 import b64encode
 from collections.abc import Iterator, Mapping
-from functools import partial
 from typing import Any
 from urllib.parse import urlencode
 
 from ._details import Details
-from ._door import Answer, Door, Retries, document, is_final
+from ._door import Answer, Door, document, is_final
 from ._errors import ForeignError, HeliographError
 from ._source import Picture
 
@@ -44,10 +43,10 @@ class Uploader:
         #: For each process and sender: keys that no thread uses now, each with the last image that was accepted under it.
         self._idle: dict[tuple[int, str], list[tuple[str, str]]] = {}
 
-    def send(self, picture: Picture, query: Mapping[str, str], details: Details, key: str | None) -> dict[str, Any]:
+    async def send(self, picture: Picture, query: Mapping[str, str], details: Details, key: str | None) -> dict[str, Any]:
         """The receipt, once it is known to be for exactly these bytes."""
         if key:
-            return _checked(picture, _send_first(self._door, picture, query, details, key))
+            return checked(picture, await _send_first(self._door, picture, query, details, key))
         if len(self._idle) > _SENDERS_MAX:
             self._idle = {}
         idle, receipt = self._idle.setdefault((os.getpid(), query["from"]), []), None
@@ -56,11 +55,11 @@ class Uploader:
         except IndexError:
             pass
         else:
-            receipt = _send_after(self._door, picture, f"{previous}?{_query(query, details)}", key)
+            receipt = await _send_after(self._door, picture, f"{previous}?{_query(query, details)}", key)
         if receipt is None or key is None:
             key = str(uuid.uuid4())
-            receipt = _send_first(self._door, picture, query, details, key)
-        _checked(picture, receipt)
+            receipt = await _send_first(self._door, picture, query, details, key)
+        checked(picture, receipt)
         # Only receipts of the first release have no name.
         if "name" in receipt and _IMAGE_ID.fullmatch(str(receipt.get("image"))):
             idle.append((key, receipt["image"]))
@@ -71,10 +70,10 @@ def _query(query: Mapping[str, str], details: Details) -> str:
     return f"{urlencode(query)}&{details.query}".rstrip("&")
 
 
-def send_result(door: Door, picture: Picture, path: str) -> None:
-    """Sends a worker's result. It needs no key: an image has only one."""
-    body = (picture.length, partial(picture.pieces, 0, picture.length))
-    _checked(picture, door.json("POST", path, expects="checksum", headers=_body_headers(picture), body=body))
+async def offer_result(door: Door, picture: Picture, path: str) -> dict[str, Any]:
+    """One attempt to send a worker's result. It needs no key: an image has only one."""
+    with await door.once("POST", path, headers=_body_headers(picture), body=picture.body(0, picture.length)) as answer:
+        return await answer.document("checksum")
 
 
 def _body_headers(picture: Picture) -> dict[str, str]:
@@ -86,9 +85,9 @@ def _headers(picture: Picture, key: str) -> dict[str, str]:
     return {**_body_headers(picture), "Idempotency-Key": key}
 
 
-def _send_after(door: Door, picture: Picture, address: str, key: str) -> dict[str, Any] | None:
+async def _send_after(door: Door, picture: Picture, address: str, key: str) -> dict[str, Any] | None:
     """None if the picture has certainly not arrived, and needs a new key."""
-    retries, attempts = Retries(door), 0
+    retries, attempts = door.retries(), 0
 
     def pieces() -> Iterator[bytes]:
         nonlocal attempts
@@ -97,9 +96,9 @@ def _send_after(door: Door, picture: Picture, address: str, key: str) -> dict[st
 
     while True:
         try:
-            path, body = f"/v1/images/after/{address}", (picture.length, pieces)
-            with door.once("POST", path, headers=_headers(picture, key), body=body) as answer:
-                return answer.document()
+            body = picture.body(0, picture.length)._replace(pieces=pieces)
+            with await door.once("POST", f"/v1/images/after/{address}", headers=_headers(picture, key), body=body) as answer:
+                return await answer.document()
         except HeliographError as failure:
             is_refused = failure.status == 409 and not isinstance(failure, ForeignError)
             if is_refused or (attempts == 1 and failure.status > 0 and is_final(failure)):
@@ -108,16 +107,16 @@ def _send_after(door: Door, picture: Picture, address: str, key: str) -> dict[st
                 # An earlier attempt may have been accepted. Only a gateway that takes this request can tell.
                 door.leave()
                 failure = HeliographError(0, f"no gateway can tell whether the picture has arrived: {failure}")
-            retries.after(failure)
+            await retries.after(failure)
 
 
-def _send_first(door: Door, picture: Picture, query: Mapping[str, str], details: Details, key: str) -> dict[str, Any]:
-    body = (picture.length, partial(picture.pieces, 0, picture.length))
+async def _send_first(door: Door, picture: Picture, query: Mapping[str, str], details: Details, key: str) -> dict[str, Any]:
+    body = picture.body(0, picture.length)
     route = "/v1/images/described" if details.is_demanded else "/v1/images"
 
-    def post() -> dict[str, Any] | None:
+    async def post() -> dict[str, Any] | None:
         try:
-            receipt = door.json("POST", f"{route}?{_query(query, details)}", headers=_headers(picture, key), body=body)
+            receipt = await door.json("POST", f"{route}?{_query(query, details)}", headers=_headers(picture, key), body=body)
         except HeliographError as failure:
             if details.is_demanded and failure.status == 404 and str(failure).startswith(_NO_ROUTE):
                 return None
@@ -126,16 +125,16 @@ def _send_first(door: Door, picture: Picture, query: Mapping[str, str], details:
         return {**receipt, "notes": [_NOT_KEPT]} if details.query and "name" not in receipt else receipt
 
     try:
-        return door.json_of_newer(post, "keep a path or labels, so it did not take the picture")
+        return await door.json_of_newer(post, "keep a path or labels, so it did not take the picture")
     except ForeignError as refusal:
         if refusal.status != 413 or picture.length <= _PIECE_BYTES:
             raise
         checksum = f"{picture.checksum:016x}"
         facts = {"from": query["from"], "to": query["to"], "filename": query["name"], "key": key, "checksum": checksum}
-        return _Resumable(door, picture, facts, details, refusal).send()
+        return await _Resumable(door, picture, facts, details, refusal).send()
 
 
-def _checked(picture: Picture, receipt: dict[str, Any]) -> dict[str, Any]:
+def checked(picture: Picture, receipt: dict[str, Any]) -> dict[str, Any]:
     checksum = f"{picture.checksum:016x}"
     found = (receipt.get("bytes"), receipt.get("checksum"))
     if found != (picture.length, checksum):
@@ -160,51 +159,51 @@ class _Resumable:
         self._notes: list[str] = []
         self._offset: int | None = None  # none: the gateway must be asked
 
-    def send(self) -> dict[str, Any]:
+    async def send(self) -> dict[str, Any]:
         try:
-            return self._send()
+            return await self._send()
         except HeliographError as failure:
             if self._path and is_final(failure):
-                with contextlib.suppress(HeliographError), self._door.once("DELETE", self._path, headers=_TUS):
+                with contextlib.suppress(HeliographError), await self._door.once("DELETE", self._path, headers=_TUS):
                     pass
             raise
 
-    def _send(self) -> dict[str, Any]:
-        retries, furthest = Retries(self._door), 0
+    async def _send(self) -> dict[str, Any]:
+        retries, furthest = self._door.retries(), 0
         refusals: list[HeliographError] = []
         while True:
             before = self._offset
             try:
-                with self._ask() as answer:
+                with await self._ask() as answer:
                     if receipt := self._note(answer):
                         return receipt
             except HeliographError as failure:
                 self._offset = None
                 if not self._path or failure.status not in _OUT_OF_STEP:
-                    retries.after(failure)
+                    await retries.after(failure)
                     continue
                 refusals.append(failure)
                 if len(refusals) >= _OUT_OF_STEP_MAX:
                     raise refusals[0] from None
                 if before is None and failure.status != 423:
                     self._path = None
-                retries.after(HeliographError(0, str(failure)))
+                await retries.after(HeliographError(0, str(failure)))
             if before is not None and self._offset is not None:
                 retries.on_progress()
                 if self._offset > furthest:
                     furthest, refusals = self._offset, []
 
-    def _ask(self) -> Answer:
+    async def _ask(self) -> Answer:
         start, length = self._offset, self._picture.length
         if self._path is None:
             headers = {**_TUS, "Upload-Length": str(length), "Upload-Metadata": self._metadata}
-            return self._door.once("POST", self._endpoint, headers=headers)
+            return await self._door.once("POST", self._endpoint, headers=headers)
         if start is None:
-            return self._door.once("HEAD", self._path, headers=_TUS)
+            return await self._door.once("HEAD", self._path, headers=_TUS)
         end = min(start + _PIECE_BYTES, length)
         headers = {**_TUS, "Upload-Offset": str(start), "Content-Type": "application/offset+octet-stream"}
-        body = (end - start, partial(self._picture.pieces, start, end))
-        return self._door.once("PATCH", self._path, headers=headers, body=body)
+        body = self._picture.body(start, end)
+        return await self._door.once("PATCH", self._path, headers=headers, body=body)
 
     def _note(self, answer: Answer) -> dict[str, Any] | None:
         """Notes how far the upload is. Returns the receipt, if there is one."""

@@ -1,221 +1,162 @@
-"""A worker of a pool: it leases one image at a time, and keeps the lease while the user's function runs."""
+"""A worker of a pool: it leases one image at a time, and tells the cluster how each has ended."""
 
 from __future__ import annotations
 
 import contextlib
-import io
-import secrets
-import threading
-import time
-import warnings
-from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any
-from urllib.parse import quote, urlencode
+from collections.abc import Iterable
+from typing import Any
 
+from ._calls import names_of
 from ._door import Door
-from ._errors import ForeignError, HeliographError
+from ._errors import HeliographError, StoppedError, UnreadError
+from ._floor import Shift, has_suspect
 from ._folders import ReplacedError
-from ._handler import Handler
-from ._source import Picture
-from ._upload import send_result
-
-if TYPE_CHECKING:
-    from . import Image
-
-RULES = (
-    "max_images",
-    "max_bytes",
-    "drops_oldest",
-    "keep_for_ms",
-    "attempts",
-    "retry_after_ms",
-    "lease_ms",
-    "attempt_time_ms",
-)
+from ._handler import INTERRUPTS, Handler
+from ._image import BaseImage, ImageOf
+from ._job import Job
+from ._lease import Lease, Pool
+from ._log import LOG, Reminder
+from ._outage import Outages, Stop
+from ._reads import Reads, inbox_path
+from ._results import Results
+from ._standing import Standing, named
 
 #: How long a request for a lease waits, and the same for a worker that ends when the pool is drained.
-_WAIT_MS, _WAIT_FOR_END_MS = 2000, 200
-#: The pause before a result is offered again to a receiver that is full.
-_PAUSE_SECONDS = 0.25
-_REASON_BYTES_MAX = 512
-#: No cluster takes a larger image.
-_RESULT_BYTES_MAX = 1 << 30
-_BYTES = (bytes, bytearray, memoryview)
+_WAIT_MS = 2000
+_WAIT_FOR_END_MS = 200
+#: After an image was given back untouched, since the next lease may bring the same one.
+_PAUSE_SECONDS = 0.2
+#: Hung functions of one worker that go on although they were cancelled.
+_ABANDONED_MAX = 8
 
 
-class RejectedError(Exception):
-    """A worker's function raises this for an image with which no attempt can succeed."""
+async def work(
+    door: Door,
+    image_of: ImageOf[BaseImage],
+    name: str,
+    handler: Handler,
+    *,
+    result_to: str | Iterable[str] | None,
+    sender: str | None,
+    forever: bool,
+    worker: str | None,
+    stop: Stop | None,
+) -> int:
+    """Returns how many images it has finished."""
+    with named(worker) as own_name:
+        outages = Outages(door, f"worker {own_name} of {name}", forever, stop)
+        results = Results(outages, name, names_of(result_to or ()), sender)
+        running = _Worker(door, image_of, handler, outages, results)
+        with contextlib.suppress(StoppedError):
+            await running.run(name, Standing(own_name, outages.who))
+        return running.count
 
 
-class _Floor:
-    """An image that may have crashed its worker runs alone in this process, or those beside it would lose their attempts, too."""
+class _Worker:
+    def __init__(self, door: Door, image_of: ImageOf[BaseImage], handler: Handler, outages: Outages, results: Results) -> None:
+        self.count = 0
+        self._door = door
+        self._asking = outages.door_for_asking()
+        self._image_of = image_of
+        self._handler = handler
+        self._outages = outages
+        self._results = results
 
-    def __init__(self) -> None:
-        self._changed, self._shifts = threading.Condition(), 0
-        self._alone: object = None
-
-    @contextlib.contextmanager
-    def shift(self) -> Iterator[Callable[[], bool]]:
-        """From asking for an image until its job has ended. Its function waits for all others to end, unless one does that already."""
-
-        def be_alone() -> bool:
-            with self._changed:
-                if self._alone:
-                    return False
-                self._alone = be_alone
-                return self._changed.wait_for(lambda: self._shifts == 1)
-
-        with self._changed:
-            self._changed.wait_for(lambda: not self._alone)
-            self._shifts += 1
+    async def run(self, name: str, standing: Standing) -> None:
+        page = await self._asking.json("GET", f"{inbox_path(name)}?limit=1", expects="received_upto")
+        pool = Pool(name, page["inbox"])
+        await self._results.prepare(self._door.hurried())
+        lease = Lease(pool, standing)
         try:
-            yield be_alone
+            while answer := await self._take_shift(lease):
+                if answer["image"] or answer["is_over"]:
+                    lease = Lease(pool, standing)
+                pause = standing.take_pause()
+                if (pause or not answer["image"]) and not self._outages.forever and await self._is_drained(pool):
+                    return
+                await self._outages.pause(pause)
+                await self._wait_for_abandoned()
         finally:
-            with self._changed:
-                self._shifts -= 1
-                if self._alone is be_alone:
-                    self._alone = None
-                self._changed.notify_all()
+            await self._door.runtime.shielded(self._leave(lease))
 
-
-_FLOOR = _Floor()
-
-
-class Worker:
-    """One worker. `results` is the query that says from whom to whom they go; it is empty if there are none."""
-
-    def __init__(self, door: Door, name: str, results: dict[str, str]) -> None:
-        self._door, self._results = door, results
-        self._name = quote(name, safe="")
-        self._query: dict[str, str] = {}
-        self._lease = secrets.token_hex(8)
-        self._has_warned = False
-
-    def run(self, image_of: Callable[[dict[str, Any]], Image], handler: Handler, forever: bool) -> int:
-        """Returns how many images it has finished."""
-        count = 0
-        while True:
-            with _FLOOR.shift() as be_alone:
-                lease = self._ask("PUT", f"leases/{self._lease}", "is_over", wait_ms=_WAIT_MS if forever else _WAIT_FOR_END_MS)
-                self._query = {"inbox": lease["inbox"]}
-                if lease["image"]:
-                    with self._renewed(lease["lease_ms"]):
-                        if lease["image"]["work"]["is_suspect"] and not be_alone():
-                            self._give_back("untouched")
-                        else:
-                            count += self._work_on(image_of(lease), handler)
-            if not lease["image"] and not forever and self._is_drained():
-                return count
-            if lease["image"] or lease["is_over"]:
-                self._lease = secrets.token_hex(8)
-
-    def _work_on(self, image: Image, handler: Handler) -> bool:
+    async def _take_shift(self, lease: Lease) -> dict[str, Any] | None:
+        """Asks for an image, and works on it. Returns the cluster's answer; none after a stop."""
+        shift = Shift(self._outages)
         try:
-            result = self._result_of(image, handler)
-        except ReplacedError:
-            # Every other image would fail, too.
-            self._give_back("untouched")
-            raise
-        except Exception as error:  # noqa: BLE001 - whatever the function raises is the attempt's reason
-            self._give_back("rejected" if isinstance(error, RejectedError) else "failed", error)
-            return False
-        except BaseException:
-            with contextlib.suppress(HeliographError):
-                self._give_back("untouched")
-            raise
-        try:
-            return self._finish(image, result)
-        except (HeliographError, TypeError, RuntimeWarning) as error:
-            # Only the size and the labels of a result are the fault of its image.
-            if isinstance(error, HeliographError) and error.status in (413, 422):
-                self._give_back("failed", error)
-                return False
-            with contextlib.suppress(HeliographError):
-                self._give_back("untouched")
-            raise
-
-    def _result_of(self, image: Image, handler: Handler) -> object:
-        """What the function returns, or all that it yields."""
-        pieces: list[bytes] = []
-        length = 0
-
-        def add(piece: object) -> None:
-            nonlocal length
-            if isinstance(piece, _BYTES):
-                pieces.append(bytes(piece))
-                length += len(pieces[-1])
-            elif self._results:
-                raise TypeError(f"a worker's function yields the bytes of its result, not {type(piece).__name__}")
-            if length > _RESULT_BYTES_MAX:
-                raise ValueError("the result is larger than any cluster takes")
-
-        value = handler.run(image, add)
-        if pieces and value is not None:
-            raise TypeError("a worker's function yields its result or returns it, but not both")
-        return b"".join(pieces) if pieces else value
-
-    def _warn_of_no_result(self) -> None:
-        """Only once, since a filter returns nothing on purpose."""
-        if self._results and not self._has_warned:
-            self._has_warned = True
-            text = f"the function returned nothing: such images of {self._name} are deleted, and {self._results['to']} gets no result"
-            warnings.warn(text, RuntimeWarning, stacklevel=6)
-
-    def _finish(self, image: Image, result: object) -> bool:
-        image._check_read()
-        if result is None:
-            self._warn_of_no_result()
-            self._ask("POST", f"images/{image.place}/done", "images")
-            return True
-        if not self._results or not isinstance(result, _BYTES):
-            raise TypeError("a worker's function returns None, or bytes if `result_to` names their receivers")
-        picture = Picture(io.BytesIO(bytes(result)))
-        if not picture.length:
-            raise HeliographError(422, "the result is empty: return None for an image that has none")
-        path = self._path(f"images/{image.place}/result", **self._results)
-        while True:
-            try:
-                send_result(self._door, picture, path)
-            except HeliographError as failure:
-                if isinstance(failure, ForeignError) or failure.status not in (404, 507):
-                    raise
-                if self._ask("POST", f"leases/{self._lease}/renew", "is_over")["is_over"]:
-                    return False
-                # The image is still leased, so it is a receiver that was not found.
-                if failure.status == 404:
-                    raise
-                time.sleep(_PAUSE_SECONDS)
-            else:
-                return True
-
-    @contextlib.contextmanager
-    def _renewed(self, lease_ms: int) -> Iterator[None]:
-        ended, path = threading.Event(), self._path(f"leases/{self._lease}/renew")
-
-        def renew() -> None:
-            while not ended.wait(max(lease_ms, 400) / 4000):
-                # The worker meets the same error when its job ends.
-                with contextlib.suppress(HeliographError):
-                    if self._door.json("POST", path, expects="is_over")["is_over"]:
-                        return
-
-        threading.Thread(target=renew, name="heliograph-lease", daemon=True).start()
-        try:
-            yield
+            await shift.enter()
+            if self._outages.is_stopped():
+                return None
+            answer = await lease.ask(self._asking, _WAIT_MS if self._outages.forever else _WAIT_FOR_END_MS, has_suspect())
+            if answer["image"]:
+                image = self._image_of(answer, answer["image"], Reads(answer))
+                job = Job(self._door, self._outages, self._handler, lease, shift, image)
+                with job.renewed(answer["lease_ms"]):
+                    await self._work_on(job, answer["image"]["work"]["is_suspect"])
+            return answer
         finally:
-            ended.set()
+            shift.leave()
 
-    def _give_back(self, how: str, error: Exception | None = None) -> None:
-        text = f"{type(error).__name__}: {error}" if error else ""
-        reason = text.encode(errors="replace")[:_REASON_BYTES_MAX].decode(errors="ignore")
-        self._ask("POST", f"leases/{self._lease}/back", "images", how=how, reason=reason)
+    async def _work_on(self, job: Job, is_suspect: bool) -> None:
+        door = self._outages.door_for_finishing(job.shift.leave)
+        may_run = not is_suspect or await job.shift.be_alone()
+        if may_run and is_suspect:
+            await job.lease.renew(self._asking, is_waiting=True)
+        try:
+            if may_run and not self._outages.is_stopped():
+                await self._attempt(door, job)
+            await job.lease.give_back(door)
+        except StoppedError as failure:
+            LOG.warning("%s stops, and leaves %r unfinished: %s", self._outages.who, job.image.name, failure)
+            raise
+        job.shift.leave()
+        outage = job.outage()
+        if outage and not self._outages.outlasts(outage):
+            raise outage
+        if outage or not may_run:
+            await self._outages.pause(_PAUSE_SECONDS)
 
-    def _is_drained(self) -> bool:
-        page = self._door.json("GET", f"/v1/inboxes/{self._name}?{urlencode({**self._query, 'limit': 1})}", expects="pool")
+    async def _attempt(self, door: Door, job: Job) -> None:
+        """Finishes the image, or notes why not. Raises what would fail every other image, too."""
+        try:
+            with job.timed():
+                result = await self._results.make(self._handler, job.image)
+        except (ReplacedError, *INTERRUPTS):
+            raise
+        except BaseException as error:
+            job.on_error(error)
+            # A panic of an extension in Rust is no `Exception`, and has no class that could be imported.
+            if isinstance(error, Exception) or type(error).__name__ == "PanicException":
+                return
+            raise
+        try:
+            await job.image._reads.check(door, job.image.place)
+            self.count += await self._results.deliver(door, job, result)
+        except HeliographError as failure:
+            if not _is_fault_of_image(failure) and not job.outage():
+                raise
+            job.on_error(failure)
+        else:
+            job.lease.is_open = False
+            job.lease.standing.on_success()
+
+    async def _leave(self, lease: Lease) -> None:
+        # Otherwise the lease runs out.
+        with contextlib.suppress(HeliographError):
+            await lease.give_back(self._door.hurried())
+
+    async def _wait_for_abandoned(self) -> None:
+        reminder = Reminder()
+        while self._handler.abandoned() >= _ABANDONED_MAX and not self._outages.is_stopped():
+            reminder.warn(f"{self._outages.who} takes no image while {_ABANDONED_MAX} hung calls ignore their cancellation")
+            await self._outages.pause(_PAUSE_SECONDS)
+
+    async def _is_drained(self, pool: Pool) -> bool:
+        page = await pool.page(self._asking)
         return bool(page["waiting"] == page["pool"]["failed"])
 
-    def _ask(self, method: str, path: str, expects: str, **query: object) -> dict[str, Any]:
-        return self._door.json(method, self._path(path, **query), expects=expects)
 
-    def _path(self, path: str, **query: object) -> str:
-        return f"/v1/pools/{self._name}/{path}?{urlencode({**self._query, **query})}"
+def _is_fault_of_image(failure: HeliographError) -> bool:
+    """The function did not read or save it after all, or its result has the wrong size or labels."""
+    if isinstance(failure, UnreadError):
+        return not isinstance(failure.__cause__, (HeliographError, ReplacedError))
+    return failure.status in (413, 422)

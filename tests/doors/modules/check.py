@@ -2,14 +2,16 @@
 
     check.py --helio PROGRAM --nodes HOST:PORT [--key-file FILE] [--only WORD,...] ADDRESS... -- USER...
 
-USER is the command that runs user.py or user.mjs. The key must be allowed to send to all names, to send as `camera`, and to
-receive for all names. This program needs the Python module, too. Tests whose names begin with `proxy` put a lying proxy in front
-of the first address; the others use the addresses as they are. `openssl` makes the certificates of proxies. Those that begin
-with `python` are about what only that module has.
+USER is the command that runs user.py, user_asyncio.py or user.mjs. The key must be allowed to send to all names, to send as
+`camera`, and to receive for all names. This program needs the Python module, too. Tests whose names begin with `proxy` put a lying
+proxy in front of the first address; the others use the addresses as they are. `openssl` makes the certificates of proxies. Those
+that begin with `python` are about both clients of that module, and `blocking` and `asyncio` about one. The latter need the module's
+extra, fastapi, python-multipart and uvicorn.
 """
 
 import argparse
 import contextlib
+import http.client
 import json
 import os
 import queue
@@ -620,7 +622,7 @@ def test_name_that_gets_another_inbox_loses_no_image(ground):
     assert ground.waiting() == [1]
 
 
-def test_python_runs_coroutines_beside_a_running_loop(ground):
+def test_blocking_client_runs_coroutines_beside_a_running_loop(ground):
     ground.send(count=2)
     assert User(ground, "receive_in_loop").result() == 2
 
@@ -662,11 +664,134 @@ def test_python_notices_another_mount(ground):
         assert [image.attempt for image in helio.waiting(pool)] == [0]
 
 
+def test_python_keeps_unfinished_files_private_and_removes_those_of_the_dead(ground):
+    data = ground.send()
+    asked = queue.Queue()
+    over = threading.Event()
+    proxy = ground.proxy(lambda exchange: exchange.is_download and (asked.put(True), over.wait(PATIENCE)))
+    ground.stack.callback(over.set)
+    for is_named in True, False:
+        path = ground.folder / str(is_named) / "cat.jpg"
+        stuck = User(ground, "save", proxy, path=path, is_named=is_named)
+        asked.get(timeout=PATIENCE)
+        drafts = list(path.parent.iterdir())
+        assert drafts or not is_named
+        User(ground, "save", path=path, is_named=is_named).result()
+        assert all(stat.S_IMODE(draft.stat().st_mode) == 0o600 for draft in drafts)
+        stuck.process.kill()
+        stuck.process.wait()
+        User(ground, "save", path=path, is_named=is_named).result()
+        assert list(path.parent.iterdir()) == [path]
+        assert (path.read_bytes(), stat.S_IMODE(path.stat().st_mode)) == (data, 0o664)
+
+
+def test_python_keeps_the_image_of_a_hung_coroutine_that_catches_its_cancellation(ground):
+    pool = ground.pool(b"picture")
+    helio.register_pool(pool, lease_ms=1000, attempt_time_ms=1000)
+    assert User(ground, "work_with_hung_coroutine", name=pool).result() == 0
+    assert [image.attempt for image in helio.waiting(pool)] == [1]
+
+
+def test_python_worker_does_not_wait_for_a_right_that_its_key_lacks(ground):
+    def lie(exchange):
+        if exchange.route.endswith("/result"):
+            exchange.read()
+            exchange.answer(403, {}, b'{"status": 403, "detail": "may not send"}')
+        elif exchange.route == "/v1/rights":
+            exchange.answer(200, {}, b'{"administer": false, "name": "camera", "send_as": ["camera"], "send_to": ["other"]}')
+
+    pool = ground.pool(b"picture")
+    User(ground, "work_for_ever", ground.proxy(lie), name=pool, to=ground.name).fails(403, "may not send")
+    assert [image.attempt for image in helio.waiting(pool)] == [0]
+
+
+def test_blocking_client_shows_nothing_of_its_coroutines(ground):
+    ground.send()
+    User(ground, "receive_copies").result()
+
+
+def test_asyncio_has_the_calls_of_the_blocking_client(ground):
+    User(ground, "compare_calls").result()
+
+
+def test_asyncio_keeps_an_image_after_a_forgotten_await(ground):
+    ground.send()
+    pool = ground.pool()
+    User(ground, "forget_awaits", pool=pool).result()
+    assert ground.waiting() == [1] and [image.attempt for image in helio.waiting(pool)] == [1] * 5
+
+
+def test_asyncio_keeps_disks_and_checksums_off_its_loop(ground):
+    path = ground.picture(9 << 20)
+    user = User(ground, "move_a_large_picture", environment={"TMPDIR": str(ground.folder)}, path=path)
+    assert user.result() == [] and user.files() == [path.read_bytes()] * 4
+
+
+def test_asyncio_needs_no_thread_or_descriptor_for_each_call(ground):
+    assert User(ground, "send_all_at_once", path=ground.picture(100)).result() < 16
+
+
+def test_asyncio_leaves_nothing_behind_when_it_is_closed(ground):
+    ground.send()
+    pool = ground.pool(b"picture")
+    User(ground, "close_while_working", pool=pool).result()
+    assert ground.waiting() == [1] and [image.attempt for image in helio.waiting(pool)] == [0]
+
+
+def start_python(ground, *words):
+    # With a handler here, the program hears SIGINT even if a shell has started this one in the background.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    return ground.start([*user_command[:-1], *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+
+
+def test_asyncio_ends_on_ctrl_c_while_nobody_answers(ground):
+    program = """
+import asyncio, sys
+from heliograph.aio import AsyncHeliograph
+async def main():
+    async with AsyncHeliograph(sys.argv[1]) as helio:
+        await asyncio.gather(helio.work("a", print), helio.receive("b", print), helio.send(bytes(20 << 20), sender="c", to="d"))
+asyncio.run(main())
+"""
+    asked = []
+    over = threading.Event()
+    proxy = ground.proxy(lambda exchange: asked.append(exchange) or over.wait())
+    ground.stack.callback(over.set)
+    process = start_python(ground, "-c", program, proxy.address)
+    until(lambda: len(asked) >= 3)
+    process.send_signal(signal.SIGINT)
+    errors = process.communicate(timeout=PATIENCE)[1]
+    assert process.returncode == -signal.SIGINT and errors.endswith("KeyboardInterrupt\n"), errors
+
+
+def test_asyncio_works_inside_fastapi_until_ctrl_c(ground):
+    job = {"addresses": arguments.addresses, "key_file": arguments.key_file, "pool": ground.pool(), "to": ground.name}
+    app = start_python(ground, Path(__file__).with_name("web_app.py"), json.dumps(job))
+    port = app.stdout.readline()
+    assert port, app.stderr.read()
+
+    def post(route, body):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", int(port), timeout=PATIENCE)) as link:
+            link.request("POST", route, body, {"Content-Type": "multipart/form-data; boundary=boundary"})
+            return json.load(link.getresponse())["bytes"]
+
+    data = os.urandom(2_000_000)
+    form = b'--boundary\r\nContent-Disposition: form-data; name="file"; filename="cat.png"\r\n\r\n%b\r\n--boundary--\r\n'
+    assert [post("/form", form % data), post("/body", data), post("/body", b"hang")] == [len(data), len(data), 4]
+    assert app.stdout.readline() == "hangs\n"
+    assert post("/body", b"later") == 5
+    app.send_signal(signal.SIGINT)
+    errors = app.communicate(timeout=PATIENCE)[1]
+    assert (app.returncode, errors) == (0, ""), errors
+    assert [(image.name, image.read()) for image in helio.waiting(ground.name)] == [("cat.png", data[::-1]), ("image", data[::-1])]
+    assert [image.attempt for image in helio.waiting(job["pool"])] == [0, 0]
+
+
 def main():
     words = (arguments.only or "").split(",")
     tests = {name[5:]: test for name, test in globals().items() if name.startswith("test_") and name[5:].startswith(tuple(words))}
-    if not user_command[-1].endswith(".py"):
-        tests = {name: test for name, test in tests.items() if not name.startswith("python")}
+    others = {"user.py": "asyncio", "user_asyncio.py": "blocking", "user.mjs": ("python", "blocking", "asyncio")}
+    tests = {name: test for name, test in tests.items() if not name.startswith(others[Path(user_command[-1]).name])}
     if "python_notices_another_mount" in tests and subprocess.run([*OWN_MOUNTS, "true"], capture_output=True).returncode:
         print("  not run: mounts need `unshare`")
         del tests["python_notices_another_mount"]

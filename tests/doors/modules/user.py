@@ -8,6 +8,7 @@ import io
 import json
 import mmap
 import os
+import pickle
 import subprocess
 import sys
 import tempfile
@@ -376,7 +377,40 @@ def save_to_mounts():
     image.save("the mount/monday/b")
 
 
-try:
-    say(result=globals()[job["do"]]())
-except HeliographError as error:
-    say(status=error.status, error=str(error), is_superseded=isinstance(error, SupersededError))
+def save():
+    os.umask(0o002)
+    if job["is_named"]:
+        del os.O_TMPFILE  # As on other systems.
+    helio.waiting(job["name"])[0].save(job["path"])
+
+
+async def hang_until_cancelled(_image):
+    with contextlib.suppress(asyncio.CancelledError):
+        await asyncio.Event().wait()
+
+
+def work_with_hung_coroutine():
+    return work_with(hang_until_cancelled)
+
+
+def work_for_ever():
+    return helio.work(job["name"], lambda image: image.read(), result_to=job["to"], sender="camera")
+
+
+def receive_copies():
+    def handle(image):
+        raise StopIteration(len(pickle.loads(pickle.dumps(image)).read()))
+
+    raises(StopIteration, "100", helio.receive, job["name"], handle, stop=threading.Event())
+    assert "aiohttp" not in sys.modules
+
+
+def main(jobs):
+    try:
+        say(result=jobs[job["do"]]())
+    except HeliographError as error:
+        say(status=error.status, error=str(error), is_superseded=isinstance(error, SupersededError))
+
+
+if __name__ == "__main__":
+    main(globals())

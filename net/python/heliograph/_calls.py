@@ -1,0 +1,108 @@
+"""The short calls of both clients: registering, sending, listing and acknowledging."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, BinaryIO, NamedTuple, Union
+from urllib.parse import quote, urlencode
+
+from ._details import Details, label_pairs, ns_of, text_of, type_of
+from ._door import Door
+from ._image import AnyImage, BaseImage, ImageOf
+from ._reads import Reads, inbox_path
+from ._runtime import Body, Runtime
+from ._source import picture_of
+from ._upload import Uploader
+
+Source = Union[str, "os.PathLike[str]", bytes, BinaryIO]
+
+_RULES = ("max_images", "max_bytes", "drops_oldest", "keep_for_ms", "attempts", "retry_after_ms", "lease_ms", "attempt_time_ms")
+
+
+@dataclass(frozen=True)
+class Receipt:
+    """An image that is safe: it arrives exactly once."""
+
+    image: str
+    record: int
+    bytes: int
+    checksum: str
+    #: What the gateway changed, such as a file name that was too long.
+    notes: tuple[str, ...] = ()
+
+
+class Parcel(NamedTuple):
+    """The options of `send`."""
+
+    sender: str
+    to: str | Iterable[str]
+    name: str | None
+    key: str | None
+    path: str | os.PathLike[str] | None
+    modified: datetime | float | None
+    content_type: str | None
+    labels: Mapping[str, str] | None
+
+
+async def register(door: Door, name: str) -> None:
+    await door.json("PUT", inbox_path(name), expects="name")
+
+
+async def register_pool(door: Door, name: str, rules: Mapping[str, int | bool]) -> None:
+    if unknown := sorted(rules.keys() - set(_RULES)):
+        raise TypeError(f"a pool has no rule {unknown[0]}: it has {', '.join(_RULES)}")
+    query = urlencode({rule: str(value).lower() for rule, value in rules.items()})
+    await door.json("PUT", f"/v1/pools/{quote(name, safe='')}?{query}", expects="rules")
+
+
+async def send(runtime: Runtime, uploader: Uploader, image: object, parcel: Parcel) -> Receipt:
+    own_name = os.path.basename(os.fsdecode(image)) if isinstance(image, (str, os.PathLike)) else "image"
+    path = os.fsdecode(parcel.path).replace(os.sep, "/") if isinstance(parcel.path, os.PathLike) else parcel.path
+    name = parcel.name
+    if name is None:
+        name = own_name if path is None else ""
+    query = {"from": parcel.sender, "to": names_of(parcel.to), "name": text_of(name)}
+    async with runtime.transfer(), picture_of(runtime, image) as picture:
+        modified_ns = picture.modified_ns if parcel.modified is None else ns_of(parcel.modified)
+        details = Details(path, modified_ns, parcel.content_type or type_of(own_name), parcel.labels)
+        answer = await uploader.send(picture, query, details, parcel.key)
+    return Receipt(answer["image"], answer["record"], answer["bytes"], answer["checksum"], tuple(answer.get("notes", ())))
+
+
+async def waiting(
+    door: Door, image_of: ImageOf[AnyImage], name: str, after: BaseImage | None, labels: Mapping[str, str] | None = None
+) -> list[AnyImage]:
+    wanted = urlencode(label_pairs(labels))
+    start = f"?inbox={after.inbox}&after={after.place}" if after else ""
+
+    async def ask() -> dict[str, Any] | None:
+        query = f"{start}{'&' if start else '?'}{wanted}" if wanted else start
+        page = await door.json("GET", inbox_path(name) + query, expects="received_upto")
+        return page if "filter" in page or not wanted else None
+
+    while True:
+        page = await door.json_of_newer(ask, "filter by label")
+        if page["images"] or page["next_after"] is None:
+            reads = after._reads if after else Reads(page)
+            images = [image_of(page, facts, reads) for facts in page["images"]]
+            for image in images:
+                image._is_filtered |= bool(after and after._is_filtered)
+            return images
+        start = f"?inbox={page['inbox']}&after={page['next_after']}"
+
+
+async def acknowledge(door: Door, image: BaseImage) -> None:
+    if image._is_filtered:
+        raise ValueError("this would also delete the images that the filter left out: list without `labels` to acknowledge")
+    await image._reads.check(door, image.place)
+    text = json.dumps({"upto": image.place}).encode()
+    path = f"{inbox_path(image.receiver)}/ack?inbox={image.inbox}"
+    await door.json("POST", path, expects="received_upto", body=Body(len(text), lambda: [text]))
+
+
+def names_of(receivers: str | Iterable[str]) -> str:
+    return receivers if isinstance(receivers, str) else ",".join(receivers)

@@ -1,0 +1,109 @@
+"""The receiver of an ordered inbox: it offers each image to the user's function, and acknowledges it afterwards."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+
+from . import _calls
+from ._claim import Claim
+from ._door import Door
+from ._errors import HeliographError, StoppedError
+from ._handler import INTERRUPTS, Handler, is_uncalled
+from ._image import BaseImage, ImageOf
+from ._log import LOG
+from ._outage import Outages, Stop
+from ._reads import inbox_path
+
+#: Images are acknowledged together, but none waits for longer than this.
+_ACKNOWLEDGE_SECONDS = 0.5
+
+
+class Receiver:
+    """One call of `receive`. Reading an image waits out an outage, so the function need not run twice."""
+
+    def __init__(self, door: Door, image_of: ImageOf[BaseImage], name: str, forever: bool, stop: Stop | None) -> None:
+        self._door = door
+        self._image_of = image_of
+        self._name = name
+        self._outages = Outages(door, f"the receiver of {name}", forever, stop)
+        self._asking = self._outages.door_for_asking()
+        self._finishing = self._outages.door_for_finishing()
+        self._count = 0
+        self._done: BaseImage | None = None
+        self._told: BaseImage | None = None
+        self._told_at = time.monotonic()
+
+    async def run(self, handler: Handler) -> int:
+        """Returns how many images there were."""
+        try:
+            with contextlib.suppress(StoppedError), Claim(self._door, self._outages, inbox_path(self._name), self._on_event) as claim:
+                await self._receive(handler, claim)
+        except INTERRUPTS:
+            await self._door.runtime.shielded(self._try_to_acknowledge())
+            raise
+        except BaseException:
+            await self._acknowledge(self._door)
+            raise
+        try:
+            await self._acknowledge(self._finishing)
+        except StoppedError as failure:
+            LOG.warning("%s stops, and its last images will come again: %s", self._outages.who, failure)
+        return self._count
+
+    async def _receive(self, handler: Handler, claim: Claim) -> None:
+        while True:
+            await claim.check()
+            images = await _calls.waiting(self._asking, self._image_of, self._name, self._done)
+            for image in images:
+                if not await claim.check() and image is not images[0]:
+                    break
+                if not await self._offer(image, handler):
+                    break
+                self._count += 1
+                self._done = image
+                if self._is_acknowledgement_due():
+                    await self._acknowledge(self._asking)
+            if not images:
+                await self._acknowledge(self._asking)
+                if not self._outages.forever:
+                    return
+                await claim.wait()
+
+    async def _offer(self, image: BaseImage, handler: Handler) -> bool:
+        """False if the image left its inbox before it was read: the former receiver had it, or it was dropped."""
+        reads = image._reads
+        image._door = self._finishing
+        try:
+            value = await handler.run(image)
+        except HeliographError as failure:
+            is_missing = failure is reads.failures.get(image.place) and failure.status == 404
+            if not is_missing or not await reads.is_gone(self._asking, image.place):
+                raise
+            return False
+        if not image._is_read and is_uncalled(value):
+            raise TypeError(f"the function returned {value!r} without running it, so the image stays: call it")
+        await reads.check(self._asking, image.place)
+        return True
+
+    async def _on_event(self, has_ended: bool) -> None:
+        # While a handler runs for long, a successor must not get the images before it again.
+        if has_ended or self._is_acknowledgement_due():
+            await self._try_to_acknowledge()
+
+    def _is_acknowledgement_due(self) -> bool:
+        return time.monotonic() - self._told_at > _ACKNOWLEDGE_SECONDS
+
+    async def _acknowledge(self, door: Door) -> None:
+        image = self._done
+        if image and image is not self._told:
+            await _calls.acknowledge(door, image)
+        self._told = image
+        self._told_at = time.monotonic()
+
+    async def _try_to_acknowledge(self) -> None:
+        image = self._done
+        if image and image is not self._told and image._reads.is_clear(image.place):
+            with contextlib.suppress(HeliographError):
+                await _calls.acknowledge(self._door.hurried(), image)
+                self._told = image
