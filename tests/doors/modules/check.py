@@ -5,8 +5,8 @@
 USER is the command that runs user.py, user_asyncio.py or user.mjs. The key must be allowed to send to all names, to send as
 `camera`, and to receive for all names. This program needs the Python module, too. Tests whose names begin with `proxy` put a lying
 proxy in front of the first address; the others use the addresses as they are. `openssl` makes the certificates of proxies. Those
-that begin with `python` are about both clients of that module, and `blocking` and `asyncio` about one. The latter need the module's
-extra, fastapi, python-multipart and uvicorn.
+that begin with `python` are about both clients of that module, and `blocking`, `asyncio` and `typescript` about one client. Those
+of `asyncio` need the module's extra, fastapi, python-multipart and uvicorn.
 """
 
 import argparse
@@ -787,10 +787,18 @@ def test_asyncio_works_inside_fastapi_until_ctrl_c(ground):
     assert [image.attempt for image in helio.waiting(job["pool"])] == [0, 0]
 
 
+def test_typescript_ends_what_hangs(ground):
+    User(ground, "work_hung", name=ground.pool(), to=ground.name).result()
+
+
 def main():
     words = (arguments.only or "").split(",")
     tests = {name[5:]: test for name, test in globals().items() if name.startswith("test_") and name[5:].startswith(tuple(words))}
-    others = {"user.py": "asyncio", "user_asyncio.py": "blocking", "user.mjs": ("python", "blocking", "asyncio")}
+    others = {
+        "user.py": ("asyncio", "typescript"),
+        "user_asyncio.py": ("blocking", "typescript"),
+        "user.mjs": ("python", "blocking", "asyncio"),
+    }
     tests = {name: test for name, test in tests.items() if not name.startswith(others[Path(user_command[-1]).name])}
     if "python_notices_another_mount" in tests and subprocess.run([*OWN_MOUNTS, "true"], capture_output=True).returncode:
         print("  not run: mounts need `unshare`")
