@@ -318,7 +318,9 @@ fn end_of(rules: &Rules, since_ms: u64, now_ms: u64, lease_ms: u64) -> u64 {
 }
 
 pub(super) fn text_of_no_pool(name: &str) -> String {
-    format!("{name:?} is an ordered inbox, not a pool: a name becomes a pool when it is first registered with --pool")
+    format!(
+        "{name:?} is an ordered inbox, not a pool: a name becomes a pool when it is first registered, with `helio register NAME --pool`"
+    )
 }
 
 /// Why a pool refuses what only an ordered inbox can do.
