@@ -32,7 +32,8 @@
 //! Two layers. The *sessions* decide: which node, what to send when, what to repeat, what to believe. They have no clock,
 //! socket or thread, get time and events as arguments and return actions, so that a simulator can drive them:
 //! [`sender::SenderSession`], [`inbox::InboxSession`], [`request::RequestSession`] over the common types of [`session`].
-//! The *shells* ([`shell`]) carry the actions out with std sockets and threads and give programs blocking calls.
+//! The *shells* ([`shell`]) carry the actions out. Their calls block, and need no runtime. With the feature `tokio`, `AsyncSender`,
+//! `AsyncInbox`, `AsyncWorker` and `AsyncClient` have the same calls for tasks.
 //!
 //! Whatever fails: an image has one id for ever, so a retry never creates a second one; a corrupt image is never given
 //! to a receiver; an image that a receiver stored is not given out again; every wait has a bound, and an error says
@@ -71,6 +72,7 @@ pub use session::Routing;
 pub use shell::claim::InboxClaim;
 pub use shell::client::{Client, Look, Settled, look_at, status_of};
 pub use shell::directory_inbox::DirectoryInbox;
+pub use shell::image::Image;
 pub use shell::inbox::{Delivery, ImageSink, Inbox};
 pub use shell::keys::{KnownKey, SignInKey};
 pub use shell::links::find_link;
@@ -87,4 +89,12 @@ pub use shell::sender::{
 pub use shell::source::{FileSource, ImageSource, MemorySource};
 pub use shell::store::StoredFile;
 pub use shell::worker::{Ending, Fault, Job, Shift, Worker};
+#[cfg(feature = "tokio")]
+pub use shell::{
+    claim::AsyncInboxClaim,
+    client::{AsyncClient, SharedConnection},
+    inbox::AsyncInbox,
+    sender::AsyncSender,
+    worker::AsyncWorker,
+};
 pub use troubles::Troubles;

@@ -96,7 +96,7 @@ pub const RELAY_UNACCEPTED_BYTES_MAX: u64 = 64 << 20;
 pub const RELAY_WAIT_US_MAX: u64 = 30_000_000;
 /// A relay that cannot reach the other cluster asks for help each time this passes.
 pub const RELAY_STUCK_US: u64 = 10_000_000;
-/// Commands that wait for the thread of a sender.
+/// Requests and replies that a shared connection handles before it sends what they caused.
 pub const COMMANDS_MAX: usize = 64;
 /// Commands and replies that a sender handles before it sends what they caused.
 pub const SENDER_TURN_INPUTS_MAX: usize = 64;
@@ -118,6 +118,10 @@ pub const SUM_PIECE_BYTES: usize = 64 << 10;
 pub const ENCRYPTED_BYTES_MAX: usize = 64 << 10;
 /// Bytes asked of the socket by one read, bodies apart.
 pub const READ_BUFFER_BYTES: usize = 64 << 10;
+/// The same until a read has filled the buffer. Many connections only ever get a few bytes at once.
+pub(crate) const READ_BUFFER_BYTES_FIRST: usize = 1 << 10;
+/// An async sender computes the checksum of a larger image on another thread.
+pub(crate) const SUM_INLINE_BYTES_MAX: u64 = 256 << 10;
 /// A sealed image up to this size waits in memory.
 pub const SEALED_MEMORY_BYTES_MAX: usize = 1 << 20;
 /// Lists of receivers whose public keys a sender remembers.

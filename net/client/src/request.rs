@@ -262,6 +262,11 @@ impl RequestSession {
         self.line.troubles()
     }
 
+    /// Nobody waits for these any more: they are neither repeated nor reported.
+    pub(crate) fn forget(&mut self, is_unwanted: impl Fn(Key) -> bool) {
+        self.open.retain(|_, open| !is_unwanted(open.key));
+    }
+
     fn on_ask(&mut self, now_us: u64, key: Key, question: Question, actions: &mut Actions) {
         let invalid = |error: NameError| (Refusal::NameInvalid, error.to_string());
         let refusal = match (&question, self.phase) {

@@ -2,12 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use client_macros::blocking;
+use futures_lite::future::block_on;
 use proto::ids::InboxId;
 
 use crate::error::ClientError;
 use crate::inbox::{InboxEvent, InboxInput, InboxSession};
-use crate::session::{Action, LinkInput};
+use crate::session::LinkInput;
 use crate::shell::options::Options;
+use crate::shell::runtime::Runtime;
 use crate::shell::wire::{Told, Wire};
 
 /// Counts as the receiver of a name, and takes no images. Like any receiver, it ends the one before it, and a newer one ends it.
@@ -15,7 +18,11 @@ use crate::shell::wire::{Told, Wire};
 /// It lasts as long as one connection. It never connects again by itself, since only its user knows whether the receiver still
 /// lives: a claim that nobody uses would end one that somebody does.
 #[derive(Debug)]
-pub struct InboxClaim {
+pub struct InboxClaim(AsyncInboxClaim);
+
+/// An [`InboxClaim`] for tokio.
+#[derive(Debug)]
+pub struct AsyncInboxClaim {
     wire: Wire<()>,
     session: InboxSession,
 }
@@ -28,9 +35,29 @@ impl InboxClaim {
         inbox: InboxId,
         is_wanted: impl Fn() -> bool,
     ) -> Result<Option<InboxClaim>, ClientError> {
+        Ok(block_on(AsyncInboxClaim::on(Runtime::Threads, options, name, inbox, is_wanted))?.map(InboxClaim))
+    }
+}
+
+#[blocking(InboxClaim)]
+impl AsyncInboxClaim {
+    /// Claims the inbox at its home. Waits until the options' deadline.
+    #[cfg(feature = "tokio")]
+    pub async fn open(options: &Options, name: &str, inbox: InboxId) -> Result<AsyncInboxClaim, ClientError> {
+        Ok(AsyncInboxClaim::on(Runtime::Tokio, options, name, inbox, || true).await?.expect("it is always wanted"))
+    }
+
+    async fn on(
+        runtime: Runtime,
+        options: &Options,
+        name: &str,
+        inbox: InboxId,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<Option<AsyncInboxClaim>, ClientError> {
         let session = InboxSession::new(options.session()?, name, Some(inbox))
             .map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
-        let mut claim = InboxClaim { wire: Wire::new(options.key.clone()), session: session.without_images() };
+        let mut claim =
+            AsyncInboxClaim { wire: Wire::new(runtime, options.key.clone()), session: session.without_images() };
         let until = options.deadline.and_then(|deadline| Instant::now().checked_add(deadline));
         let mut input = InboxInput::Start;
         while is_wanted() {
@@ -42,24 +69,24 @@ impl InboxClaim {
                 let (seconds, troubles) = (options.deadline_seconds(), claim.session.troubles());
                 return Err(ClientError::TimedOut { what: "claiming the inbox", seconds, troubles });
             }
-            input = claim.listen(until);
+            input = claim.listen(until).await;
         }
         Ok(None)
     }
 
     /// Keeps the claim for so long. False as soon as its connection is lost, and from then on. Fails with
     /// `SessionFailure::Superseded` as soon as a newer receiver takes over.
-    pub fn keep(&mut self, time: Duration) -> Result<bool, ClientError> {
+    pub async fn keep(&mut self, time: Duration) -> Result<bool, ClientError> {
         let until = Instant::now().checked_add(time);
         while self.session.is_open() && until.is_none_or(|until| Instant::now() < until) {
-            let input = self.listen(until);
+            let input = self.listen(until).await;
             self.step(input)?;
         }
         Ok(self.session.is_open())
     }
 
-    fn listen(&mut self, until: Option<Instant>) -> InboxInput {
-        match self.wire.listen(self.session.wake_at(), until) {
+    async fn listen(&mut self, until: Option<Instant>) -> InboxInput {
+        match self.wire.listen(self.session.wake_at(), until).await {
             Some(Told::Frame { link, reply, facts, .. }) => {
                 InboxInput::Link(LinkInput::Reply { link, reply, body: facts })
             }
@@ -72,12 +99,8 @@ impl InboxClaim {
         let mut actions = Vec::new();
         self.session.step(self.wire.now_us(), input, &mut actions);
         for action in actions {
-            match action {
-                Action::Connect { link, address, target, cluster } => self.wire.connect(link, address, target, cluster),
-                Action::Close { link } => self.wire.close(link),
-                Action::Send { link, request } => self.wire.send(link, &request, &[]),
-                Action::Event(InboxEvent::Failed(failure)) => return Err(ClientError::Session(failure)),
-                Action::Event(_) => {}
+            if let Some(InboxEvent::Failed(failure)) = self.wire.carry_out(action) {
+                return Err(ClientError::Session(failure));
             }
         }
         self.wire.flush();

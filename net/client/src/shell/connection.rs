@@ -1,4 +1,4 @@
-//! One blocking connection to a node: frames in, frames out.
+//! One connection to a node: frames in, frames out. Its public calls block.
 //!
 //! Per small frame: no system call of its own, neither way (both directions are buffered). Per large chunk: one vectored
 //! write, or one to a few reads straight into the buffer that the caller gets; each byte is read once for its CRC-32.
@@ -7,21 +7,24 @@
 //! backlog. What has arrived of a body when the connection ends can be continued on the next one (`Cut`).
 
 use std::io::{self, ErrorKind};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::os::fd::BorrowedFd;
 use std::time::{Duration, Instant};
 
+use futures_lite::future::block_on;
 use proto::client::{ClientReply, ClientRequest, Target};
 use proto::codec::{Encoder, decode_client_reply, decode_kept, encode_client_request, encode_kept};
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits, Kept, Kind};
 use proto::ids::ClusterId;
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use rustix::event::PollFlags;
 
-use crate::credentials::{Credentials, KeySource};
+use crate::credentials::KeySource;
 use crate::limits::{
-    BODY_COPIED_BYTES_MAX, READ_BUFFER_BYTES, WRITE_BUFFER_BYTES, WRITE_STALL_US_MAX, WRITE_WAIT_US_MAX,
+    BODY_COPIED_BYTES_MAX, READ_BUFFER_BYTES, READ_BUFFER_BYTES_FIRST, WRITE_BUFFER_BYTES, WRITE_STALL_US_MAX,
+    WRITE_WAIT_US_MAX,
 };
 use crate::session::{ConnectFailure, Welcome};
+use crate::shell::runtime::Runtime;
 use crate::shell::socket::Socket;
 
 /// A connection after its handshake. After an error it cannot be used any more.
@@ -68,11 +71,12 @@ impl Connection {
         cluster: ClusterId,
         timeout: Duration,
     ) -> Result<(Connection, Welcome), ConnectFailure> {
-        Connection::open_in_steps(address, key, (target, cluster), timeout, || {})
+        block_on(Connection::open_in_steps(Runtime::Threads, address, key, (target, cluster), timeout, || {}))
     }
 
     /// As `open`, and calls `on_step` after each round trip but the last.
-    pub(super) fn open_in_steps(
+    pub(super) async fn open_in_steps(
+        runtime: Runtime,
         address: &str,
         key: Option<&KeySource>,
         (target, cluster): (Target, ClusterId),
@@ -84,11 +88,18 @@ impl Connection {
             Some(key) => ConnectFailure::Unreachable { text: format!("{key}: {error}") },
             None => unreachable!("only a key can fail"),
         };
-        let credentials = key.map(KeySource::load).transpose().map_err(unusable)?;
-        let stream = dial(address, timeout).map_err(unreachable)?;
+        let source = key.cloned();
+        let loaded =
+            runtime.offload(matches!(key, Some(KeySource::File(_))), move || source.as_ref().map(KeySource::load));
+        let credentials = loaded.await.transpose().map_err(unusable)?;
+        let stream = runtime.dial(address, timeout).await.map_err(unreachable)?;
         on_step();
-        let mut connection = Connection::over(stream, credentials.as_ref(), timeout).map_err(unreachable)?;
-        credentials.iter().for_each(|_| on_step());
+        let mut socket = Socket::new(stream).map_err(unreachable)?;
+        if let Some(credentials) = &credentials {
+            socket.encrypt(credentials, timeout).await.map_err(unreachable)?;
+            on_step();
+        }
+        let mut connection = Connection::over(socket);
         let hello = ClientRequest::Hello {
             version_min: PROTOCOL_VERSION_MIN,
             version_max: PROTOCOL_VERSION_MAX,
@@ -96,8 +107,8 @@ impl Connection {
             target,
             credentials: credentials.map_or_else(Vec::new, |credentials| credentials.token().to_vec()),
         };
-        connection.send(&hello, &[]).and_then(|()| connection.flush()).map_err(unreachable)?;
-        let reply = connection.receive(&mut Vec::new(), Some(timeout)).map_err(unreachable)?;
+        connection.queue(&hello, &[]).and_then(|()| connection.push()).map_err(unreachable)?;
+        let reply = connection.next(&mut Vec::new(), Some(timeout)).await.map_err(unreachable)?;
         let Some(reply) = reply else {
             return Err(ConnectFailure::Unreachable { text: "connected, but no answer to the handshake".to_owned() });
         };
@@ -108,13 +119,8 @@ impl Connection {
         }
     }
 
-    fn over(stream: TcpStream, credentials: Option<&Credentials>, timeout: Duration) -> io::Result<Connection> {
-        stream.set_nodelay(true)?;
-        let socket = match credentials {
-            Some(credentials) => Socket::secure(stream, credentials, timeout)?,
-            None => Socket::plain(stream)?,
-        };
-        Ok(Connection {
+    fn over(socket: Socket) -> Connection {
+        Connection {
             socket,
             encoder: Encoder::new(),
             out: Vec::new(),
@@ -127,7 +133,7 @@ impl Connection {
             ahead: Vec::new(),
             used: 0,
             begun: None,
-        })
+        }
     }
 
     /// Writes one frame into the buffer of this connection; `flush` sends it at the latest.
@@ -213,6 +219,15 @@ impl Connection {
 
     /// Reads one frame; its body replaces `body`. `None` if no frame was complete within `timeout`: the next call continues it.
     pub fn receive(&mut self, body: &mut Vec<u8>, timeout: Option<Duration>) -> io::Result<Option<ClientReply>> {
+        block_on(self.next(body, timeout))
+    }
+
+    /// See `receive`. A backlog leaves meanwhile.
+    pub(super) async fn next(
+        &mut self,
+        body: &mut Vec<u8>,
+        timeout: Option<Duration>,
+    ) -> io::Result<Option<ClientReply>> {
         let until = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         loop {
             if let Some((reply, received)) = self.receive_now()? {
@@ -223,7 +238,10 @@ impl Connection {
             if left == Some(Duration::ZERO) {
                 return Ok(None);
             }
-            self.socket.wait(false, None, left)?;
+            self.wait(None, left).await?;
+            if self.has_backlog {
+                self.push()?;
+            }
         }
     }
 
@@ -267,8 +285,27 @@ impl Connection {
     }
 
     /// After `receive_now` found nothing: see `Socket::wait`.
-    pub(super) fn wait(&self, other: Option<BorrowedFd<'_>>, timeout: Duration) -> io::Result<bool> {
-        self.socket.wait(self.has_backlog, other, Some(timeout))
+    pub(super) async fn wait(&self, other: Option<BorrowedFd<'_>>, timeout: Option<Duration>) -> io::Result<bool> {
+        self.socket
+            .wait(if self.has_backlog { PollFlags::IN | PollFlags::OUT } else { PollFlags::IN }, other, timeout)
+            .await
+    }
+
+    /// As `queue`, for a chunk. A task waits here for room as long as a thread does there, so that chunks do not pile up in memory.
+    pub(super) async fn queue_chunk(&mut self, request: &ClientRequest, body: &[u8]) -> io::Result<()> {
+        let waits = !self.has_backlog && !self.socket.may_block();
+        self.queue(request, body)?;
+        let until = Instant::now() + Duration::from_micros(WRITE_WAIT_US_MAX);
+        let was_moving = self.is_moving;
+        while waits
+            && self.has_backlog
+            && let Some(left) = until.checked_duration_since(Instant::now())
+        {
+            self.socket.wait(PollFlags::OUT, None, Some(left)).await?;
+            self.push()?;
+        }
+        self.is_moving = was_moving;
+        Ok(())
     }
 
     /// Takes the next frame's header and meta. False if they were not read ahead.
@@ -299,15 +336,19 @@ impl Connection {
 
     /// False if nothing has arrived.
     fn read_ahead(&mut self) -> io::Result<bool> {
+        let was_full = self.ahead.len() == self.ahead.capacity();
         self.ahead.drain(..std::mem::take(&mut self.used));
-        if self.ahead.len() == self.ahead.capacity() {
+        if self.ahead.capacity() == 0 {
+            self.ahead.reserve_exact(READ_BUFFER_BYTES_FIRST);
+        } else if self.ahead.len() == self.ahead.capacity() || was_full && self.ahead.capacity() < READ_BUFFER_BYTES {
             self.ahead.reserve_exact(READ_BUFFER_BYTES);
         }
         self.socket.read_now(&mut self.ahead)
     }
 
     fn write_wait(&self) -> Duration {
-        Duration::from_micros(if self.has_backlog { 0 } else { WRITE_WAIT_US_MAX })
+        let may_block = !self.has_backlog && self.socket.may_block();
+        Duration::from_micros(if may_block { WRITE_WAIT_US_MAX } else { 0 })
     }
 
     /// Sends `out` and then `body`. What has not left after `wait` is the backlog.
@@ -343,17 +384,6 @@ impl Connection {
     }
 }
 
-fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(ErrorKind::NotFound, "the host has no address");
-    for address in address.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, timeout) {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
-}
-
 fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, error)
 }
@@ -362,7 +392,7 @@ fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use std::io::Write;
-    use std::net::TcpListener;
+    use std::net::{TcpListener, TcpStream};
 
     use proto::checksum::crc32;
     use proto::codec::encode_client_reply;
@@ -377,7 +407,7 @@ mod tests {
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (node, _) = listener.accept().unwrap();
         node.set_nodelay(true).unwrap();
-        (Connection::over(stream, None, SOON).unwrap(), node)
+        (Connection::over(Socket::new(crate::shell::runtime::Tcp::Std(stream)).unwrap()), node)
     }
 
     fn frame(body: &[u8]) -> Vec<u8> {
@@ -393,7 +423,7 @@ mod tests {
         let both = [frame(b"first"), frame(b"second")].concat();
         for cut in 1..frame(b"first").len() {
             node.write_all(&both[..cut]).unwrap();
-            connection.wait(None, SOON).unwrap();
+            block_on(connection.wait(None, Some(SOON))).unwrap();
             assert_eq!(connection.receive(&mut body, Some(Duration::ZERO)).unwrap(), None, "after {cut} bytes");
             node.write_all(&both[cut..]).unwrap();
             for expected in ["first", "second"] {

@@ -80,7 +80,7 @@ impl DirectoryInbox {
     fn receive_upto(&mut self, count: u64, timeout: Duration) -> Result<Vec<StoredFile>, ClientError> {
         self.store.check_path()?;
         // The record must keep every image whose acknowledgement is not confirmed.
-        if self.inbox.unconfirmed() >= INBOX_RECORD_PLACES && !self.flush(timeout)? {
+        if self.inbox.0.unconfirmed() >= INBOX_RECORD_PLACES && !self.flush(timeout)? {
             return Ok(Vec::new());
         }
         let mut left = count;
@@ -109,7 +109,7 @@ impl DirectoryInbox {
             let (durable, lost) = places.split_at(stored.len() - before);
             // The first one last, so that one message acknowledges all. A second one would have to wait its turn.
             let told = durable.iter().rev().try_for_each(|&seq| self.inbox.acknowledge(seq));
-            let told = told.and_then(|()| lost.iter().try_for_each(|&seq| self.inbox.lose(seq)));
+            let told = told.and_then(|()| lost.iter().try_for_each(|&seq| self.inbox.0.lose(seq)));
             outcome = told.and(kept).and(outcome);
         }
         // The image that failed is the first of the next call, which reports the error if it lasts.
@@ -138,7 +138,7 @@ impl DirectoryInbox {
     fn take(&mut self, left: &mut u64, mut taken: u64, timeout: Duration) -> Result<(), ClientError> {
         let mut patience = timeout;
         while *left > 0
-            && self.inbox.unconfirmed() + taken < INBOX_RECORD_PLACES
+            && self.inbox.0.unconfirmed() + taken < INBOX_RECORD_PLACES
             && self.store.has_room()
             && self.inbox.take_into(&mut self.store, patience)?.is_some()
         {

@@ -1,14 +1,15 @@
 //! Which version a cluster has enabled, for a client that was welcomed before it had enabled all.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
+use async_lock::Mutex;
 use proto::versions::Version;
 
 use crate::error::ClientError;
 use crate::limits::{ENABLED_KNOWN, ENABLING_PAUSE};
-use crate::shell::client::Client;
+use crate::shell::client::AsyncClient;
 use crate::shell::options::Options;
+use crate::shell::runtime::Runtime;
 use crate::troubles::Troubles;
 
 /// Asks a node, and remembers its answer for a moment.
@@ -24,22 +25,22 @@ impl Enabling {
     }
 
     /// The enabled version. While the cluster may be about to enable another, it waits for that, up to the options' deadline.
-    pub fn ask(&self) -> Result<Version, ClientError> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+    pub async fn ask(&self, runtime: Runtime) -> Result<Version, ClientError> {
+        let mut known = self.known.lock().await;
         if let Some((version, _)) = known.filter(|(_, at)| at.elapsed() < ENABLED_KNOWN) {
             return Ok(version);
         }
-        let version = Client::new(self.options.clone())?.ask_enabled()?;
+        let version = AsyncClient::on(runtime, self.options.clone())?.ask_enabled().await?;
         Ok(known.insert((version, Instant::now())).0)
     }
 }
 
-impl Client {
+impl AsyncClient {
     /// See `Enabling::ask`.
-    pub(super) fn ask_enabled(&mut self) -> Result<Version, ClientError> {
+    pub(super) async fn ask_enabled(&mut self) -> Result<Version, ClientError> {
         let began = Instant::now();
         loop {
-            let status = self.status()?;
+            let status = self.status().await?;
             if !status.is_enabling {
                 self.enabled = self.enabled.max(status.enabled);
                 return Ok(self.enabled);
@@ -48,7 +49,7 @@ impl Client {
                 let (what, seconds) = ("waiting for the cluster to enable its version", deadline.as_secs());
                 return Err(ClientError::TimedOut { what, seconds, troubles: Troubles::default() });
             }
-            std::thread::sleep(ENABLING_PAUSE);
+            self.runtime.sleep(ENABLING_PAUSE).await;
         }
     }
 }

@@ -1,11 +1,13 @@
-//! The blocking receiver.
+//! The receiver.
 //!
-//! The user's own thread drives the session and reads the socket, within its calls. Between them the kernel receives ahead.
+//! The user's own thread or task drives the session and reads the socket, within its calls. Between them the kernel receives ahead.
 //! A chunk is read once from the socket (CRC-32 and CRC-64 there), and that buffer goes to the sink.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use client_macros::blocking;
+use futures_lite::future::block_on;
 use proto::client::{ClientReply, ImageHead};
 use proto::description::Details;
 use proto::ids::{ClusterId, InboxId, InboxSeq};
@@ -17,6 +19,7 @@ use crate::inbox::{InboxEvent, InboxInput, InboxSession};
 use crate::limits::{FLUSH_REOPEN_AFTER, STASH_FRAMES_MAX};
 use crate::session::{Action, BodyFacts, LinkId, LinkInput, SessionFailure};
 use crate::shell::options::Options;
+use crate::shell::runtime::Runtime;
 use crate::shell::wire::{Told, Wire};
 use crate::troubles::Troubles;
 
@@ -90,7 +93,11 @@ pub trait ImageSink {
 ///
 /// Use only one kind of receiving call: with an image under way, a call of the other kind makes it begin again.
 #[derive(Debug)]
-pub struct Inbox {
+pub struct Inbox(pub(super) AsyncInbox);
+
+/// An [`Inbox`] for tokio. Its calls may be cancelled: the next one continues.
+#[derive(Debug)]
+pub struct AsyncInbox {
     wire: Wire<()>,
     session: InboxSession,
     opened: Option<InboxId>,
@@ -134,10 +141,49 @@ impl Inbox {
 
     /// As `open`, but fails if the name has another inbox than `expected`. Before it fails nothing is acknowledged.
     pub(super) fn open_as(options: Options, name: &str, expected: Option<InboxId>) -> Result<Inbox, ClientError> {
+        block_on(AsyncInbox::on(Runtime::Threads, options, name, expected)).map(Inbox)
+    }
+
+    /// The next image, streamed into `sink` and acknowledged after `ImageSink::finish`. `None` if none was complete
+    /// within `timeout`: then a partly written one stays, and the next call with the same sink continues it.
+    pub fn receive_into(
+        &mut self,
+        sink: &mut dyn ImageSink,
+        timeout: Duration,
+    ) -> Result<Option<ImageHead>, ClientError> {
+        let Some(head) = self.take_into(sink, timeout)? else { return Ok(None) };
+        self.acknowledge(head.seq)?;
+        Ok(Some(head))
+    }
+
+    /// As `receive_into`, without the acknowledgement.
+    pub(super) fn take_into(
+        &mut self,
+        sink: &mut dyn ImageSink,
+        timeout: Duration,
+    ) -> Result<Option<ImageHead>, ClientError> {
+        block_on(self.0.take_next(Mode::Given, timeout, |inbox, told| inbox.deliver(told, sink, Mode::Given)))
+    }
+}
+
+#[blocking(Inbox)]
+impl AsyncInbox {
+    /// Finds the home of `name` and opens its inbox, or says why not. Waits until the options' deadline.
+    #[cfg(feature = "tokio")]
+    pub async fn open(options: Options, name: &str) -> Result<AsyncInbox, ClientError> {
+        AsyncInbox::on(Runtime::Tokio, options, name, None).await
+    }
+
+    async fn on(
+        runtime: Runtime,
+        options: Options,
+        name: &str,
+        expected: Option<InboxId>,
+    ) -> Result<AsyncInbox, ClientError> {
         let session = InboxSession::new(options.session()?, name, expected)
             .map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
-        let mut inbox = Inbox {
-            wire: Wire::new(options.key.clone()),
+        let mut inbox = AsyncInbox {
+            wire: Wire::new(runtime, options.key.clone()),
             session,
             opened: None,
             cluster: options.cluster,
@@ -155,7 +201,7 @@ impl Inbox {
                 let (seconds, troubles) = (options.deadline_seconds(), inbox.session.troubles());
                 return Err(ClientError::TimedOut { what: "opening the inbox", seconds, troubles });
             }
-            inbox.wait_aside(until)?;
+            inbox.wait_aside(until).await?;
         }
         Ok(inbox)
     }
@@ -187,32 +233,16 @@ impl Inbox {
 
     /// The next image, whole in memory; `None` if none was whole within `timeout`. It comes again to the next `Inbox` of
     /// this name unless it is acknowledged.
-    pub fn receive(&mut self, timeout: Duration) -> Result<Option<Delivery>, ClientError> {
-        let mut memory = std::mem::take(&mut self.memory);
-        let finished = self.take_next(&mut memory, Mode::Memory, timeout);
-        self.memory = memory;
+    pub async fn receive(&mut self, timeout: Duration) -> Result<Option<Delivery>, ClientError> {
+        let finished = self
+            .take_next(Mode::Memory, timeout, |inbox, told| {
+                let mut memory = std::mem::take(&mut inbox.memory);
+                let finished = inbox.deliver(told, &mut memory, Mode::Memory);
+                inbox.memory = memory;
+                finished
+            })
+            .await;
         Ok(finished?.and_then(|_| self.memory.last.take()))
-    }
-
-    /// The next image, streamed into `sink` and acknowledged after `ImageSink::finish`. `None` if none was complete
-    /// within `timeout`: then a partly written one stays, and the next call with the same sink continues it.
-    pub fn receive_into(
-        &mut self,
-        sink: &mut dyn ImageSink,
-        timeout: Duration,
-    ) -> Result<Option<ImageHead>, ClientError> {
-        let Some(head) = self.take_into(sink, timeout)? else { return Ok(None) };
-        self.acknowledge(head.seq)?;
-        Ok(Some(head))
-    }
-
-    /// As `receive_into`, without the acknowledgement.
-    pub(super) fn take_into(
-        &mut self,
-        sink: &mut dyn ImageSink,
-        timeout: Duration,
-    ) -> Result<Option<ImageHead>, ClientError> {
-        self.take_next(sink, Mode::Given, timeout)
     }
 
     /// An image of `take_into` could not be stored: it comes again.
@@ -226,7 +256,7 @@ impl Inbox {
     }
 
     /// Waits until every acknowledgement given so far is committed; false if that took longer than `timeout`.
-    pub fn flush(&mut self, timeout: Duration) -> Result<bool, ClientError> {
+    pub async fn flush(&mut self, timeout: Duration) -> Result<bool, ClientError> {
         let until = Instant::now().checked_add(timeout);
         let upto = self.session.stored_upto();
         let mut reopen_at = Some(Instant::now() + FLUSH_REOPEN_AFTER);
@@ -236,7 +266,7 @@ impl Inbox {
                 return Ok(false);
             }
             self.is_slow = false;
-            self.wait_aside(until)?;
+            self.wait_aside(until).await?;
             if reopen_at.take_if(|at| self.is_slow && Instant::now() >= *at).is_some() {
                 self.run(InboxInput::Reopen)?;
             }
@@ -247,7 +277,7 @@ impl Inbox {
     /// Whether there is nothing more: all images that any node accepted for this receiver before the call are stored
     /// and acknowledged. False if an image is coming, or without an answer within `timeout`, for example without a
     /// majority; then the next call continues the same question. Costs a log record.
-    pub fn is_caught_up(&mut self, timeout: Duration) -> Result<bool, ClientError> {
+    pub async fn is_caught_up(&mut self, timeout: Duration) -> Result<bool, ClientError> {
         let until = Instant::now().checked_add(timeout);
         if self.stash.is_empty() {
             self.run(InboxInput::AskCaughtUp)?;
@@ -256,7 +286,7 @@ impl Inbox {
             if until.is_some_and(|until| Instant::now() >= until) {
                 return Ok(false);
             }
-            self.wait_aside(until)?;
+            self.wait_aside(until).await?;
         }
         Ok(self.stash.is_empty())
     }
@@ -277,34 +307,25 @@ impl Inbox {
     }
 
     /// Drives the session until one image is finished.
-    fn take_next(
+    async fn take_next(
         &mut self,
-        sink: &mut dyn ImageSink,
         mode: Mode,
         timeout: Duration,
+        mut deliver: impl FnMut(&mut AsyncInbox, Option<Told<()>>) -> Result<Option<ImageHead>, ClientError>,
     ) -> Result<Option<ImageHead>, ClientError> {
         if let Some(other) = self.writing.take_if(|writing| writing.mode != mode) {
             self.memory.abort();
             self.run(InboxInput::Lost(other.head.seq))?;
         }
         let until = Instant::now().checked_add(timeout);
-        let mut place = Place { sink, mode, finished: None, had: None };
         loop {
             let frame = match self.stash.pop_front() {
                 Some(frame) => {
                     Some(Told::Frame { link: frame.link, reply: frame.reply, body: frame.body, facts: frame.facts })
                 }
-                None => self.wire.listen(self.session.wake_at(), until),
+                None => self.wire.listen(self.session.wake_at(), until).await,
             };
-            match frame {
-                None => self.step(InboxInput::Tick, Vec::new(), Some(&mut place))?,
-                Some(Told::Frame { link, reply, body, facts }) => {
-                    let input = InboxInput::Link(LinkInput::Reply { link, reply, body: facts });
-                    self.step(input, body, Some(&mut place))?;
-                }
-                Some(other) => self.on_told(other)?,
-            }
-            if let Some(finished) = place.finished.take() {
+            if let Some(finished) = deliver(self, frame)? {
                 return Ok(Some(finished));
             }
             if until.is_some_and(|until| Instant::now() >= until) {
@@ -313,13 +334,32 @@ impl Inbox {
         }
     }
 
+    /// Returns the image that this finishes, if any.
+    fn deliver(
+        &mut self,
+        told: Option<Told<()>>,
+        sink: &mut dyn ImageSink,
+        mode: Mode,
+    ) -> Result<Option<ImageHead>, ClientError> {
+        let mut place = Place { sink, mode, finished: None, had: None };
+        match told {
+            None => self.step(InboxInput::Tick, Vec::new(), Some(&mut place))?,
+            Some(Told::Frame { link, reply, body, facts }) => {
+                let input = InboxInput::Link(LinkInput::Reply { link, reply, body: facts });
+                self.step(input, body, Some(&mut place))?;
+            }
+            Some(other) => self.on_told(other)?,
+        }
+        Ok(place.finished)
+    }
+
     /// Drives the session without taking deliveries: those are put aside, unless they only repeat what the user has.
-    fn wait_aside(&mut self, until: Option<Instant>) -> Result<(), ClientError> {
-        let is_for_later = |inbox: &Inbox, reply: &ClientReply| {
+    async fn wait_aside(&mut self, until: Option<Instant>) -> Result<(), ClientError> {
+        let is_for_later = |inbox: &AsyncInbox, reply: &ClientReply| {
             let is_delivery = matches!(reply, ClientReply::Head(_) | ClientReply::Chunk { .. });
             is_delivery && !(inbox.stash.is_empty() && inbox.session.gives_nothing(reply))
         };
-        match self.wire.listen(self.session.wake_at(), until) {
+        match self.wire.listen(self.session.wake_at(), until).await {
             None => self.run(InboxInput::Tick),
             Some(Told::Frame { link, reply, body, facts }) if is_for_later(self, &reply) => {
                 self.stash.push_back(Frame { link, reply, body, facts });
@@ -357,16 +397,11 @@ impl Inbox {
         self.session.step(self.wire.now_us(), input, &mut actions);
         let mut problem = None;
         for action in actions.drain(..) {
-            match action {
-                Action::Connect { link, address, target, cluster } => self.wire.connect(link, address, target, cluster),
-                Action::Close { link } => self.wire.close(link),
-                Action::Send { link, request } => self.wire.send(link, &request, &[]),
-                Action::Event(event) => {
-                    // After a problem the image is given up, so the rest of its events are ignored.
-                    if problem.is_none() {
-                        problem = self.on_event(event, &mut body, place.as_deref_mut()).err();
-                    }
-                }
+            // After a problem the image is given up, so the rest of its events are ignored.
+            if let Some(event) = self.wire.carry_out(action)
+                && problem.is_none()
+            {
+                problem = self.on_event(event, &mut body, place.as_deref_mut()).err();
             }
         }
         self.actions = actions;

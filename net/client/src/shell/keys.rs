@@ -2,6 +2,7 @@
 //!
 //! Until all nodes are upgraded to protocol 9, those that make a key are refused with `Refusal::VersionUnsupported`.
 
+use client_macros::blocking;
 use proto::client::ClientRequest;
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
@@ -12,7 +13,7 @@ use proto::versions::Version;
 use crate::credentials::TOKEN_BYTES;
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
-use crate::shell::client::{Client, unmatched};
+use crate::shell::client::{AsyncClient, Client, unmatched};
 
 /// All that a cluster knows about a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,13 +57,14 @@ impl SignInKey {
     }
 }
 
-impl Client {
+#[blocking(Client)]
+impl AsyncClient {
     /// All keys but revoked tokens, in the order of their ids.
-    pub fn keys(&mut self) -> Result<Vec<KnownKey>, ClientError> {
+    pub async fn keys(&mut self) -> Result<Vec<KnownKey>, ClientError> {
         let mut all: Vec<KnownKey> = Vec::new();
         loop {
             let question = Question::Keys(all.last().map(|last| last.grant.key));
-            let Answer::Keys(page, terms) = self.ask("asking for the keys", question)? else { unmatched() };
+            let Answer::Keys(page, terms) = self.ask("asking for the keys", question).await? else { unmatched() };
             let is_over = !page.more || page.grants.is_empty();
             for grant in page.grants {
                 let own = terms.iter().find(|terms| terms.key == grant.key).copied().unwrap_or_default();
@@ -75,45 +77,50 @@ impl Client {
     }
 
     /// Grants a key that may not change the rules or public keys of its receivers, nor unregister them. No later grant lifts that.
-    pub fn grant_restricted(&mut self, grant: Grant) -> Result<(), ClientError> {
+    pub async fn grant_restricted(&mut self, grant: Grant) -> Result<(), ClientError> {
         let request = ClientRequest::Restrict { request: RequestId(1), grant: grant.clone() };
         request
             .check()
             .map_err(|error| ClientError::Refused { refusal: Refusal::BadRequest, text: error.to_string() })?;
-        self.require_terms()?;
-        self.ask("making the key", Question::Restrict(grant)).map(drop)
+        self.require_terms().await?;
+        self.ask("making the key", Question::Restrict(grant)).await.map(drop)
     }
 
     /// Gives `token` the rights of this client's key.
-    pub fn sign_in(&mut self, token: &SignInKey) -> Result<(), ClientError> {
-        self.require_terms()?;
-        self.ask("signing in", Question::SignIn(SignInStep::Token, token.0)).map(drop)
+    pub async fn sign_in(&mut self, token: &SignInKey) -> Result<(), ClientError> {
+        self.require_terms().await?;
+        self.ask("signing in", Question::SignIn(SignInStep::Token, token.0)).await.map(drop)
     }
 
     /// Makes `code` a key that can only be redeemed, once, for a token with the rights of this client's key.
-    pub fn make_sign_in_link(&mut self, code: &SignInKey) -> Result<(), ClientError> {
-        self.require_terms()?;
-        self.ask("making the sign-in link", Question::SignIn(SignInStep::Link, code.0)).map(drop)
+    pub async fn make_sign_in_link(&mut self, code: &SignInKey) -> Result<(), ClientError> {
+        self.require_terms().await?;
+        self.ask("making the sign-in link", Question::SignIn(SignInStep::Link, code.0)).await.map(drop)
     }
 
     /// Exchanges this client's key, the code of a link, for `token`. That may close the connection before it is answered: after
     /// `Refusal::NotPermitted`, only trying the token tells whether it worked.
-    pub fn redeem_sign_in_link(&mut self, token: &SignInKey) -> Result<(), ClientError> {
-        self.ask("signing in", Question::SignIn(SignInStep::Redeem, token.0)).map(drop)
+    pub async fn redeem_sign_in_link(&mut self, token: &SignInKey) -> Result<(), ClientError> {
+        self.ask("signing in", Question::SignIn(SignInStep::Redeem, token.0)).await.map(drop)
     }
 
     /// Revokes a token, or a link and its token. Returns `false` unless it is a sign-in that this client's key has made, or is.
-    pub fn sign_out(&mut self, key: &SignInKey) -> Result<bool, ClientError> {
+    pub async fn sign_out(&mut self, key: &SignInKey) -> Result<bool, ClientError> {
         let question = Question::SignIn(SignInStep::End, key.0);
-        match self.require_terms().and_then(|()| self.ask("signing out", question)) {
+        match async {
+            self.require_terms().await?;
+            self.ask("signing out", question).await
+        }
+        .await
+        {
             Err(ClientError::Refused { refusal: Refusal::BadRequest | Refusal::VersionUnsupported, .. }) => Ok(false),
             answer => answer.map(|_| true),
         }
     }
 
     /// An older node would close the connection without a word.
-    fn require_terms(&mut self) -> Result<(), ClientError> {
-        if self.enabled >= Version::TERMS || self.ask_enabled()? >= Version::TERMS {
+    async fn require_terms(&mut self) -> Result<(), ClientError> {
+        if self.enabled >= Version::TERMS || self.ask_enabled().await? >= Version::TERMS {
             return Ok(());
         }
         let text = "such a key needs a newer version on all nodes: upgrade those that `helio status` names";

@@ -1,8 +1,9 @@
-//! Blocking calls about links to other clusters.
+//! Calls about links to other clusters.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use client_macros::blocking;
 use proto::client::Target;
 use proto::error::Refusal;
 use proto::ids::ClusterId;
@@ -14,7 +15,7 @@ use crate::credentials::KeySource;
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
 use crate::session::ConnectFailure;
-use crate::shell::client::{Client, unmatched};
+use crate::shell::client::{AsyncClient, Client, unmatched};
 use crate::shell::connection::Connection;
 use crate::shell::options::Options;
 
@@ -55,16 +56,17 @@ fn key_of(access: &str) -> Option<KeySource> {
     (!access.is_empty()).then(|| KeySource::Text(Arc::from(access)))
 }
 
-impl Client {
+#[blocking(Client)]
+impl AsyncClient {
     /// The links of this cluster, by name, as one of the nodes knows them.
-    pub fn links(&mut self) -> Result<Vec<Link>, ClientError> {
-        self.links_known(false)
+    pub async fn links(&mut self) -> Result<Vec<Link>, ClientError> {
+        self.links_known(false).await
     }
 
     /// The link with this name. A node that does not know it asks the leader first.
-    pub fn link(&mut self, name: &str) -> Result<Option<Link>, ClientError> {
+    pub async fn link(&mut self, name: &str) -> Result<Option<Link>, ClientError> {
         for is_fresh in [false, true] {
-            let found = self.links_known(is_fresh)?.into_iter().find(|link| link.name == name);
+            let found = self.links_known(is_fresh).await?.into_iter().find(|link| link.name == name);
             if found.is_some() {
                 return Ok(found);
             }
@@ -72,14 +74,17 @@ impl Client {
         Ok(None)
     }
 
-    fn links_known(&mut self, is_fresh: bool) -> Result<Vec<Link>, ClientError> {
-        let Answer::Links(links) = self.ask("asking for the links", Question::Links(is_fresh))? else { unmatched() };
+    async fn links_known(&mut self, is_fresh: bool) -> Result<Vec<Link>, ClientError> {
+        let Answer::Links(links) = self.ask("asking for the links", Question::Links(is_fresh)).await? else {
+            unmatched()
+        };
         Ok(links)
     }
 
     /// Changes a link. `find_link` makes the one to add or to reset.
-    pub fn change_link(&mut self, action: LinkAction, link: Link) -> Result<(), ClientError> {
-        let Answer::Probed(_) = self.ask("changing the link", Question::ChangeLink(LinkChange { action, link }))?
+    pub async fn change_link(&mut self, action: LinkAction, link: Link) -> Result<(), ClientError> {
+        let Answer::Probed(_) =
+            self.ask("changing the link", Question::ChangeLink(LinkChange { action, link })).await?
         else {
             unmatched()
         };
@@ -87,17 +92,17 @@ impl Client {
     }
 
     /// The public key that a receiver `client@link` has in its cluster, which must know it; `None` for a client of this cluster.
-    pub(crate) fn remote_seal(&mut self, receiver: &str) -> Result<Option<String>, ClientError> {
+    pub(crate) async fn remote_seal(&mut self, receiver: &str) -> Result<Option<String>, ClientError> {
         let Some(name) = link_of(receiver) else { return Ok(None) };
         let client = receiver.split('@').next().unwrap_or_default();
         let unknown = |text| ClientError::Refused { refusal: Refusal::UnknownReceiver, text };
-        let Some(link) = self.link(name)? else {
+        let Some(link) = self.link(name).await? else {
             let text = format!("this cluster has no link {name:?}: add it with `helio link add {name} HOST:PORT`");
             return Err(unknown(text));
         };
         let key = key_of(&link.access);
         let options = Options { key, cluster: link.cluster, deadline: self.deadline, ..Options::new(link.addresses) };
-        match Client::new(options)?.inbox(client) {
+        match Box::pin(AsyncClient::on(self.runtime, options)?.inbox(client)).await {
             Ok(inbox) => Ok(Some(inbox.seal)),
             Err(ClientError::Refused { refusal: Refusal::UnknownReceiver, .. }) => {
                 Err(unknown(format!("the cluster {name:?} has no client {client:?}: register it there first")))

@@ -1,4 +1,6 @@
-//! Blocking shells: std sockets and threads around the pure sessions.
+//! Sockets, threads and tasks around the pure sessions.
+//!
+//! Each call is written once, as an `async fn`. A blocking type wraps its async twin, on a runtime whose waits block the thread.
 
 mod allowance;
 mod batch;
@@ -8,10 +10,14 @@ pub mod connection;
 mod directory;
 pub mod directory_inbox;
 mod enabling;
+mod identity;
+pub(crate) mod image;
 pub mod inbox;
 pub(crate) mod keys;
 mod known_receivers;
 pub mod links;
+#[cfg(feature = "tokio")]
+mod multiplexer;
 pub mod naming;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -25,6 +31,8 @@ pub mod probe;
 mod reading;
 mod record;
 mod repeats;
+mod requests;
+mod runtime;
 mod sealing;
 pub mod sender;
 mod socket;

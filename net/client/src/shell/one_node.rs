@@ -1,7 +1,8 @@
-//! Blocking calls that ask one certain node, once. Connecting, the handshake and the answer may take `timeout` each.
+//! Calls that ask one certain node, once. Connecting, the handshake and the answer may take `timeout` each.
 
 use std::time::{Duration, Instant};
 
+use futures_lite::future::block_on;
 use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
 use proto::condition::Condition;
 use proto::error::Refusal;
@@ -12,6 +13,7 @@ use crate::credentials::KeySource;
 use crate::error::ClientError;
 use crate::session::ConnectFailure;
 use crate::shell::connection::Connection;
+use crate::shell::runtime::Runtime;
 
 /// All that a node says about itself. [`crate::health`] judges it.
 #[derive(Debug)]
@@ -32,7 +34,20 @@ pub fn report_of(
     cluster: ClusterId,
     timeout: Duration,
 ) -> Result<NodeReport, ClientError> {
-    Call::open(address, key, cluster, timeout)?.report()
+    block_on(async { Call::open(Runtime::Threads, address, key, cluster, timeout).await?.report().await })
+}
+
+#[cfg(feature = "tokio")]
+impl NodeReport {
+    /// [`report_of`] for tokio.
+    pub async fn fetch(
+        address: &str,
+        key: Option<&KeySource>,
+        cluster: ClusterId,
+        timeout: Duration,
+    ) -> Result<NodeReport, ClientError> {
+        Call::open(Runtime::Tokio, address, key, cluster, timeout).await?.report().await
+    }
 }
 
 /// Makes `node`, at `address`, give up the copies that it cannot read now. Images that have no other copy are lost for good.
@@ -43,13 +58,13 @@ pub fn give_up_unreadable(
     cluster: ClusterId,
     timeout: Duration,
 ) -> Result<(), ClientError> {
-    let mut call = Call::open(address, key, cluster, timeout)?;
-    if call.report()?.condition.is_none() {
+    let mut call = block_on(Call::open(Runtime::Threads, address, key, cluster, timeout))?;
+    if block_on(call.report())?.condition.is_none() {
         let text = format!("this needs version {}: upgrade {node}", Version::HEALTH);
         return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
     }
     let request = ClientRequest::GiveUp { request: RequestId(2), node };
-    call.ask(&request, |reply| matches!(reply, ClientReply::ProbeDone { .. }).then_some(()))
+    block_on(call.ask(&request, |reply| matches!(reply, ClientReply::ProbeDone { .. }).then_some(())))
 }
 
 struct Call<'a> {
@@ -59,36 +74,44 @@ struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    fn open(
+    async fn open(
+        runtime: Runtime,
         address: &'a str,
         key: Option<&KeySource>,
         cluster: ClusterId,
         timeout: Duration,
     ) -> Result<Call<'a>, ClientError> {
-        match Connection::open(address, key, Target::Any, cluster, timeout) {
+        match Connection::open_in_steps(runtime, address, key, (Target::Any, cluster), timeout, || {}).await {
             Ok((connection, _)) => Ok(Call { address, connection, timeout }),
             Err(ConnectFailure::Unreachable { text }) => Err(ClientError::Connection { address: address.into(), text }),
             Err(ConnectFailure::Refused { refusal, text, .. }) => Err(ClientError::Refused { refusal, text }),
         }
     }
 
-    fn report(&mut self) -> Result<NodeReport, ClientError> {
-        let (status, condition) = self.ask(&ClientRequest::Status { request: RequestId(1) }, |reply| match reply {
-            ClientReply::Status { status, condition, .. } => Some((*status, condition.map(|condition| *condition))),
-            _ => None,
-        })?;
+    async fn report(&mut self) -> Result<NodeReport, ClientError> {
+        let (status, condition) = self
+            .ask(&ClientRequest::Status { request: RequestId(1) }, |reply| match reply {
+                ClientReply::Status { status, condition, .. } => Some((*status, condition.map(|condition| *condition))),
+                _ => None,
+            })
+            .await?;
         Ok(NodeReport { status, condition, certificate: self.connection.certificate() })
     }
 
     /// Waits for the reply that `pick` takes. Others say that the members changed meanwhile.
-    fn ask<T>(&mut self, request: &ClientRequest, pick: impl Fn(ClientReply) -> Option<T>) -> Result<T, ClientError> {
+    async fn ask<T>(
+        &mut self,
+        request: &ClientRequest,
+        pick: impl Fn(ClientReply) -> Option<T>,
+    ) -> Result<T, ClientError> {
         let failed = |text: String| ClientError::Connection { address: self.address.to_owned(), text };
         let connection = &mut self.connection;
-        connection.send(request, &[]).and_then(|()| connection.flush()).map_err(|error| failed(error.to_string()))?;
+        connection.queue(request, &[]).and_then(|()| connection.push()).map_err(|error| failed(error.to_string()))?;
         let until = Instant::now() + self.timeout;
         loop {
             let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-            let reply = connection.receive(&mut Vec::new(), Some(left)).map_err(|error| failed(error.to_string()))?;
+            let reply =
+                connection.next(&mut Vec::new(), Some(left)).await.map_err(|error| failed(error.to_string()))?;
             if let Some(ClientReply::Failure { refusal, text, .. }) = reply {
                 return Err(ClientError::Refused { refusal, text });
             }

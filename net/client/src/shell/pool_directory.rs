@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use futures_lite::future::block_on;
 use proto::error::Refusal;
 
 use crate::error::ClientError;
@@ -87,7 +88,7 @@ impl PoolDirectory {
         self.unopened += u64::from(matches!(error, ClientError::Unopened { .. }));
         self.damaged += u64::from(matches!(error, ClientError::Refused { refusal: Refusal::Damaged, .. }));
         let reason = error.to_string();
-        if let Ending::Fault(_) = self.worker.on_unread(job, error)? {
+        if let Ending::Fault(_) = block_on(self.worker.0.on_unread(job, error))? {
             tracing::warn!(place = %job.head.seq, attempt = job.attempt, reason, "the image is not stored, and stays in the pool");
         }
         Ok(())
@@ -98,8 +99,8 @@ impl PoolDirectory {
             return Ok(None);
         }
         self.store.begin(&job.head)?;
-        let mut pieces = self.worker.pieces(job);
-        while let Some(piece) = pieces.next()? {
+        let mut pieces = self.worker.0.pieces(job);
+        while let Some(piece) = block_on(pieces.next())? {
             self.store.write(&piece)?;
         }
         self.store.finish()?;

@@ -1,5 +1,6 @@
 //! The calls of a `Client` that change an inbox: its rules, and single images of a pool.
 
+use client_macros::blocking;
 use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::InboxStatus;
@@ -11,37 +12,49 @@ use proto::workers::WorkerFacts;
 
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
-use crate::shell::client::{Client, unmatched};
+use crate::shell::client::{AsyncClient, Client, unmatched};
 
 pub(super) const TEXT_OF_NO_POOLS: &str =
     "pools and limits of inboxes need a newer version on all nodes: upgrade those that `helio status` names";
 
-impl Client {
+#[blocking(Client)]
+impl AsyncClient {
     /// Registers a name unless it is known, and changes its rules: see `Rules`. With `is_pool` a new name becomes a pool, and a known
     /// one must be one. `public` is as for `register_sealed`, or empty.
-    pub fn configure(&mut self, name: &str, is_pool: bool, rules: Rules, public: &str) -> Result<InboxId, ClientError> {
+    pub async fn configure(
+        &mut self,
+        name: &str,
+        is_pool: bool,
+        rules: Rules,
+        public: &str,
+    ) -> Result<InboxId, ClientError> {
         check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
         let body = InboxAction::Configure { is_pool, rules, seal: public.to_owned() };
-        Ok(self.change_inbox(name, InboxId(0), body)?.inbox)
+        Ok(self.change_inbox(name, InboxId(0), body).await?.inbox)
     }
 
     /// Lets failed images of a pool wait again, without attempts. Returns how many of them had failed.
-    pub fn retry(&mut self, pool: &InboxStatus, places: &[InboxSeq]) -> Result<u64, ClientError> {
-        self.change_places(pool, places, |places| InboxAction::Revive { places })
+    pub async fn retry(&mut self, pool: &InboxStatus, places: &[InboxSeq]) -> Result<u64, ClientError> {
+        self.change_places(pool, places, |places| InboxAction::Revive { places }).await
     }
 
     /// Deletes images of a pool, unless they are leased. Returns how many.
-    pub fn discard(&mut self, pool: &InboxStatus, places: &[InboxSeq]) -> Result<u64, ClientError> {
-        self.change_places(pool, places, |places| InboxAction::Discard { places, is_received: false, lease: 0 })
+    pub async fn discard(&mut self, pool: &InboxStatus, places: &[InboxSeq]) -> Result<u64, ClientError> {
+        self.change_places(pool, places, |places| InboxAction::Discard { places, is_received: false, lease: 0 }).await
     }
 
     /// One change, as it is. A `Worker` does that for a program.
-    pub fn change_inbox(&mut self, name: &str, inbox: InboxId, body: InboxAction) -> Result<InboxChanged, ClientError> {
-        self.change_inbox_as(name, inbox, body, None)
+    pub async fn change_inbox(
+        &mut self,
+        name: &str,
+        inbox: InboxId,
+        body: InboxAction,
+    ) -> Result<InboxChanged, ClientError> {
+        self.change_inbox_as(name, inbox, body, None).await
     }
 
     /// As `change_inbox`. If a worker says who it is, its wait for a lease ends without an image when one comes: ask again.
-    pub fn change_inbox_as(
+    pub async fn change_inbox_as(
         &mut self,
         name: &str,
         inbox: InboxId,
@@ -49,7 +62,7 @@ impl Client {
         worker: Option<WorkerFacts>,
     ) -> Result<InboxChanged, ClientError> {
         // An older node would close the connection without a word.
-        if self.enabled < Version::POOLS && self.ask_enabled()? < Version::POOLS {
+        if self.enabled < Version::POOLS && self.ask_enabled().await? < Version::POOLS {
             return Err(ClientError::Refused {
                 refusal: Refusal::VersionUnsupported,
                 text: TEXT_OF_NO_POOLS.to_owned(),
@@ -64,11 +77,11 @@ impl Client {
             Some(worker) => Question::Work(change, Box::new(worker)),
             None => Question::ChangeInbox(change),
         };
-        let Answer::InboxChanged(changed) = self.ask(what, question)? else { unmatched() };
+        let Answer::InboxChanged(changed) = self.ask(what, question).await? else { unmatched() };
         Ok(changed)
     }
 
-    fn change_places(
+    async fn change_places(
         &mut self,
         pool: &InboxStatus,
         places: &[InboxSeq],
@@ -77,7 +90,7 @@ impl Client {
         let mut images = 0;
         for part in places.chunks(PLACES_MAX) {
             loop {
-                let changed = self.change_inbox(&pool.name, pool.inbox, action(part.to_vec()))?;
+                let changed = self.change_inbox(&pool.name, pool.inbox, action(part.to_vec())).await?;
                 images += changed.images;
                 if !changed.is_unfinished {
                     break;

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use client_macros::blocking;
 use proto::error::Refusal;
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
@@ -13,7 +14,7 @@ use proto::versions::Version;
 
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
-use crate::shell::client::{Client, unmatched};
+use crate::shell::client::{AsyncClient, Client, unmatched};
 
 /// The waiting images that a change of limits would delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,15 +38,18 @@ pub struct PostponedLimits {
     pub begins_in: Duration,
 }
 
-impl Client {
+#[blocking(Client)]
+impl AsyncClient {
     /// What the new or tighter limits in `change` would delete within ten minutes, if nobody received anything. Changes nothing.
-    pub fn preview_limits(&mut self, name: &str, change: Rules) -> Result<LimitsPreview, ClientError> {
-        self.require_postponing()?;
+    pub async fn preview_limits(&mut self, name: &str, change: Rules) -> Result<LimitsPreview, ClientError> {
+        self.require_postponing().await?;
         change.check().map_err(bad_request)?;
         let mut counted = Tally::default();
         loop {
             let question = Question::Preview(name.to_owned(), change, counted);
-            let Answer::Previewed(tally) = self.ask("counting what the limits delete", question)? else { unmatched() };
+            let Answer::Previewed(tally) = self.ask("counting what the limits delete", question).await? else {
+                unmatched()
+            };
             if !tally.is_unfinished {
                 return Ok(LimitsPreview { images: tally.images, bytes: tally.bytes });
             }
@@ -55,13 +59,13 @@ impl Client {
 
     /// Changes the limits of an inbox after `delay`, which is at most a day. Without an inbox, `max_images` and `max_bytes` change
     /// the cluster's. Setting a limit meanwhile replaces its postponed value.
-    pub fn postpone_limits(
+    pub async fn postpone_limits(
         &mut self,
         inbox: Option<&InboxStatus>,
         change: Rules,
         delay: Duration,
     ) -> Result<(), ClientError> {
-        self.require_postponing()?;
+        self.require_postponing().await?;
         let postponement = Postponement {
             name: inbox.map(|inbox| inbox.name.clone()).unwrap_or_default(),
             inbox: inbox.map_or(ALL_INBOXES, |inbox| inbox.inbox),
@@ -69,18 +73,19 @@ impl Client {
             delay_ms: u64::try_from(delay.as_millis()).unwrap_or(u64::MAX),
         };
         postponement.check().map_err(bad_request)?;
-        self.ask("postponing the limits", Question::Postpone(postponement)).map(drop)
+        self.ask("postponing the limits", Question::Postpone(postponement)).await.map(drop)
     }
 
     /// The postponed changes of the cluster, and of the inboxes that the key may read. A cluster that is not upgraded has none.
-    pub fn postponed_limits(&mut self) -> Result<Vec<PostponedLimits>, ClientError> {
+    pub async fn postponed_limits(&mut self) -> Result<Vec<PostponedLimits>, ClientError> {
         let mut all = Vec::new();
-        if self.enabled < Version::EVIDENCE && self.status()?.enabled < Version::EVIDENCE {
+        if self.enabled < Version::EVIDENCE && self.status().await?.enabled < Version::EVIDENCE {
             return Ok(all);
         }
         let mut first = ALL_INBOXES;
         loop {
-            let Answer::Postponed(page) = self.ask("listing postponed limits", Question::Postponed(first))? else {
+            let Answer::Postponed(page) = self.ask("listing postponed limits", Question::Postponed(first)).await?
+            else {
                 unmatched()
             };
             all.extend(page.changes.iter().map(|postponed| PostponedLimits {
@@ -96,8 +101,8 @@ impl Client {
     }
 
     /// An older node would close the connection without a word.
-    fn require_postponing(&mut self) -> Result<(), ClientError> {
-        if self.enabled >= Version::EVIDENCE || self.ask_enabled()? >= Version::EVIDENCE {
+    async fn require_postponing(&mut self) -> Result<(), ClientError> {
+        if self.enabled >= Version::EVIDENCE || self.ask_enabled().await? >= Version::EVIDENCE {
             return Ok(());
         }
         let text = "postponing limits needs a newer version on all nodes: upgrade those that `helio status` names";

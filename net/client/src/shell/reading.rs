@@ -5,12 +5,12 @@ use proto::error::Refusal;
 use proto::ids::{Fingerprint, InboxSeq};
 
 use crate::error::ClientError;
-use crate::shell::client::Client;
+use crate::shell::client::AsyncClient;
 
 /// See the top of this file.
 #[derive(Debug)]
 pub(super) struct Pieces<'a> {
-    client: &'a mut Client,
+    client: &'a mut AsyncClient,
     name: &'a str,
     place: InboxSeq,
     wanted: Fingerprint,
@@ -18,16 +18,16 @@ pub(super) struct Pieces<'a> {
 }
 
 impl<'a> Pieces<'a> {
-    pub fn new(client: &'a mut Client, name: &'a str, place: InboxSeq, wanted: Fingerprint) -> Pieces<'a> {
+    pub fn new(client: &'a mut AsyncClient, name: &'a str, place: InboxSeq, wanted: Fingerprint) -> Pieces<'a> {
         Pieces { client, name, place, wanted, read: Fingerprint { length: 0, checksum: 0 } }
     }
 
     /// The next piece. The last one is only given if all were right.
-    pub fn next(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
+    pub async fn next(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
         if self.read.length == self.wanted.length {
             return Ok(None);
         }
-        let piece = self.client.peek(self.name, self.place, self.read.length)?;
+        let piece = self.client.peek(self.name, self.place, self.read.length).await?;
         let length = piece.len() as u64;
         let checksum = crc64_combine(self.read.checksum, crc64(&piece), length);
         self.read = Fingerprint { length: self.read.length + length, checksum };

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::io::{self, Read};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use proto::checksum::session_key;
 use proto::description::Description;
@@ -16,11 +16,13 @@ use proto::seals::number_of;
 use tempfile::{SpooledData, SpooledTempFile};
 
 use crate::error::{ClientError, SendError};
-use crate::limits::{SEALED_MEMORY_BYTES_MAX, SEALS_KNOWN_MAX};
-use crate::shell::client::Client;
+use crate::limits::{SEALED_MEMORY_BYTES_MAX, SEALS_KNOWN_MAX, SUM_INLINE_BYTES_MAX};
+use crate::shell::client::AsyncClient;
+use crate::shell::image::Image;
 use crate::shell::known_receivers;
 use crate::shell::options::Options;
 use crate::shell::repeats::{Kept, Repeat, Repeats};
+use crate::shell::runtime::Runtime;
 use crate::shell::source::{FileSource, ImageSource, MemorySource, read_through};
 
 /// The public keys of an image's receivers, in their order; none if they want it as it is.
@@ -32,6 +34,7 @@ pub(super) struct Outgoing {
     pub fingerprint: Fingerprint,
     pub chunks: Option<Vec<u32>>, // CRC-32 of each, if the source was read here
     pub description: Description,
+    pub receivers: Vec<String>,
     pub seals: u64,
     pub repeat: Option<Box<Repeat>>,
 }
@@ -42,42 +45,45 @@ pub(super) struct Sealing {
     options: Options,
     secret: Option<u128>, // of the sender's session, if another process may send its images again
     repeats: Repeats,
-    state: Mutex<State>,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    client: Option<Client>,
-    known: BTreeMap<Vec<String>, Seals>,
+    runtime: Runtime,
+    client: async_lock::Mutex<Option<AsyncClient>>,
+    known: Mutex<BTreeMap<Vec<String>, Seals>>,
 }
 
 impl Sealing {
-    pub fn new(options: &Options, sender: &str) -> Sealing {
+    pub fn new(runtime: Runtime, options: &Options, sender: &str) -> Sealing {
         let secret = options.idempotency_key.as_ref().map(|key| session_key(sender, key));
         let repeats = Repeats::new(&options.seals);
         // A question gets its answer from any node, so it needs no session of its own kind.
         let options = Options { idempotency_key: None, ..options.clone() };
-        Sealing { options, secret, repeats, state: Mutex::default() }
+        Sealing { options, secret, repeats, runtime, client: async_lock::Mutex::default(), known: Mutex::default() }
     }
 
     /// Makes an image ready to be sent: sealed if its receivers have keys. `secret` is that of its own idempotency key.
-    pub fn prepare(
-        &self,
-        source: Arc<dyn ImageSource>,
-        description: &Description,
-        receivers: &[String],
-        secret: Option<u128>,
-    ) -> Result<Outgoing, SendError> {
+    pub async fn prepare(self: &Arc<Sealing>, image: Image, secret: Option<u128>) -> Result<Outgoing, SendError> {
+        if let Some(fingerprint) = image.fingerprint {
+            let Image { source, description, receivers, .. } = image;
+            let seals = self.number_for(source.clone(), &receivers).await?;
+            return Ok(Outgoing { source, fingerprint, chunks: None, description, receivers, seals, repeat: None });
+        }
+        let seals = self.seals_of(&image.receivers).await?;
+        let is_light =
+            seals.is_empty() && image.source.in_memory().is_some() && image.source.length() <= SUM_INLINE_BYTES_MAX;
+        let own = self.clone();
+        self.runtime.offload(!is_light, move || own.read(image, &seals, secret)).await
+    }
+
+    fn read(&self, image: Image, seals: &[String], secret: Option<u128>) -> Result<Outgoing, SendError> {
+        let Image { source, description, if_plain, receivers, .. } = image;
         let failed = |error| SendError::source(description.shown(), error);
-        let seals = self.seals_of(receivers)?;
         if seals.is_empty() {
             let reading = read_through(&*source).map_err(failed)?;
-            let (fingerprint, chunks) = (reading.fingerprint, Some(reading.chunks));
             return Ok(Outgoing {
                 source,
-                fingerprint,
-                chunks,
-                description: description.clone(),
+                fingerprint: reading.fingerprint,
+                chunks: Some(reading.chunks),
+                description: if_plain.unwrap_or(description),
+                receivers,
                 seals: 0,
                 repeat: None,
             });
@@ -86,7 +92,7 @@ impl Sealing {
         let seal = |out: &mut dyn io::Write| {
             let reader = Reader { source: &*source, offset: 0 };
             seal::seal_with(
-                &seals,
+                seals,
                 description.name(),
                 &description.details().to_fields(),
                 (reader, source.length()),
@@ -96,13 +102,14 @@ impl Sealing {
         let outer = Description::named(seal::OUTER_NAME);
         if let Some(secret) = secret.or(self.secret) {
             let kept =
-                self.repeats.prepare(secret, &*source, (description, receivers, number), seal).map_err(failed)?;
+                self.repeats.prepare(secret, &*source, (&description, &receivers, number), seal).map_err(failed)?;
             let Kept { source, fingerprint, seals, repeat } = kept;
             return Ok(Outgoing {
                 source,
                 fingerprint,
                 chunks: None,
                 description: outer,
+                receivers,
                 seals,
                 repeat: Some(Box::new(repeat)),
             });
@@ -112,28 +119,33 @@ impl Sealing {
         let source = source_of(sealed).map_err(failed)?;
         let reading = read_through(&*source).map_err(failed)?;
         let (fingerprint, chunks) = (reading.fingerprint, Some(reading.chunks));
-        Ok(Outgoing { source, fingerprint, chunks, description: outer, seals: number, repeat: None })
+        Ok(Outgoing { source, fingerprint, chunks, description: outer, receivers, seals: number, repeat: None })
     }
 
     /// The number of the seals for an image that is sent as it is. Only what somebody else has sealed is for receivers with keys.
-    pub fn number_for(&self, source: &dyn ImageSource, receivers: &[String]) -> Result<u64, SendError> {
-        let mut start = [0; seal::MAGIC.len()];
-        let is_sealed =
-            source.length() > start.len() as u64 && source.read_at(0, &mut start).is_ok() && start == seal::MAGIC;
-        if !is_sealed {
+    async fn number_for(&self, source: Arc<dyn ImageSource>, receivers: &[String]) -> Result<u64, SendError> {
+        let is_sealed = self.runtime.offload(source.in_memory().is_none(), move || {
+            let mut start = [0; seal::MAGIC.len()];
+            source.length() > start.len() as u64 && source.read_at(0, &mut start).is_ok() && start == seal::MAGIC
+        });
+        if !is_sealed.await {
             return Ok(0);
         }
-        Ok(number_of(self.ask(receivers)?.iter().map(String::as_str)))
+        Ok(number_of(self.ask(receivers).await?.iter().map(String::as_str)))
     }
 
     /// The cluster said that an image was not sealed for the present keys: they are asked for again.
     pub fn forget(&self) {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).known.clear();
+        self.known().clear();
+    }
+
+    fn known(&self) -> MutexGuard<'_, BTreeMap<Vec<String>, Seals>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The keys for which an image is sealed here; none if it is sent as it is.
-    pub fn seals_of(&self, receivers: &[String]) -> Result<Seals, SendError> {
-        let seals = self.ask(receivers)?;
+    pub async fn seals_of(&self, receivers: &[String]) -> Result<Seals, SendError> {
+        let seals = self.ask(receivers).await?;
         if seals.is_empty() {
             return Ok(seals);
         }
@@ -146,29 +158,32 @@ impl Sealing {
     }
 
     /// The keys that the cluster knows, once they are checked.
-    fn ask(&self, receivers: &[String]) -> Result<Seals, SendError> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = state.known.get(receivers) {
+    async fn ask(&self, receivers: &[String]) -> Result<Seals, SendError> {
+        let mut kept = self.client.lock().await;
+        if let Some(known) = self.known().get(receivers) {
             return Ok(Arc::clone(known));
         }
-        let mut client = match state.client.take() {
+        let mut client = match kept.take() {
             Some(client) => client,
-            None => Client::new(self.options.clone())?,
+            None => AsyncClient::on(self.runtime, self.options.clone())?,
         };
-        let seals = client.seals(receivers).map_err(|error| match error {
+        let seals = client.seals(receivers).await.map_err(|error| match error {
             ClientError::Refused { refusal, text } => SendError::Refused { refusal, text },
             error => error.into(),
         })?;
         if seals.len() != receivers.len() {
             return Err(ClientError::ThreadEnded.into());
         }
-        known_receivers::check(&self.options.seals, receivers, &seals)?;
-        state.client = Some(client);
+        let options = self.options.seals.clone();
+        let names = receivers.to_vec();
+        let check = move || known_receivers::check(&options, &names, &seals).map(|()| seals);
+        let seals = self.runtime.offload(self.options.seals.known.is_some(), check).await?;
+        *kept = Some(client);
         let seals: Seals = if seals.iter().all(String::is_empty) { Arc::default() } else { seals.into() };
-        if state.known.len() >= SEALS_KNOWN_MAX {
-            state.known.clear();
+        if self.known().len() >= SEALS_KNOWN_MAX {
+            self.known().clear();
         }
-        state.known.insert(receivers.to_vec(), Arc::clone(&seals));
+        self.known().insert(receivers.to_vec(), Arc::clone(&seals));
         Ok(seals)
     }
 }

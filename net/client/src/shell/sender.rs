@@ -1,65 +1,45 @@
-//! The blocking sender.
+//! The sender.
 //!
-//! One thread drives the session, and reads and writes its connection. The user's thread reads an image
-//! once for its checksum (`submit`). The driving thread reads it again, a chunk at a time, when credit allows: 1 MiB of
-//! memory for each sender, however large the images, and on a slow line as much as the credit.
+//! Its user reads an image once for its checksum (`start`). The driver reads it again: 1 MiB of memory for each sender, however large
+//! the images, and on a slow line as much as the credit.
 
-mod keys;
-mod tracks;
+mod driver;
+mod pending;
+mod shared;
+mod shortcuts;
 
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::SyncSender;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use proto::checksum::{crc32, session_key};
-use proto::client::{ChunkHead, ClientRequest};
-use proto::description::Description;
+use client_macros::blocking;
+use futures_channel::oneshot;
+use futures_lite::future::block_on;
+use proto::checksum::session_key;
 use proto::error::Refusal;
-use proto::ids::{ClusterId, Fingerprint, Holder, ImageId, LogIndex, Sequence, SessionId};
-use proto::limits::CHUNK_BYTES_MAX;
+use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
+use proto::limits::SEQUENCE_MAX;
 use proto::pools::PoolPlace;
+use proto::tracks::track_secret;
 use proto::versions::Version;
 
-pub use self::keys::{OpenKey, PendingKey};
-pub use self::tracks::{PendingTrack, Track, TrackState};
+use self::driver::{Command, Driver, Upload};
+pub use self::pending::{PendingImage, Receipt};
+use self::shared::Shared;
 use crate::error::{ClientError, SendError};
-use crate::file_name::file_hint;
-use crate::limits::{SENDER_TURN_INPUTS_MAX, SHELL_IMAGES_MAX};
-use crate::sender::{ImageJob, Keyed, SenderEvent, SenderInput, SenderSession, too_large};
-use crate::session::{Action, Key, LinkId, LinkInput, SessionFailure};
+use crate::sender::{ImageJob, Keyed, SenderSession, too_large};
+use crate::session::Key;
 use crate::shell::enabling::Enabling;
+pub use crate::shell::identity::{OpenKey, PendingKey, PendingTrack, Track, TrackState};
+use crate::shell::image::{Identity, Image};
 use crate::shell::options::Options;
 use crate::shell::pools::TEXT_OF_NO_POOLS;
-use crate::shell::repeats::Repeat;
+use crate::shell::runtime::Runtime;
 use crate::shell::sealing::{Outgoing, Sealing};
-use crate::shell::source::{FileSource, ImageSource, MemorySource, bytes_of};
-use crate::shell::wire::{Commander, Told, Wire};
-use crate::troubles::Troubles;
+use crate::shell::wire::{Commander, Wire};
 
-/// Proof of promise P1 for one image.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Receipt {
-    /// The image's id.
-    pub image: ImageId,
-    /// Length and checksum.
-    pub fingerprint: Fingerprint,
-    /// The log record that made it accepted; the last one if there were several.
-    pub index: LogIndex,
-    /// All of them, ascending: one for each server that delivers it. For `Client::wait_received`.
-    pub records: Vec<LogIndex>,
-    /// Who has the bytes.
-    pub holders: Vec<Holder>,
-    /// From the first message about this image to the answer: how long it waited for its turn does not count.
-    pub elapsed: Duration,
-}
-
-/// What an idempotency key stands for: see `Sender::recall_under`.
+/// What an idempotency key stands for: see `Sender::recall`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Recalled {
     /// This very image was accepted under it.
@@ -70,85 +50,21 @@ pub enum Recalled {
     Nothing,
 }
 
-/// An image under way. Dropping it does not stop the image.
-///
-/// A thread waits with `wait`, a task with `await`; any async runtime will do.
-#[derive(Debug)]
-pub struct PendingImage {
-    slot: Arc<Slot>,
-    length: u64,
-}
-
-impl PendingImage {
-    /// One that was accepted earlier.
-    fn accepted(receipt: Receipt) -> PendingImage {
-        let length = receipt.fingerprint.length;
-        let state = SlotState { durable_end: length, done: true, outcome: Some(Ok(receipt)), ..SlotState::default() };
-        PendingImage { slot: Arc::new(Slot { state: Mutex::new(state), changed: Condvar::new() }), length }
-    }
-
-    /// Waits until the image is accepted or not.
-    pub fn wait(self) -> Result<Receipt, SendError> {
-        self.wait_with(|_, _| {})
-    }
-
-    /// As `wait`, and calls `on_progress` with (durable bytes, all bytes) whenever it changed.
-    pub fn wait_with(self, mut on_progress: impl FnMut(u64, u64)) -> Result<Receipt, SendError> {
-        let mut told = None;
-        loop {
-            let mut state = self.slot.lock();
-            while state.outcome.is_none() && told == Some(state.durable_end) {
-                state.has_thread = true;
-                state = self.slot.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
-            }
-            let (outcome, durable_end) = (state.outcome.take(), state.durable_end);
-            drop(state);
-            if told != Some(durable_end) {
-                told = Some(durable_end);
-                on_progress(durable_end, self.length);
-            }
-            if let Some(outcome) = outcome {
-                return outcome;
-            }
-        }
-    }
-
-    /// The outcome, if there is one; it is given once.
-    pub fn outcome(&self) -> Option<Result<Receipt, SendError>> {
-        self.slot.lock().outcome.take()
-    }
-
-    /// Durable bytes so far, as last reported by the cluster.
-    pub fn durable_end(&self) -> u64 {
-        self.slot.lock().durable_end
-    }
-}
-
-impl Future for PendingImage {
-    type Output = Result<Receipt, SendError>;
-
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let mut state = self.slot.lock();
-        match state.outcome.take() {
-            Some(outcome) => Poll::Ready(outcome),
-            None => {
-                state.waker = Some(context.waker().clone());
-                Poll::Pending
-            }
-        }
-    }
-}
-
 /// A sender: one session, driven by a thread of its own. Dropping it ends the connection, and does not wait for images
 /// that are not accepted yet. May be shared by threads.
 #[derive(Debug)]
-pub struct Sender {
+pub struct Sender(AsyncSender);
+
+/// A [`Sender`] for tokio, driven by a task of its own. An image whose call is cancelled may still be accepted.
+#[derive(Debug)]
+pub struct AsyncSender {
+    runtime: Runtime,
     name: String,
     session: SessionId,
     commander: Commander<Command>,
     shared: Arc<Shared>,
     key_last: AtomicU64,
-    sealing: Sealing,
+    sealing: Arc<Sealing>,
     enabling: Enabling,
     thread: Option<JoinHandle<()>>,
 }
@@ -156,35 +72,41 @@ pub struct Sender {
 impl Sender {
     /// Connects and opens a session for `sender`, or says why not. Waits until the options' deadline.
     pub fn connect(options: Options, sender: &str) -> Result<Sender, ClientError> {
+        block_on(AsyncSender::on(Runtime::Threads, options, sender)).map(Sender)
+    }
+}
+
+#[blocking(Sender)]
+impl AsyncSender {
+    /// Connects and opens a session for `sender`, or says why not. Waits until the options' deadline.
+    #[cfg(feature = "tokio")]
+    pub async fn connect(options: Options, sender: &str) -> Result<AsyncSender, ClientError> {
+        AsyncSender::on(Runtime::Tokio, options, sender).await
+    }
+
+    pub(super) async fn on(runtime: Runtime, options: Options, sender: &str) -> Result<AsyncSender, ClientError> {
         let mut of_session = options.session()?;
         if let Some(key) = &options.idempotency_key {
             (of_session.session_key, of_session.is_repeated) = (session_key(sender, key), true);
         }
         let session = SenderSession::new(of_session, sender)
             .map_err(|reason| ClientError::NameInvalid { name: sender.to_owned(), reason })?;
-        let (sealing, enabling) = (Sealing::new(&options, sender), Enabling::new(&options));
-        let mut wire = Wire::new(options.key.clone());
+        let mut wire = Wire::new(runtime, options.key.clone());
         let commander = wire.commander().map_err(ClientError::Resources)?;
         let shared = Arc::new(Shared::default());
-        let deadline_seconds = options.deadline_seconds();
-        let driver = Driver {
-            wire,
-            session,
-            shared: shared.clone(),
-            running: BTreeMap::new(),
-            opening: BTreeMap::new(),
-            buffer: Vec::new(),
-            actions: Vec::new(),
-            failure: None,
-            deadline_seconds,
+        let driver = Driver::new(wire, session, shared.clone(), options.deadline_seconds());
+        let mut sender = AsyncSender {
+            runtime,
+            name: sender.to_owned(),
+            session: SessionId(0),
+            commander,
+            shared,
+            key_last: AtomicU64::new(0),
+            sealing: Arc::new(Sealing::new(runtime, &options, sender)),
+            enabling: Enabling::new(&options),
+            thread: runtime.spawn("heliograph-sender", driver.run()).map_err(ClientError::Resources)?,
         };
-        let thread = std::thread::Builder::new()
-            .name("heliograph-sender".to_owned())
-            .spawn(move || driver.run())
-            .map_err(ClientError::Resources)?;
-        let (name, session, key_last) = (sender.to_owned(), SessionId(0), AtomicU64::new(0));
-        let mut sender = Sender { name, session, commander, shared, key_last, sealing, enabling, thread: Some(thread) };
-        sender.session = sender.shared.wait_opened(options.deadline, deadline_seconds)?;
+        sender.session = sender.shared.wait_opened(runtime, options.deadline).await?;
         Ok(sender)
     }
 
@@ -203,162 +125,98 @@ impl Sender {
         self.shared.lock().ended
     }
 
-    /// Sends a file and waits until it is accepted; `on_progress` is told (durable bytes, all bytes).
-    pub fn send_file(
-        &self,
-        path: &Path,
-        receivers: &[String],
-        on_progress: impl FnMut(u64, u64),
-    ) -> Result<Receipt, SendError> {
-        let name = path.display().to_string();
-        let source = FileSource::open(path).map_err(|error| SendError::Source { name, error })?;
-        let hint = file_hint(path);
-        if path.file_name().is_some_and(|name| *name != *hint) {
-            tracing::warn!(?path, ?hint, "the file's name is not UTF-8, so it is sent under another");
+    /// Sends an image, and waits until it is accepted.
+    pub async fn send(&self, image: Image) -> Result<Receipt, SendError> {
+        self.send_and(image, |pending| pending).await
+    }
+
+    /// As `send`, but returns once it has read the image for its checksum, so that many can be under way. They are accepted in the
+    /// order of these calls. It waits while `SHELL_IMAGES_MAX` are under way. An image larger than the cluster accepts is not read.
+    pub async fn start(&self, mut image: Image) -> Result<PendingImage, SendError> {
+        let identity = image.identities.pop();
+        if !image.identities.is_empty() {
+            return Err(invalid("an image has at most one idempotency key, track or input"));
         }
-        self.send_described(Arc::new(source), &Description::named(&hint), receivers, on_progress)
-    }
-
-    /// Sends bytes under a file name and waits until they are accepted.
-    pub fn send_bytes(&self, bytes: Vec<u8>, name: &str, receivers: &[String]) -> Result<Receipt, SendError> {
-        self.send_described(Arc::new(MemorySource(Arc::new(bytes))), &Description::named(name), receivers, |_, _| {})
-    }
-
-    /// Sends an image with its path, time, type or labels, and waits until it is accepted. See `keeps_details`.
-    pub fn send_described(
-        &self,
-        source: Arc<dyn ImageSource>,
-        description: &Description,
-        receivers: &[String],
-        mut on_progress: impl FnMut(u64, u64),
-    ) -> Result<Receipt, SendError> {
-        match self.submit_described(source.clone(), description, receivers)?.wait_with(&mut on_progress) {
-            // A receiver got another key since this sender asked. What was refused never arrives.
-            Err(SendError::Refused { refusal: Refusal::WrongSeal, .. }) => {
-                self.submit_described(source, description, receivers)?.wait_with(on_progress)
+        let key = match (identity, image.previous) {
+            (Some(Identity::Key(key)), Some(previous)) if image.fingerprint.is_some() => {
+                let id = ImageId { sequence: Sequence(previous.sequence.0.saturating_add(1)), ..previous };
+                if id.session.0 == 0 || id.sequence.0 > SEQUENCE_MAX {
+                    return Err(invalid(format!("no image follows {previous}")));
+                }
+                let keyed = Keyed { image: id, secret: session_key(&self.name, &key), is_recall: false };
+                return self.hand_over(image, Numbering::Key(keyed)).await;
             }
-            outcome => outcome,
+            (_, Some(_)) => return Err(invalid("`Image::after` needs `idempotency_key` and `fingerprint`")),
+            (None, None) => return self.hand_over(image, Numbering::Session(None)).await,
+            (Some(Identity::Result(input)), None) => {
+                return self.hand_over(image, Numbering::Session(Some(input))).await;
+            }
+            (Some(Identity::Track(track)), None) => {
+                let keyed =
+                    Keyed { image: track.image, secret: track_secret(&self.name, track.name), is_recall: false };
+                return self.hand_over(image, Numbering::Track(keyed)).await;
+            }
+            (Some(Identity::Key(key)), None) => self.open_key(&key).await?.await?,
+            (Some(Identity::OpenKey(key)), None) => key,
+        };
+        match self.recall(key, &image).await? {
+            Recalled::Accepted(receipt) => Ok(PendingImage::accepted(receipt)),
+            Recalled::Other => {
+                let text = "another image was accepted under this key; use a new key".to_owned();
+                Err(SendError::Refused { refusal: Refusal::DifferentBytes, text })
+            }
+            Recalled::Nothing => {
+                self.hand_over(image, Numbering::Key(Keyed { image: key.next, secret: key.secret, is_recall: false }))
+                    .await
+            }
         }
     }
 
-    /// Hands an image over and returns after reading it once for its checksum, so that many can be under way. It waits
-    /// only while `SHELL_IMAGES_MAX` are. The image is sealed first if its receivers have public keys. An image larger than the cluster accepts is not read. An image whose source
-    /// changes before it is sent fails.
-    pub fn submit(
-        &self,
-        source: Arc<dyn ImageSource>,
-        name: &str,
-        receivers: &[String],
-    ) -> Result<PendingImage, SendError> {
-        self.submit_described(source, &Description::named(name), receivers)
+    /// Asks whether this image was accepted under the key, and never sends it.
+    pub async fn recall(&self, key: OpenKey, image: &Image) -> Result<Recalled, SendError> {
+        if !key.was_used() {
+            return Ok(Recalled::Nothing);
+        }
+        let id = ImageId { sequence: Sequence(key.next.sequence.0 - 1), ..key.next };
+        let keyed = Keyed { image: id, secret: key.secret, is_recall: true };
+        let pending = self.hand_over(image.clone(), Numbering::Key(keyed)).await?;
+        // The cluster would not be asked about an image that sealing has made too large.
+        self.check_length(pending.length)?;
+        match pending.await {
+            Ok(receipt) => Ok(Recalled::Accepted(receipt)),
+            Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(Recalled::Other),
+            Err(SendError::Refused { refusal, .. })
+                if !matches!(refusal, Refusal::VersionUnsupported | Refusal::SessionUnknown) =>
+            {
+                Ok(Recalled::Nothing)
+            }
+            Err(error) => Err(error),
+        }
     }
 
-    /// As `submit`, with details. Sealing hides them, too.
-    pub fn submit_described(
-        &self,
-        source: Arc<dyn ImageSource>,
-        description: &Description,
-        receivers: &[String],
-    ) -> Result<PendingImage, SendError> {
-        self.submit_as(source, description, receivers, None)
+    /// Opens an idempotency key for `Image::under`. That takes a commit, so open keys some images ahead.
+    pub async fn open_key(&self, idempotency_key: &str) -> Result<PendingKey, SendError> {
+        self.open(session_key(&self.name, idempotency_key)).await
     }
 
-    /// As `submit`, for a source whose fingerprint is known, so that it is read only once. The bytes are sent as they are: for receivers
-    /// with public keys, the program must have sealed them (`seal::seal`).
-    pub fn submit_known(
-        &self,
-        source: Arc<dyn ImageSource>,
-        fingerprint: Fingerprint,
-        name: &str,
-        receivers: &[String],
-    ) -> Result<PendingImage, SendError> {
-        self.submit_known_described(source, fingerprint, &Description::named(name), receivers)
+    /// Opens a track, or asks about one. That takes a commit.
+    pub async fn open_track(&self, name: u128) -> Result<PendingTrack, SendError> {
+        if !self.has_enabled(Version::TRACKS).await? {
+            let text = "this needs a newer version on all nodes: upgrade those that `helio status` names".to_owned();
+            return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text });
+        }
+        Ok(PendingTrack { name, answer: self.open(track_secret(&self.name, name)).await?.answer })
     }
 
-    /// As `submit_known`, with details. Nodes can read them, also if the program has sealed the bytes.
-    pub fn submit_known_described(
-        &self,
-        source: Arc<dyn ImageSource>,
-        fingerprint: Fingerprint,
-        description: &Description,
-        receivers: &[String],
-    ) -> Result<PendingImage, SendError> {
-        let (description, seals) = (description.clone(), self.sealing().number_for(&*source, receivers)?);
-        self.hand_over(
-            Outgoing { source, fingerprint, chunks: None, description, seals, repeat: None },
-            receivers,
-            None,
-        )
+    /// Lets the cluster forget a track. There is no answer, and nothing happens without a connection.
+    pub fn close_track(&self, track: Track) {
+        self.commander.send(Command::EndSession(track.image.session, track_secret(&self.name, track.name)));
     }
 
     /// Whether an image for these receivers can have details. Unless it is sealed, all nodes must run a version that keeps them;
     /// until then such an image is refused with `Refusal::VersionUnsupported`. It waits for a cluster that is just enabling that.
-    pub fn keeps_details(&self, receivers: &[String]) -> Result<bool, SendError> {
-        Ok(self.has_enabled(Version::DETAILS)? || !self.sealing().seals_of(receivers)?.is_empty())
-    }
-
-    fn submit_as(
-        &self,
-        source: Arc<dyn ImageSource>,
-        description: &Description,
-        receivers: &[String],
-        keyed: Option<Keyed>,
-    ) -> Result<PendingImage, SendError> {
-        self.check_length(source.length())?;
-        let outgoing = self.sealing().prepare(source, description, receivers, keyed.map(|keyed| keyed.secret))?;
-        self.hand_over(outgoing, receivers, keyed)
-    }
-
-    /// As `submit_described`, for the result of an image of a pool.
-    pub(super) fn submit_result(
-        &self,
-        source: Arc<dyn ImageSource>,
-        [sealed, plain]: &[Description; 2],
-        receivers: &[String],
-        input: PoolPlace,
-    ) -> Result<PendingImage, SendError> {
-        self.check_length(source.length())?;
-        let mut outgoing = self.sealing().prepare(source, sealed, receivers, None)?;
-        if outgoing.seals == 0 {
-            outgoing.description = plain.clone();
-        }
-        self.hand_over_as(outgoing, receivers, None, Some(Box::new(input)))
-    }
-
-    /// As `submit_known_described`, for the result of an image of a pool: see `Begin::input`. A `Worker` does that for a program.
-    pub fn submit_known_result(
-        &self,
-        (source, fingerprint): (Arc<dyn ImageSource>, Fingerprint),
-        description: &Description,
-        receivers: &[String],
-        input: PoolPlace,
-    ) -> Result<PendingImage, SendError> {
-        let (description, seals) = (description.clone(), self.sealing().number_for(&*source, receivers)?);
-        let outgoing = Outgoing { source, fingerprint, chunks: None, description, seals, repeat: None };
-        self.hand_over_as(outgoing, receivers, None, Some(Box::new(input)))
-    }
-
-    fn next_key(&self) -> Key {
-        Key(self.key_last.fetch_add(1, Ordering::Relaxed) + 1)
-    }
-
-    /// It asks for the receivers' keys again once an image was refused for them.
-    fn sealing(&self) -> &Sealing {
-        if std::mem::take(&mut self.shared.lock().was_wrong_seal) {
-            self.sealing.forget();
-        }
-        &self.sealing
-    }
-
-    fn has_enabled(&self, version: Version) -> Result<bool, SendError> {
-        if self.shared.lock().enabled >= version {
-            return Ok(true);
-        }
-        let enabled = self.enabling.ask()?;
-        // The session learns it before any thread submits an image that needs it.
-        self.commander.send(Command::Enabled(enabled));
-        self.shared.change(|state| state.enabled = state.enabled.max(enabled));
-        Ok(enabled >= version)
+    pub async fn keeps_details(&self, receivers: &[String]) -> Result<bool, SendError> {
+        Ok(self.has_enabled(Version::DETAILS).await? || !self.sealing().seals_of(receivers).await?.is_empty())
     }
 
     /// A function that tells whether bytes have moved on a slow line since it was last called. There, a whole chunk may take minutes,
@@ -390,68 +248,89 @@ impl Sender {
         Err(SendError::Refused { refusal: Refusal::ImageTooLarge, text })
     }
 
-    fn hand_over(
-        &self,
-        image: Outgoing,
-        receivers: &[String],
-        keyed: Option<Keyed>,
-    ) -> Result<PendingImage, SendError> {
-        self.hand_over_as(image, receivers, keyed, None)
+    fn next_key(&self) -> Key {
+        Key(self.key_last.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
-    fn hand_over_as(
-        &self,
-        image: Outgoing,
-        receivers: &[String],
-        keyed: Option<Keyed>,
-        input: Option<Box<PoolPlace>>,
-    ) -> Result<PendingImage, SendError> {
-        let Outgoing { source, fingerprint, chunks, description, seals, repeat } = image;
-        self.has_enabled(description.details().needs())?; // If not, the session refuses the image.
+    /// It asks for the receivers' keys again once an image was refused for them.
+    fn sealing(&self) -> &Arc<Sealing> {
+        if std::mem::take(&mut self.shared.lock().was_wrong_seal) {
+            self.sealing.forget();
+        }
+        &self.sealing
+    }
+
+    async fn has_enabled(&self, version: Version) -> Result<bool, SendError> {
+        if self.shared.lock().enabled >= version {
+            return Ok(true);
+        }
+        let enabled = Box::pin(self.enabling.ask(self.runtime)).await?;
+        // The session learns it before any thread submits an image that needs it.
+        self.commander.send(Command::Enabled(enabled));
+        self.shared.change(|state| state.enabled = state.enabled.max(enabled));
+        Ok(enabled >= version)
+    }
+
+    async fn open(&self, secret: u128) -> Result<PendingKey, SendError> {
+        let (tell, answer) = oneshot::channel();
+        self.shared.take_room().await?;
+        self.command(Command::OpenKey(self.next_key(), secret, tell))?;
+        Ok(PendingKey { secret, answer })
+    }
+
+    async fn send_and<F>(&self, image: Image, mut wait: impl FnMut(PendingImage) -> F) -> Result<Receipt, SendError>
+    where
+        F: Future<Output = Result<Receipt, SendError>>,
+    {
+        match wait(self.start(image.clone()).await?).await {
+            // A receiver got another key since this sender asked. What was refused never arrives.
+            Err(SendError::Refused { refusal: Refusal::WrongSeal, .. }) if image.may_be_sealed_anew() => {
+                wait(self.start(image).await?).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn hand_over(&self, image: Image, numbering: Numbering) -> Result<PendingImage, SendError> {
+        let (keyed, secret, input) = match numbering {
+            Numbering::Session(input) => (None, None, input.map(Box::new)),
+            Numbering::Key(keyed) => (Some(keyed), Some(keyed.secret), None),
+            Numbering::Track(keyed) => (Some(keyed), None, None),
+        };
+        if image.fingerprint.is_none() {
+            self.check_length(image.source.length())?;
+        }
+        let mut image = self.sealing().prepare(image, secret).await?;
+        self.has_enabled(image.description.details().needs()).await?; // If not, the session refuses the image.
         // An older node would accept the result, and leave its input.
-        if input.is_some() && !self.has_enabled(Version::POOLS)? {
+        if input.is_some() && !self.has_enabled(Version::POOLS).await? {
             return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text: TEXT_OF_NO_POOLS.to_owned() });
         }
-        self.shared.take_room()?;
-        let key = self.next_key();
-        let slot = Arc::new(Slot { state: Mutex::default(), changed: Condvar::new() });
+        self.shared.take_room().await?;
+        let Outgoing { fingerprint, seals, .. } = image;
+        let receivers = std::mem::take(&mut image.receivers);
         let job =
-            ImageJob { key, receivers: receivers.to_vec(), fingerprint, name: description.name().to_owned(), seals };
-        let image = Image {
-            source,
-            chunks,
-            description,
-            fingerprint,
-            begun: Instant::now(),
-            slot: slot.clone(),
-            repeat,
-            keyed,
-            input,
-        };
-        if !self.commander.send(Command::Submit(job, image)) {
-            return Err(self.shared.end_error().into());
-        }
-        Ok(PendingImage { slot, length: fingerprint.length })
+            ImageJob { key: self.next_key(), receivers, fingerprint, name: image.description.name().to_owned(), seals };
+        let pending = PendingImage { slot: Arc::default(), length: fingerprint.length };
+        let upload = Upload { image, begun: Instant::now(), slot: pending.slot.clone(), keyed, input };
+        self.command(Command::Submit(job, Box::new(upload)))?;
+        Ok(pending)
+    }
+
+    fn command(&self, command: Command) -> Result<(), ClientError> {
+        self.commander.send(command).then_some(()).ok_or_else(|| self.shared.end_error())
     }
 }
 
-/// What the answer to an image that was only asked about means.
-fn recalled(sender: &Sender, pending: PendingImage) -> Result<Recalled, SendError> {
-    // The cluster would not be asked about an image that sealing has made too large.
-    sender.check_length(pending.length)?;
-    match pending.wait() {
-        Ok(receipt) => Ok(Recalled::Accepted(receipt)),
-        Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(Recalled::Other),
-        Err(SendError::Refused { refusal, .. })
-            if !matches!(refusal, Refusal::VersionUnsupported | Refusal::SessionUnknown) =>
-        {
-            Ok(Recalled::Nothing)
-        }
-        Err(error) => Err(error),
-    }
+/// Where an image's id comes from.
+enum Numbering {
+    /// With the input whose result it is.
+    Session(Option<PoolPlace>),
+    Key(Keyed),
+    Track(Keyed),
 }
 
-impl Drop for Sender {
+impl Drop for AsyncSender {
     fn drop(&mut self) {
         self.commander.send(Command::Stop);
         if let Some(thread) = self.thread.take() {
@@ -461,395 +340,6 @@ impl Drop for Sender {
     }
 }
 
-#[derive(Debug)]
-enum Command {
-    Submit(ImageJob, Image),
-    OpenKey(Key, u128, KeyWaiter),
-    EndSession(SessionId, u128),
-    Enabled(Version),
-    LimitRate(u64),
-    Stop,
-}
-
-/// Gets the next image id in the session of an idempotency key or a track, and what a track accepted last.
-type KeyWaiter = SyncSender<Result<(ImageId, Sequence), SendError>>;
-
-/// What the driver keeps of an image until its outcome.
-struct Image {
-    source: Arc<dyn ImageSource>,
-    chunks: Option<Vec<u32>>, // CRC-32 of each, from the first reading
-    description: Description,
-    fingerprint: Fingerprint,
-    begun: Instant, // when it was handed over, later when it was begun
-    slot: Arc<Slot>,
-    repeat: Option<Box<Repeat>>, // files to be tidied once the image is decided
-    keyed: Option<Keyed>,
-    input: Option<Box<PoolPlace>>,
-}
-
-impl Image {
-    /// Reads a chunk for the second time, and returns it with its CRC-32.
-    fn read_chunk<'a>(
-        &'a self,
-        offset: u64,
-        length: u32,
-        buffer: &'a mut Vec<u8>,
-    ) -> Result<(&'a [u8], u32), SendError> {
-        let bytes = bytes_of(&*self.source, offset, length as usize, buffer)
-            .map_err(|error| SendError::source(self.description.shown(), error))?;
-        let known = self.chunks.as_ref().map(|chunks| chunks[(offset / CHUNK_BYTES_MAX as u64) as usize]);
-        // Bytes that are lent from memory cannot have changed.
-        let crc32 = known.filter(|_| self.source.in_memory().is_some()).unwrap_or_else(|| crc32(bytes));
-        if known.is_some_and(|known| known != crc32) {
-            return Err(SendError::SourceChanged { name: self.description.shown().to_owned() });
-        }
-        Ok((bytes, crc32))
-    }
-}
-
-impl std::fmt::Debug for Image {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Image").field("description", &self.description).field("fingerprint", &self.fingerprint).finish()
-    }
-}
-
-impl Drop for Image {
-    /// Ends the wait for an image that still had no outcome when its sender ended.
-    fn drop(&mut self) {
-        self.slot.finish(Err(ClientError::Closed.into()));
-    }
-}
-
-/// The state of one image, shared by the driver and the thread that waits for the outcome.
-#[derive(Debug)]
-struct Slot {
-    state: Mutex<SlotState>,
-    changed: Condvar,
-}
-
-#[derive(Debug, Default)]
-struct SlotState {
-    durable_end: u64,
-    done: bool,
-    outcome: Option<Result<Receipt, SendError>>,
-    waker: Option<Waker>, // of the task that waits
-    has_thread: bool,     // a thread waits for `changed`; a notification costs a system call even if none does
-}
-
-impl Slot {
-    fn lock(&self) -> MutexGuard<'_, SlotState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The first outcome counts.
-    fn finish(&self, outcome: Result<Receipt, SendError>) {
-        let mut state = self.lock();
-        if !state.done {
-            (state.done, state.outcome) = (true, Some(outcome));
-            let (waker, has_thread) = (state.waker.take(), state.has_thread);
-            drop(state); // First, or whoever wakes up waits for the lock.
-            if has_thread {
-                self.changed.notify_all();
-            }
-            waker.into_iter().for_each(Waker::wake);
-        }
-    }
-}
-
-/// The state that the `Sender` and its driver share.
-#[derive(Debug, Default)]
-struct Shared {
-    moved_at: AtomicU64, // see `SenderSession::moved_at`
-    state: Mutex<SharedState>,
-    changed: Condvar,
-}
-
-#[derive(Debug, Default)]
-struct SharedState {
-    opened: Option<SessionId>,
-    cluster: ClusterId,
-    under_way: usize, // <= SHELL_IMAGES_MAX
-    troubles: Troubles,
-    image_bytes_max: u64, // since it was opened
-    enabled: Version,
-    failure: Option<SessionFailure>,
-    ended: bool,
-    was_wrong_seal: bool, // an image was refused for that
-}
-
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, SharedState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn change(&self, change: impl FnOnce(&mut SharedState)) {
-        change(&mut self.lock());
-        self.changed.notify_all();
-    }
-
-    fn wait_opened(&self, deadline: Option<Duration>, seconds: u64) -> Result<SessionId, ClientError> {
-        let until = deadline.and_then(|deadline| Instant::now().checked_add(deadline));
-        let mut state = self.lock();
-        loop {
-            if let Some(session) = state.opened {
-                return Ok(session);
-            }
-            if state.ended || state.failure.is_some() {
-                return Err(end_of(&state));
-            }
-            let wait = until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
-            if wait.is_zero() {
-                return Err(ClientError::TimedOut {
-                    what: "opening a session",
-                    seconds,
-                    troubles: state.troubles.clone(),
-                });
-            }
-            let wait = wait.min(Duration::from_secs(3600));
-            state = self.changed.wait_timeout(state, wait).unwrap_or_else(PoisonError::into_inner).0;
-        }
-    }
-
-    fn take_room(&self) -> Result<(), ClientError> {
-        let mut state = self.lock();
-        while state.under_way >= SHELL_IMAGES_MAX && !state.ended {
-            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
-        }
-        if state.ended || state.failure.is_some() {
-            return Err(end_of(&state));
-        }
-        state.under_way += 1;
-        Ok(())
-    }
-
-    fn free_room(&self) {
-        let mut state = self.lock();
-        if state.under_way == SHELL_IMAGES_MAX {
-            self.changed.notify_all();
-        }
-        state.under_way -= 1;
-    }
-
-    fn end_error(&self) -> ClientError {
-        end_of(&self.lock())
-    }
-}
-
-fn end_of(state: &SharedState) -> ClientError {
-    match &state.failure {
-        Some(failure) => ClientError::Session(failure.clone()),
-        None => ClientError::ThreadEnded,
-    }
-}
-
-/// The thread of a sender.
-struct Driver {
-    wire: Wire<Command>,
-    session: SenderSession,
-    shared: Arc<Shared>,
-    running: BTreeMap<Key, Image>,
-    opening: BTreeMap<Key, KeyWaiter>,
-    buffer: Vec<u8>,
-    actions: Vec<Action<SenderEvent>>,
-    failure: Option<SessionFailure>,
-    deadline_seconds: u64,
-}
-
-impl Driver {
-    fn run(mut self) {
-        self.step(SenderInput::Start);
-        while self.failure.is_none() {
-            let mut told = self.wire.listen(self.session.wake_at(), None);
-            if told.is_none() {
-                self.step(SenderInput::Tick);
-            }
-            // Handle everything that has already arrived before sending, so that the answers leave together.
-            let mut taken = 0;
-            while let Some(next) = told.take() {
-                if !self.on_told(next) {
-                    return;
-                }
-                taken += 1;
-                if taken < SENDER_TURN_INPUTS_MAX {
-                    told = self.wire.listen_now();
-                }
-            }
-            self.end_turn();
-        }
-    }
-
-    /// Returns false when the sender is to stop.
-    fn on_told(&mut self, told: Told<Command>) -> bool {
-        match told {
-            Told::Frame { link, reply, facts, .. } => {
-                self.step(SenderInput::Link(LinkInput::Reply { link, reply, body: facts }));
-            }
-            Told::Link(input) => self.step(SenderInput::Link(input)),
-            Told::Command(Command::Submit(job, mut image)) => {
-                let (details, keyed, input) = (image.description.details().clone(), image.keyed, image.input.take());
-                self.running.insert(job.key, image);
-                self.step(match (keyed, input) {
-                    (Some(keyed), _) => SenderInput::SubmitKeyed(job, details, keyed),
-                    (None, Some(input)) => SenderInput::SubmitResult(job, details, input),
-                    (None, None) => SenderInput::SubmitWith(job, details),
-                });
-            }
-            Told::Command(Command::OpenKey(key, secret, waiter)) => {
-                self.opening.insert(key, waiter);
-                self.step(SenderInput::OpenKey { key, secret });
-            }
-            Told::Command(Command::EndSession(session, key)) => {
-                if let Some(link) = self.session.link() {
-                    self.wire.send(link, &ClientRequest::EndSession { session, key }, &[]);
-                }
-            }
-            Told::Command(Command::LimitRate(bytes_per_second)) => self.wire.limit_rate(bytes_per_second),
-            Told::Command(Command::Enabled(version)) => self.step(SenderInput::Enabled(version)),
-            Told::Command(Command::Stop) => {
-                if let Some((link, request)) = self.session.end() {
-                    self.wire.send(link, &request, &[]);
-                    self.wire.flush();
-                }
-                return false;
-            }
-        }
-        true
-    }
-
-    fn end_turn(&mut self) {
-        self.wire.flush();
-        self.shared.moved_at.store(self.session.moved_at(), Ordering::Relaxed);
-        if self.session.session().is_none() {
-            self.shared.lock().troubles = self.session.troubles();
-        }
-    }
-
-    fn step(&mut self, input: SenderInput) {
-        let mut actions = std::mem::take(&mut self.actions);
-        self.session.step(self.wire.now_us(), input, &mut actions);
-        // `Failed` comes last, but the images that end before it report its reason.
-        if let Some(Action::Event(SenderEvent::Failed(failure))) = actions.last() {
-            self.failure = Some(failure.clone());
-            self.shared.change(|state| state.failure = Some(failure.clone()));
-        }
-        let mut unread: BTreeMap<Key, u64> = BTreeMap::new(); // of images that failed: the bytes that were not sent
-        for action in actions.drain(..) {
-            match action {
-                Action::Connect { link, address, target, cluster } => self.wire.connect(link, address, target, cluster),
-                Action::Close { link } => self.wire.close(link),
-                Action::Send { link, request } => self.wire.send(link, &request, &[]),
-                Action::Event(SenderEvent::SendChunk { link, key, image, offset, length }) => {
-                    if !self.send_chunk(link, key, image, offset, length) {
-                        *unread.entry(key).or_default() += u64::from(length);
-                    }
-                }
-                Action::Event(event) => self.on_event(event),
-            }
-        }
-        self.actions = actions;
-        for (key, unsent) in unread {
-            self.step(SenderInput::Withdraw { key, unsent });
-        }
-    }
-
-    /// Returns false if the bytes cannot be read: then the image has failed.
-    fn send_chunk(&mut self, link: LinkId, key: Key, image: ImageId, offset: u64, length: u32) -> bool {
-        let Some(running) = self.running.get(&key) else { return false };
-        match running.read_chunk(offset, length, &mut self.buffer) {
-            Ok((bytes, crc32)) => {
-                let head = ChunkHead { image, offset, crc32 };
-                self.wire.send(link, &ClientRequest::Chunk(head), bytes);
-                true
-            }
-            Err(error) => {
-                self.finish(key, Err(error));
-                false
-            }
-        }
-    }
-
-    fn on_event(&mut self, event: SenderEvent) {
-        match event {
-            SenderEvent::SendChunk { .. } => {}
-            SenderEvent::Begun { key, .. } => {
-                if let Some(image) = self.running.get_mut(&key) {
-                    image.begun = Instant::now();
-                }
-            }
-            SenderEvent::SessionOpened { session } => {
-                tracing::debug!(%session, "session opened");
-                self.shared.lock().cluster = self.session.cluster();
-                let told = (Some(session), self.session.image_bytes_max(), self.session.enabled());
-                self.shared.change(|state| (state.opened, state.image_bytes_max, state.enabled) = told);
-            }
-            SenderEvent::KeyOpened { key, session, next, accepted } => {
-                let next = ImageId { session, sequence: next };
-                // Fails only if nobody wants to know any more.
-                let _ = self.opening.remove(&key).map(|waiter| waiter.send(Ok((next, accepted))));
-            }
-            SenderEvent::Progress { key, durable_end } => {
-                if let Some(image) = self.running.get(&key) {
-                    image.slot.lock().durable_end = durable_end;
-                    image.slot.changed.notify_all();
-                }
-            }
-            SenderEvent::Accepted { key, image, records, holders } => {
-                let Some(running) = self.running.get(&key) else { return };
-                let (fingerprint, elapsed) = (running.fingerprint, running.begun.elapsed());
-                running.slot.lock().durable_end = fingerprint.length;
-                let index = records.last().copied().unwrap_or_default();
-                self.finish(key, Ok(Receipt { image, fingerprint, index, records, holders, elapsed }));
-            }
-            SenderEvent::Refused { key, refusal, text } => {
-                if refusal == Refusal::WrongSeal {
-                    self.shared.lock().was_wrong_seal = true;
-                }
-                self.finish(key, Err(SendError::Refused { refusal, text }));
-            }
-            SenderEvent::GaveUp { key, begun, troubles } => {
-                let error = match &self.failure {
-                    Some(failure) => ClientError::Session(failure.clone()).into(),
-                    None => SendError::Unconfirmed { begun, seconds: self.deadline_seconds, troubles },
-                };
-                self.finish(key, Err(error));
-            }
-            SenderEvent::Failed(failure) => tracing::debug!(?failure, "session ended"),
-        }
-    }
-
-    fn finish(&mut self, key: Key, outcome: Result<Receipt, SendError>) {
-        let Some(image) = self.running.remove(&key) else {
-            if let (Some(waiter), Err(error)) = (self.opening.remove(&key), outcome) {
-                let _ = waiter.send(Err(error)); // Fails only if nobody wants to know any more.
-            }
-            return;
-        };
-        self.shared.free_room();
-        if let (Some(repeat), Ok(_) | Err(SendError::Refused { .. })) = (&image.repeat, &outcome) {
-            repeat.settle(outcome.is_ok());
-        }
-        image.slot.finish(outcome);
-    }
-}
-
-impl Drop for Driver {
-    /// Ends all waits, however the thread ended.
-    fn drop(&mut self) {
-        let panicking = std::thread::panicking();
-        self.shared.change(|state| state.ended = true);
-        // Submissions that were on their way when the session ended.
-        while let Some(told) = self.wire.listen_now() {
-            if let Told::Command(Command::Submit(job, image)) = told {
-                self.running.insert(job.key, image);
-            }
-        }
-        for (_, image) in std::mem::take(&mut self.running) {
-            let error = match &self.failure {
-                Some(failure) => ClientError::Session(failure.clone()),
-                None if panicking => ClientError::ThreadEnded,
-                None => ClientError::Closed,
-            };
-            image.slot.finish(Err(error.into()));
-        }
-    }
+fn invalid(text: impl Into<String>) -> SendError {
+    SendError::Refused { refusal: Refusal::BadRequest, text: text.into() }
 }

@@ -1,15 +1,14 @@
-//! A socket, encrypted if its client has a key. After the handshake only `wait` and `wait_for_room` block.
+//! A socket, encrypted if its client has a key. Only the handshake, `wait` and `wait_for_room` wait.
 
-use std::io::{self, ErrorKind, IoSlice, Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::io::{self, ErrorKind, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
 use rustix::buffer::spare_capacity;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::io::Errno;
-use rustix::net::sockopt::set_socket_linger;
-use rustix::net::{RecvFlags, recv};
+use rustix::io::{Errno, ioctl_fionbio, read, writev};
+use rustix::net::sockopt::{set_socket_linger, set_tcp_nodelay};
+use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 use rustls::pki_types::ServerName;
 
 use proto::tunnel::{ANY_NODE, Awaits, Tunnel};
@@ -17,10 +16,11 @@ use proto::tunnel::{ANY_NODE, Awaits, Tunnel};
 use crate::credentials::{Credentials, KeyError};
 use crate::limits::ENCRYPTED_BYTES_MAX;
 use crate::shell::allowance::Allowance;
+use crate::shell::runtime::Tcp;
 
 /// See the top of this file.
 pub(crate) struct Socket {
-    tcp: TcpStream,
+    tcp: Tcp,
     tunnel: Option<Box<Tunnel>>,
     received: u64,
     sent: u64,
@@ -29,13 +29,15 @@ pub(crate) struct Socket {
 
 impl Socket {
     /// Without encryption.
-    pub(crate) fn plain(tcp: TcpStream) -> io::Result<Socket> {
-        Socket::new(tcp, None)
+    pub(crate) fn new(tcp: Tcp) -> io::Result<Socket> {
+        ioctl_fionbio(&tcp, true)?;
+        set_tcp_nodelay(&tcp, true)?;
+        Ok(Socket { tcp, tunnel: None, received: 0, sent: 0, allowance: None })
     }
 
-    fn new(tcp: TcpStream, tunnel: Option<Box<Tunnel>>) -> io::Result<Socket> {
-        tcp.set_nonblocking(true)?;
-        Ok(Socket { tcp, tunnel, received: 0, sent: 0, allowance: None })
+    /// Whether a thread drives it, and not a task.
+    pub(crate) fn may_block(&self) -> bool {
+        matches!(self.tcp, Tcp::Std(_))
     }
 
     /// From now on it has room for only so many bytes a second.
@@ -43,33 +45,59 @@ impl Socket {
         self.allowance = Some(Allowance::new(bytes_per_second, Instant::now()));
     }
 
-    /// Encrypted. Whoever answers must be a node of the cluster that the key trusts. Each step may take `timeout`.
-    pub(crate) fn secure(tcp: TcpStream, credentials: &Credentials, timeout: Duration) -> io::Result<Socket> {
+    /// Whoever answers must be a node of the cluster that the key trusts. Each step may take `timeout`.
+    pub(crate) async fn encrypt(&mut self, credentials: &Credentials, timeout: Duration) -> io::Result<()> {
         let refused = |error: KeyError| io::Error::new(ErrorKind::InvalidData, error);
         let name = ServerName::try_from(ANY_NODE).expect("a constant");
         let mut tunnel = Tunnel::to(credentials.client_config().map_err(refused)?, name)?;
-        tcp.set_read_timeout(Some(timeout))?;
-        tcp.set_write_timeout(Some(timeout))?;
         loop {
             let awaits = tunnel.shake_hands();
             // Also after an error: the node is told why.
-            let sent = (&tcp).write_all(tunnel.to_send());
-            tunnel.sent(tunnel.to_send().len());
+            let sent = self.send_handshake(&mut tunnel, timeout).await;
             let awaits = awaits?;
             sent?;
             match awaits {
                 Awaits::Nothing => break,
                 Awaits::Sending => {}
-                Awaits::Receiving => match (&tcp).read(tunnel.room())? {
-                    0 => {
-                        let text = "the node closed the connection instead of encrypting it: perhaps it has no keys. Then connect without yours";
-                        return Err(io::Error::new(ErrorKind::UnexpectedEof, text));
+                Awaits::Receiving => {
+                    match self.when_ready(PollFlags::IN, timeout, |tcp| read(tcp, tunnel.room())).await? {
+                        0 => {
+                            let text = "the node closed the connection instead of encrypting it: perhaps it has no keys. Then connect without yours";
+                            return Err(io::Error::new(ErrorKind::UnexpectedEof, text));
+                        }
+                        received => tunnel.fill(received),
                     }
-                    received => tunnel.fill(received),
-                },
+                }
             }
         }
-        Socket::new(tcp, Some(Box::new(tunnel)))
+        self.tunnel = Some(Box::new(tunnel));
+        Ok(())
+    }
+
+    async fn send_handshake(&self, tunnel: &mut Tunnel, timeout: Duration) -> io::Result<()> {
+        while !tunnel.to_send().is_empty() {
+            let bytes = tunnel.to_send();
+            let count = self.when_ready(PollFlags::OUT, timeout, |tcp| send(tcp, bytes, SendFlags::NOSIGNAL)).await?;
+            tunnel.sent(count);
+        }
+        Ok(())
+    }
+
+    async fn when_ready(
+        &self,
+        wanted: PollFlags,
+        timeout: Duration,
+        mut call: impl FnMut(&Tcp) -> rustix::io::Result<usize>,
+    ) -> io::Result<usize> {
+        let began = Instant::now();
+        loop {
+            match call(&self.tcp) {
+                Err(Errno::AGAIN | Errno::INTR) => {}
+                outcome => return Ok(outcome?),
+            }
+            let left = timeout.checked_sub(began.elapsed()).ok_or(ErrorKind::TimedOut)?;
+            self.wait(wanted, None, Some(left)).await?;
+        }
     }
 
     /// Appends bytes that have arrived to `into`, which must have spare capacity and does not grow. False if there are none.
@@ -87,33 +115,47 @@ impl Socket {
         Ok(read? > 0)
     }
 
-    /// After `read_now` found nothing: waits until bytes arrive, there is room if it `wants_room`, `other` can be read, or `timeout`
-    /// has passed. May return earlier. Returns whether `other` can be read.
-    pub(crate) fn wait(
+    /// After a read or write found that it would block: waits until the socket is as `wanted`, `other` can be read, or `timeout` has
+    /// passed. May return earlier. Returns whether `other` can be read; only threads have one.
+    pub(crate) async fn wait(
         &self,
-        wants_room: bool,
+        wanted: PollFlags,
         other: Option<BorrowedFd<'_>>,
         timeout: Option<Duration>,
     ) -> io::Result<bool> {
-        self.poll(if wants_room { PollFlags::IN | PollFlags::OUT } else { PollFlags::IN }, other, timeout)
+        #[cfg(feature = "tokio")]
+        if let Tcp::Tokio(stream) = &self.tcp {
+            let (wanted, mut timeout) = self.within_rate(wanted, timeout);
+            // If the rate stopped the last write, the socket has room already, and no event says so.
+            if self.allowance.is_some() && wanted.contains(PollFlags::OUT) {
+                let step = Duration::from_millis(1000 / crate::limits::RATE_STEPS);
+                timeout = Some(timeout.map_or(step, |timeout| timeout.min(step)));
+            }
+            let ready = std::future::poll_fn(|context| take_readiness(stream, wanted, context));
+            return tokio::time::timeout(timeout.unwrap_or(Duration::MAX), ready)
+                .await
+                .unwrap_or(Ok(()))
+                .map(|()| false);
+        }
+        self.poll(wanted, other, timeout)
     }
 
-    /// After `write_now` found no room: waits until there is some, or `timeout` has passed. May return earlier.
+    /// After `write_now` found no room: blocks until there is some, or `timeout` has passed. May return earlier.
     pub(crate) fn wait_for_room(&self, timeout: Duration) -> io::Result<()> {
         self.poll(PollFlags::OUT, None, Some(timeout)).map(drop)
     }
 
-    fn poll(
-        &self,
-        mut wanted: PollFlags,
-        other: Option<BorrowedFd<'_>>,
-        mut timeout: Option<Duration>,
-    ) -> io::Result<bool> {
+    /// While the rate allows nothing, time makes room and the socket does not.
+    fn within_rate(&self, wanted: PollFlags, timeout: Option<Duration>) -> (PollFlags, Option<Duration>) {
         let allowance = self.allowance.as_ref().filter(|_| wanted.contains(PollFlags::OUT));
-        if let Some(pause) = allowance.and_then(|allowance| allowance.pause(Instant::now())) {
-            wanted.remove(PollFlags::OUT);
-            timeout = Some(timeout.map_or(pause, |timeout| timeout.min(pause)));
+        match allowance.and_then(|allowance| allowance.pause(Instant::now())) {
+            Some(pause) => (wanted - PollFlags::OUT, Some(timeout.map_or(pause, |timeout| timeout.min(pause)))),
+            None => (wanted, timeout),
         }
+    }
+
+    fn poll(&self, wanted: PollFlags, other: Option<BorrowedFd<'_>>, timeout: Option<Duration>) -> io::Result<bool> {
+        let (wanted, timeout) = self.within_rate(wanted, timeout);
         let own = self.tcp.as_fd();
         let mut both =
             [PollFd::from_borrowed_fd(own, wanted), PollFd::from_borrowed_fd(other.unwrap_or(own), PollFlags::IN)];
@@ -133,7 +175,7 @@ impl Socket {
         let written = match &mut self.tunnel {
             None => {
                 let both = [first(head, room), first(tail, room.saturating_sub(head.len()))];
-                self.tcp.write_vectored(&both.map(IoSlice::new)).map(|sent| (sent, sent))
+                writev(&self.tcp, &both.map(IoSlice::new)).map(|sent| (sent, sent))
             }
             Some(tunnel) if tunnel.to_send().is_empty() => {
                 let mut taken = 0;
@@ -144,9 +186,9 @@ impl Socket {
                 }
                 Ok((taken, 0))
             }
-            Some(tunnel) => {
-                self.tcp.write(first(tunnel.to_send(), room)).inspect(|&sent| tunnel.sent(sent)).map(|sent| (0, sent))
-            }
+            Some(tunnel) => send(&self.tcp, first(tunnel.to_send(), room), SendFlags::NOSIGNAL)
+                .inspect(|&sent| tunnel.sent(sent))
+                .map(|sent| (0, sent)),
         };
         match written {
             Ok((0, 0)) => Err(ErrorKind::WriteZero.into()),
@@ -155,8 +197,8 @@ impl Socket {
                 self.allowance.iter_mut().for_each(|allowance| allowance.spend(sent));
                 Ok(Some(taken))
             }
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(None),
-            Err(error) => Err(error),
+            Err(Errno::AGAIN | Errno::INTR) => Ok(None),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -191,8 +233,26 @@ impl Drop for Socket {
     /// Ends the connection even if a child process has a copy of the descriptor.
     fn drop(&mut self) {
         // Fails only if the other end was faster.
-        let _ = self.tcp.shutdown(Shutdown::Both);
+        let _ = shutdown(&self.tcp, Shutdown::Both);
     }
+}
+
+/// Forgets the readiness that it reports. Callers try before they wait again, so no event is lost.
+#[cfg(feature = "tokio")]
+fn take_readiness(
+    stream: &tokio::net::TcpStream,
+    wanted: PollFlags,
+    context: &mut std::task::Context<'_>,
+) -> std::task::Poll<io::Result<()>> {
+    let interest = if wanted.contains(PollFlags::IN) && stream.poll_read_ready(context)?.is_ready() {
+        tokio::io::Interest::READABLE
+    } else if wanted.contains(PollFlags::OUT) && stream.poll_write_ready(context)?.is_ready() {
+        tokio::io::Interest::WRITABLE
+    } else {
+        return std::task::Poll::Pending;
+    };
+    let _: io::Result<()> = stream.try_io(interest, || Err(ErrorKind::WouldBlock.into()));
+    std::task::Poll::Ready(Ok(()))
 }
 
 fn first(bytes: &[u8], count_max: usize) -> &[u8] {
@@ -200,7 +260,7 @@ fn first(bytes: &[u8], count_max: usize) -> &[u8] {
 }
 
 /// Decrypts what has arrived. Returns the number of bytes in `into`.
-fn decrypt(tcp: &TcpStream, tunnel: &mut Tunnel, into: &mut [u8], total: &mut u64) -> io::Result<usize> {
+fn decrypt(tcp: &Tcp, tunnel: &mut Tunnel, into: &mut [u8], total: &mut u64) -> io::Result<usize> {
     loop {
         let read = tunnel.read(into)?;
         if read > 0 {

@@ -1,14 +1,15 @@
 //! Carries out what a pure session asks of its connection.
 //!
-//! The thread that drives the session reads and writes the socket itself, so a message wakes only that thread. Dialling may block
-//! for seconds, so each attempt has a short-lived thread. Its result and the user's commands arrive through one bounded channel.
+//! The thread or task that drives the session reads and writes the socket itself, so a message wakes nobody else. Dialling may take
+//! seconds, so each attempt runs beside it. Its result and the user's commands arrive through one channel. Those who send commands
+//! bound their number.
 
+use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
-use std::{io, thread};
 
 use rustix::event::{EventfdFlags, eventfd};
 
@@ -18,9 +19,10 @@ use proto::ids::ClusterId;
 use proto::limits::PROTOCOL_VERSION_KEPT;
 
 use crate::credentials::KeySource;
-use crate::limits::{COMMANDS_MAX, CONNECT_SLOW_US_MAX, PROGRESS_GAP_US};
-use crate::session::{BodyFacts, ConnectFailure, LinkId, LinkInput, Welcome};
+use crate::limits::{CONNECT_SLOW_US_MAX, PROGRESS_GAP_US};
+use crate::session::{Action, BodyFacts, ConnectFailure, LinkId, LinkInput, Welcome};
 use crate::shell::connection::{Connection, Cut};
+use crate::shell::runtime::Runtime;
 
 /// So that no clock mistake can make a driver sleep for ever.
 const LISTEN_MAX: Duration = Duration::from_secs(1);
@@ -46,8 +48,8 @@ pub(crate) struct Wire<C> {
     started: Instant,
     key: Option<KeySource>,
     mail: Receiver<Mail<C>>,
-    mailer: SyncSender<Mail<C>>,
-    bell: Option<Arc<Bell>>, // if there is a `Commander`
+    mailer: Commander<C>,
+    pub runtime: Runtime,
     open: Option<(LinkId, Connection)>,
     dialing: Option<LinkId>,   // never while one is open
     broken: Option<LinkInput>, // a failure that the session must still hear of
@@ -59,15 +61,20 @@ pub(crate) struct Wire<C> {
 
 impl<C: Send + 'static> Wire<C> {
     /// `key` is the key file, if there is one.
-    pub(crate) fn new(key: Option<KeySource>) -> Wire<C> {
-        let (mailer, mail) = sync_channel(COMMANDS_MAX);
+    pub(crate) fn new(runtime: Runtime, key: Option<KeySource>) -> Wire<C> {
+        let (mailer, mail) = channel();
         let started = Instant::now();
         Wire {
             started,
             key,
             mail,
-            mailer,
-            bell: None,
+            mailer: Commander {
+                mailer,
+                bell: None,
+                #[cfg(feature = "tokio")]
+                notify: Arc::default(),
+            },
+            runtime,
             open: None,
             dialing: None,
             broken: None,
@@ -78,11 +85,13 @@ impl<C: Send + 'static> Wire<C> {
         }
     }
 
-    /// Lets other threads send commands. Call it once.
+    /// Lets others send commands. Call it once.
     pub(crate) fn commander(&mut self) -> io::Result<Commander<C>> {
-        let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        let bell = self.bell.insert(Arc::new(Bell { event, is_armed: AtomicBool::new(false) }));
-        Ok(Commander { mailer: self.mailer.clone(), bell: bell.clone() })
+        if self.runtime == Runtime::Threads {
+            let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+            self.mailer.bell = Some(Arc::new(Bell { event, is_armed: AtomicBool::new(false) }));
+        }
+        Ok(self.mailer.clone())
     }
 
     /// For this connection and all later ones.
@@ -101,12 +110,17 @@ impl<C: Send + 'static> Wire<C> {
     }
 
     /// The next message. Waits until `wake_at` (on the clock of `now_us`) or `until` at most.
-    pub(crate) fn listen(&mut self, wake_at: Option<u64>, until: Option<Instant>) -> Option<Told<C>> {
+    pub(crate) async fn listen(&mut self, wake_at: Option<u64>, until: Option<Instant>) -> Option<Told<C>> {
         let wake_at = wake_at.and_then(|wake_at| self.started.checked_add(Duration::from_micros(wake_at)));
         let due = [wake_at, until].into_iter().flatten().fold(Instant::now() + LISTEN_MAX, Instant::min);
         loop {
+            // A busy connection must let other tasks run.
+            #[cfg(feature = "tokio")]
+            if self.runtime == Runtime::Tokio {
+                tokio::task::coop::consume_budget().await;
+            }
             // Before looking, so that a command is either seen or rings.
-            self.bell.iter().for_each(|bell| bell.arm());
+            self.mailer.bell.iter().for_each(|bell| bell.arm());
             if let Some(told) = self.listen_now() {
                 return Some(told);
             }
@@ -120,10 +134,28 @@ impl<C: Send + 'static> Wire<C> {
                 until = until.min(self.progress_at);
             }
             let wait = until.checked_duration_since(now)?;
+            #[cfg(feature = "tokio")]
+            if self.runtime == Runtime::Tokio {
+                let notify = self.mailer.notify.clone();
+                futures_lite::future::or(notify.notified(), self.wait_for_socket(wait)).await;
+                continue;
+            }
             if self.open.is_some() {
-                self.wait_for_socket(wait);
+                self.wait_for_socket(wait).await;
             } else if let Some(told) = self.on_mail(self.mail.recv_timeout(wait).ok()?) {
                 return Some(told);
+            }
+        }
+    }
+
+    /// The next command or dialled connection. Meanwhile the socket is left alone.
+    #[cfg(feature = "tokio")]
+    pub(crate) async fn idle(&mut self) -> Told<C> {
+        loop {
+            match self.mail.try_recv().map(|mail| self.on_mail(mail)) {
+                Ok(Some(told)) => return told,
+                Ok(None) => {}
+                Err(_) => self.mailer.notify.notified().await,
             }
         }
     }
@@ -147,25 +179,36 @@ impl<C: Send + 'static> Wire<C> {
         self.broken.take().map(Told::Link)
     }
 
-    pub(crate) fn connect(&mut self, link: LinkId, address: String, target: Target, cluster: ClusterId) {
+    /// Returns an event, which is for the driver.
+    pub(crate) fn carry_out<E>(&mut self, action: Action<E>) -> Option<E> {
+        match action {
+            Action::Connect { link, address, target, cluster } => self.connect(link, address, target, cluster),
+            Action::Close { link } => self.close(link),
+            Action::Send { link, request } => self.send(link, &request),
+            Action::Event(event) => return Some(event),
+        }
+        None
+    }
+
+    fn connect(&mut self, link: LinkId, address: String, target: Target, cluster: ClusterId) {
         self.hang_up();
         self.dialing = Some(link);
         let (mailer, key) = (self.mailer.clone(), self.key.clone());
-        let dial = move || {
+        let runtime = self.runtime;
+        let dial = async move {
             let timeout = Duration::from_micros(CONNECT_SLOW_US_MAX);
-            // Without a step the session only gives up sooner.
-            let on_step = || drop(mailer.try_send(Mail::Step(link)));
-            let opened = Connection::open_in_steps(&address, key.as_ref(), (target, cluster), timeout, on_step);
-            // Fails only if the driver has already ended.
-            let _ = mailer.send(Mail::Dialed(link, opened.map(Box::new)));
+            let on_step = || _ = mailer.post(Mail::Step(link));
+            let opened =
+                Connection::open_in_steps(runtime, &address, key.as_ref(), (target, cluster), timeout, on_step).await;
+            mailer.post(Mail::Dialed(link, opened.map(Box::new)));
         };
-        if let Err(error) = thread::Builder::new().name("heliograph-dial".to_owned()).spawn(dial) {
+        if let Err(error) = runtime.spawn("heliograph-dial", dial) {
             let failure = ConnectFailure::Unreachable { text: format!("cannot start a thread: {error}") };
             self.broken = Some(LinkInput::ConnectFailed { link, failure });
         }
     }
 
-    pub(crate) fn close(&mut self, link: LinkId) {
+    fn close(&mut self, link: LinkId) {
         self.dialing.take_if(|dialing| *dialing == link);
         if let Some((_, connection)) = self.open.as_mut().filter(|(open, _)| *open == link) {
             // Earlier messages, such as an acknowledgement, still leave if they can.
@@ -174,9 +217,16 @@ impl<C: Send + 'static> Wire<C> {
         }
     }
 
-    pub(crate) fn send(&mut self, link: LinkId, request: &ClientRequest, body: &[u8]) {
+    pub(crate) fn send(&mut self, link: LinkId, request: &ClientRequest) {
         if self.open.as_ref().is_some_and(|(open, _)| *open == link) {
-            self.attempt(|connection| connection.queue(request, body));
+            self.attempt(|connection| connection.queue(request, &[]));
+        }
+    }
+
+    pub(crate) async fn send_chunk(&mut self, link: LinkId, request: &ClientRequest, body: &[u8]) {
+        if let Some((_, connection)) = self.open.as_mut().filter(|(open, _)| *open == link) {
+            let queued = connection.queue_chunk(request, body).await;
+            self.attempt(|_| queued);
         }
     }
 
@@ -210,11 +260,12 @@ impl<C: Send + 'static> Wire<C> {
         }))
     }
 
-    fn wait_for_socket(&mut self, timeout: Duration) {
-        let bell = self.bell.clone();
-        let event = bell.as_ref().map(|bell| bell.event.as_fd());
-        if let Some((_, true)) = self.attempt(|connection| connection.wait(event, timeout)) {
-            bell.iter().for_each(|bell| bell.silence());
+    async fn wait_for_socket(&mut self, timeout: Duration) {
+        let Some((_, connection)) = &self.open else { return self.runtime.sleep(timeout).await };
+        let event = self.mailer.bell.as_ref().map(|bell| bell.event.as_fd());
+        let waited = connection.wait(event, Some(timeout)).await;
+        if let Some((_, true)) = self.attempt(|_| waited) {
+            self.mailer.bell.iter().for_each(|bell| bell.silence());
         }
     }
 
@@ -245,16 +296,35 @@ impl<C> Drop for Wire<C> {
 /// Sends commands to the driver of a session.
 #[derive(Debug)]
 pub(crate) struct Commander<C> {
-    mailer: SyncSender<Mail<C>>,
-    bell: Arc<Bell>,
+    mailer: Sender<Mail<C>>,
+    bell: Option<Arc<Bell>>, // for a thread
+    #[cfg(feature = "tokio")]
+    notify: Arc<tokio::sync::Notify>, // for a task
 }
 
 impl<C> Commander<C> {
-    /// Waits while `COMMANDS_MAX` others are queued. False if the driver has ended.
+    /// False if the driver has ended.
     pub(crate) fn send(&self, command: C) -> bool {
-        let is_sent = self.mailer.send(Mail::Command(command)).is_ok();
-        self.bell.ring();
+        self.post(Mail::Command(command))
+    }
+
+    fn post(&self, mail: Mail<C>) -> bool {
+        let is_sent = self.mailer.send(mail).is_ok();
+        self.bell.iter().for_each(|bell| bell.ring());
+        #[cfg(feature = "tokio")]
+        self.notify.notify_one();
         is_sent
+    }
+}
+
+impl<C> Clone for Commander<C> {
+    fn clone(&self) -> Commander<C> {
+        Commander {
+            mailer: self.mailer.clone(),
+            bell: self.bell.clone(),
+            #[cfg(feature = "tokio")]
+            notify: self.notify.clone(),
+        }
     }
 }
 
@@ -290,13 +360,13 @@ mod tests {
 
     #[test]
     fn commands_ring_once_after_the_driver_has_listened() {
-        let mut wire = Wire::new(None);
+        let mut wire = Wire::new(Runtime::Threads, None);
         let commander = wire.commander().unwrap();
         for _ in 0..2 {
-            assert!(wire.listen(Some(0), None).is_none());
+            assert!(futures_lite::future::block_on(wire.listen(Some(0), None)).is_none());
             assert!(commander.send(1) && commander.send(2));
             let mut rings = [0; 8];
-            rustix::io::read(&commander.bell.event, &mut rings).unwrap();
+            rustix::io::read(&commander.bell.as_ref().unwrap().event, &mut rings).unwrap();
             assert_eq!(u64::from_ne_bytes(rings), 1);
             assert!(matches!([wire.listen_now(), wire.listen_now()], [Some(Told::Command(1)), Some(Told::Command(2))]));
         }

@@ -12,6 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use client_macros::blocking;
+use futures_lite::future::block_on;
 use proto::client::ImageHead;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
@@ -26,10 +28,11 @@ pub use self::shift::Shift;
 use self::standing::Standing;
 use crate::error::ClientError;
 use crate::limits::{LEASE_WAIT, WORKER_DEADLINE};
-use crate::shell::client::Client;
+use crate::shell::client::AsyncClient;
 use crate::shell::options::{Options, random_u64};
 use crate::shell::reading::Pieces;
-use crate::shell::sender::Sender;
+use crate::shell::runtime::Runtime;
+use crate::shell::sender::AsyncSender;
 
 /// What the cluster hears instead of a reason that may quote a sealed image.
 const HIDDEN_REASON: &str = "the image is sealed, so only the worker's log says more";
@@ -89,9 +92,15 @@ pub enum Ending {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug)]
-pub struct Worker {
+pub struct Worker(pub(super) AsyncWorker);
+
+/// A [`Worker`] for tokio. If a call is cancelled, drop the worker: its image comes back when the lease runs out.
+#[derive(Debug)]
+pub struct AsyncWorker {
+    runtime: Runtime,
+    id: u64, // among those that share a standing
     options: Options,
-    client: Client,
+    client: AsyncClient,
     pool: InboxStatus,
     lease: u64, // for the next job; kept until it gets one, so a repeated request takes no second image
     renewing: Renewing,
@@ -104,21 +113,49 @@ pub struct Worker {
 
 #[derive(Debug)]
 struct Results {
-    sender: Sender,
+    sender: AsyncSender,
     name: String,
     receivers: Vec<String>,
 }
 
 impl Worker {
     /// Finds the pool, or says why not. Without `Options::deadline` it waits for the cluster.
-    pub fn open(mut options: Options, name: &str) -> Result<Worker, ClientError> {
+    pub fn open(options: Options, name: &str) -> Result<Worker, ClientError> {
+        block_on(AsyncWorker::on(Runtime::Threads, options, name)).map(Worker)
+    }
+
+    /// It runs the same function as `other`, on another thread: they have one name, and slow down together.
+    pub fn beside(self, other: &Worker) -> Worker {
+        Worker(self.0.beside(&other.0))
+    }
+}
+
+impl AsyncWorker {
+    /// Finds the pool, or says why not. Without `Options::deadline` it waits for the cluster.
+    #[cfg(feature = "tokio")]
+    pub async fn open(options: Options, name: &str) -> Result<AsyncWorker, ClientError> {
+        AsyncWorker::on(Runtime::Tokio, options, name).await
+    }
+
+    /// It runs the same function as `other`, in another task: they have one name, and slow down together.
+    pub fn beside(mut self, other: &AsyncWorker) -> AsyncWorker {
+        self.standing = other.standing.clone();
+        self
+    }
+}
+
+#[blocking(Worker)]
+impl AsyncWorker {
+    async fn on(runtime: Runtime, mut options: Options, name: &str) -> Result<AsyncWorker, ClientError> {
         options.idempotency_key = None;
-        let mut client = Client::new(options.clone())?;
+        let mut client = AsyncClient::on(runtime, options.clone())?;
         let mut retrying = Retrying::default();
         client.set_deadline(options.deadline.or(Some(WORKER_DEADLINE)));
         let pool = loop {
-            match client.inbox(name) {
-                Err(error @ ClientError::TimedOut { .. }) if options.deadline.is_none() => retrying.wait(name, error),
+            match client.inbox(name).await {
+                Err(error @ ClientError::TimedOut { .. }) if options.deadline.is_none() => {
+                    retrying.wait(runtime, name, &error.to_string()).await
+                }
                 pool => break pool?,
             }
         };
@@ -129,8 +166,10 @@ impl Worker {
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
         options.cluster = client.cluster();
-        Ok(Worker {
-            renewing: Renewing::start(&options, &pool)?,
+        Ok(AsyncWorker {
+            runtime,
+            id: random_u64(),
+            renewing: Renewing::start(runtime, &options, &pool)?,
             options,
             client,
             pool,
@@ -144,7 +183,7 @@ impl Worker {
     }
 
     /// Its name in the reasons of failed attempts, instead of `HOST:PID`. Retries prefer workers of other names.
-    pub fn with_name(mut self, name: &str) -> Result<Worker, ClientError> {
+    pub fn with_name(mut self, name: &str) -> Result<Self, ClientError> {
         if let Some(text) = fault_of_name(name) {
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
@@ -152,32 +191,26 @@ impl Worker {
         Ok(self)
     }
 
-    /// It runs the same function as `other`, on another thread: they have one name, and slow down together.
-    pub fn beside(mut self, other: &Worker) -> Worker {
-        self.standing = other.standing.clone();
-        self
-    }
-
     /// Once `stop` is set, `run` finishes its job and returns. A result that waits for its receiver is dropped, and costs no attempt.
-    pub fn with_stop(mut self, stop: Arc<AtomicBool>) -> Worker {
+    pub fn with_stop(mut self, stop: Arc<AtomicBool>) -> Self {
         self.retrying.stop = stop;
         self
     }
 
     /// Taking and ending jobs outlasts an outage or a refused key, as in `run`, until the worker is stopped.
-    pub fn with_endless_retries(mut self) -> Worker {
+    pub fn with_endless_retries(mut self) -> Self {
         self.retrying.is_endless = true;
         self
     }
 
     /// The nodes may learn the name, path and labels of a sealed image through a plain result, and the reasons of its failures.
-    pub fn with_revealed_details(mut self) -> Worker {
+    pub fn with_revealed_details(mut self) -> Self {
         self.reveals_details = true;
         self
     }
 
     /// The function returns `None` for some images on purpose, so `run` does not warn of that.
-    pub fn with_optional_results(mut self) -> Worker {
+    pub fn with_optional_results(mut self) -> Self {
         self.warns_of_no_result = false;
         self
     }
@@ -198,8 +231,8 @@ impl Worker {
     }
 
     /// Whether only failed images are left.
-    pub fn is_drained(&mut self) -> Result<bool, ClientError> {
-        let now = self.client.inbox(&self.pool.name)?;
+    pub async fn is_drained(&mut self) -> Result<bool, ClientError> {
+        let now = self.client.inbox(&self.pool.name).await?;
         if now.inbox == self.pool.inbox {
             self.pool.rules = now.rules;
         }
@@ -207,36 +240,36 @@ impl Worker {
     }
 
     /// Leases the next image; `None` if there was none within `timeout`. After an error it may be called again.
-    pub fn take(&mut self, timeout: Duration) -> Result<Option<Job>, ClientError> {
-        self.take_after(InboxSeq(0), timeout)
+    pub async fn take(&mut self, timeout: Duration) -> Result<Option<Job>, ClientError> {
+        self.take_after(InboxSeq(0), timeout).await
     }
 
     /// The image is done, without a result. If `read` has failed, it stays, and this returns how the job ended then.
-    pub fn done(&mut self, job: &Job) -> Result<Ending, ClientError> {
+    pub async fn done(&mut self, job: &Job) -> Result<Ending, ClientError> {
         self.check_own(job)?;
         if let Some(ending) = &job.unread {
             return Ok(ending.clone());
         }
         self.standing.on_finished();
-        self.end(&InboxAction::Done { places: vec![job.head.seq] })?;
+        self.end(&InboxAction::Done { places: vec![job.head.seq] }).await?;
         Ok(Ending::Done)
     }
 
     /// The attempt has failed. For a sealed image the cluster does not hear why: see `with_revealed_details`.
-    pub fn fail(&mut self, job: &Job, fault: Fault) -> Result<Ending, ClientError> {
+    pub async fn fail(&mut self, job: &Job, fault: Fault) -> Result<Ending, ClientError> {
         let hidden = self.hides(job).then_some(HIDDEN_REASON);
-        self.report(job, fault, hidden)
+        self.report(job, fault, hidden).await
     }
 
     /// As `fail`. `summary` says nothing about the image, so the cluster hears at least that.
-    pub fn fail_with_summary(&mut self, job: &Job, fault: Fault, summary: &str) -> Result<Ending, ClientError> {
+    pub async fn fail_with_summary(&mut self, job: &Job, fault: Fault, summary: &str) -> Result<Ending, ClientError> {
         let hidden = self.hides(job).then(|| format!("{summary}; {HIDDEN_REASON}"));
-        self.report(job, fault, hidden.as_deref())
+        self.report(job, fault, hidden.as_deref()).await
     }
 
     /// Gives the image back untouched. That counts as no attempt.
-    pub fn give_back(&mut self, job: &Job) -> Result<(), ClientError> {
-        self.end(&InboxAction::GiveBack { lease: job.lease, how: Back::Untouched, reason: String::new() })
+    pub async fn give_back(&mut self, job: &Job) -> Result<(), ClientError> {
+        self.end(&InboxAction::GiveBack { lease: job.lease, how: Back::Untouched, reason: String::new() }).await
     }
 
     /// The bytes of a job as the cluster has them.
@@ -245,21 +278,21 @@ impl Worker {
     }
 
     /// Ends a job that could not be read. It is an error unless the image itself is the cause.
-    pub(super) fn on_unread(&mut self, job: &Job, error: ClientError) -> Result<Ending, ClientError> {
+    pub(super) async fn on_unread(&mut self, job: &Job, error: ClientError) -> Result<Ending, ClientError> {
         match error {
             ClientError::Refused { refusal: Refusal::NotWaiting, .. } => {
                 self.renewing.release();
                 Ok(Ending::Superseded)
             }
             ClientError::Refused { refusal: Refusal::Damaged, .. } | ClientError::Unopened { error: Some(_), .. } => {
-                self.fail(job, Fault::Failed(error.to_string()))
+                self.fail(job, Fault::Failed(error.to_string())).await
             }
             // No worker of this pool is expected to have a key.
             ClientError::Unopened { .. } if self.pool.seal.is_empty() => {
-                self.fail(job, Fault::Failed(error.to_string()))
+                self.fail(job, Fault::Failed(error.to_string())).await
             }
-            _ if self.retrying.bears(&error) => self.give_back(job).map(|()| Ending::Superseded),
-            _ => self.give_back(job).and(Err(error)),
+            _ if self.retrying.bears(&error) => self.give_back(job).await.map(|()| Ending::Superseded),
+            _ => self.give_back(job).await.and(Err(error)),
         }
     }
 
@@ -276,7 +309,7 @@ impl Worker {
         job.was_sealed && !self.reveals_details
     }
 
-    fn report(&mut self, job: &Job, fault: Fault, instead: Option<&str>) -> Result<Ending, ClientError> {
+    async fn report(&mut self, job: &Job, fault: Fault, instead: Option<&str>) -> Result<Ending, ClientError> {
         let (how, reason) = match &fault {
             Fault::Failed(reason) => (Back::Retry, reason),
             Fault::Rejected(reason) => (Back::Reject, reason),
@@ -285,18 +318,20 @@ impl Worker {
         if how == Back::Retry && !was_counted {
             self.standing.on_failed(job.attempt);
         }
-        self.end(&InboxAction::GiveBack { lease: job.lease, how, reason: reason_of(instead.unwrap_or(reason)) })?;
+        self.end(&InboxAction::GiveBack { lease: job.lease, how, reason: reason_of(instead.unwrap_or(reason)) })
+            .await?;
         Ok(Ending::Fault(fault))
     }
 
     /// Finishes one image and asks for the next, with one record.
-    fn take_after(&mut self, mut done: InboxSeq, timeout: Duration) -> Result<Option<Job>, ClientError> {
+    async fn take_after(&mut self, mut done: InboxSeq, timeout: Duration) -> Result<Option<Job>, ClientError> {
         let began = Instant::now();
         self.renewing.release();
         loop {
             let wait_ms = self.client.wait_ms(timeout.saturating_sub(began.elapsed()).min(LEASE_WAIT));
             let (lease, done) = (self.lease, std::mem::take(&mut done));
-            let changed = self.change(&InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done, wait_ms })?;
+            let changed =
+                self.change(&InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done, wait_ms }).await?;
             if changed.is_over || changed.leased.is_some() {
                 self.lease = new_lease();
             }
@@ -314,23 +349,24 @@ impl Worker {
         }
     }
 
-    fn end(&mut self, action: &InboxAction) -> Result<(), ClientError> {
+    async fn end(&mut self, action: &InboxAction) -> Result<(), ClientError> {
         self.renewing.set_shift(None);
         self.renewing.set_waiting(true);
-        let ended = self.change(action);
+        let ended = self.change(action).await;
         self.renewing.release();
         ended.map(drop)
     }
 
     /// A stop in an outage changes nothing, and is no error: the image comes back when its lease runs out.
-    fn change(&mut self, action: &InboxAction) -> Result<InboxChanged, ClientError> {
+    async fn change(&mut self, action: &InboxAction) -> Result<InboxChanged, ClientError> {
         loop {
             if self.retrying.is_endless {
                 self.client.set_deadline(Some(WORKER_DEADLINE));
             }
             let mut worker = self.standing.facts();
             worker.avoids_suspects = Shift::any_has_suspect();
-            let changed = self.client.change_inbox_as(&self.pool.name, self.pool.inbox, action.clone(), Some(worker));
+            let changed =
+                self.client.change_inbox_as(&self.pool.name, self.pool.inbox, action.clone(), Some(worker)).await;
             self.client.set_deadline(self.options.deadline);
             let error = match changed {
                 Err(error) if self.retrying.bears(&error) => error,
@@ -339,10 +375,10 @@ impl Worker {
             if self.retrying.is_stopped() {
                 return Ok(InboxChanged::default());
             }
-            self.retrying.wait(&self.pool.name, &error);
+            self.retrying.wait(self.runtime, &self.pool.name, &error.to_string()).await;
             // A session that has failed stays so.
             if let ClientError::Session(_) = error
-                && let Ok(client) = Client::new(self.options.clone())
+                && let Ok(client) = AsyncClient::on(self.runtime, self.options.clone())
             {
                 self.client = client;
             }

@@ -1,7 +1,6 @@
-//! A thread that renews a worker's lease while the user's function runs, and gives it up if that hangs. It connects only if a job
+//! A thread or task that renews a worker's lease while the user's function runs, and gives it up if that hangs. It connects only if a job
 //! takes that long.
 
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -13,20 +12,20 @@ use super::shift::Shift;
 use super::standing::Standing;
 use crate::error::ClientError;
 use crate::limits::{HUNG_GRACE, RENEWAL_LOOK, WORKER_DEADLINE, WORKER_PAUSE};
-use crate::shell::client::Client;
+use crate::shell::client::AsyncClient;
 use crate::shell::options::Options;
+use crate::shell::runtime::Runtime;
 
-/// Dropping it ends the thread.
+/// Dropping it ends the renewals.
 #[derive(Debug)]
 pub(super) struct Renewing {
     held: Arc<Slot>,
-    _alive: mpsc::Sender<()>,
 }
 
 #[derive(Debug, Default)]
 struct Slot(Mutex<Option<Held>>);
 
-/// A job, as far as the thread needs it.
+/// A job, as far as its renewals need it.
 #[derive(Clone, Debug)]
 pub(super) struct Leased {
     pub lease: u64,
@@ -46,19 +45,19 @@ struct Held {
 }
 
 impl Renewing {
-    pub fn start(options: &Options, pool: &InboxStatus) -> Result<Renewing, ClientError> {
+    pub fn start(runtime: Runtime, options: &Options, pool: &InboxStatus) -> Result<Renewing, ClientError> {
         let held = Arc::<Slot>::default();
-        let (alive, ended) = mpsc::channel();
         let options = Options { deadline: Some(WORKER_DEADLINE), ..options.clone() };
-        let mut thread = Thread { held: held.clone(), options, pool: pool.clone(), client: None };
-        let run = move || {
-            while ended.recv_timeout(RENEWAL_LOOK) == Err(RecvTimeoutError::Timeout) {
-                thread.give_up_if_hung();
-                thread.renew_if_due();
+        let mut renewer = Renewer { runtime, held: held.clone(), options, pool: pool.clone(), client: None };
+        let run = async move {
+            while Arc::strong_count(&renewer.held) > 1 {
+                renewer.give_up_if_hung().await;
+                renewer.renew_if_due().await;
+                runtime.sleep(RENEWAL_LOOK).await;
             }
         };
-        std::thread::Builder::new().name("heliograph-lease".to_owned()).spawn(run).map_err(ClientError::Resources)?;
-        Ok(Renewing { held, _alive: alive })
+        runtime.spawn("heliograph-lease", run).map_err(ClientError::Resources)?;
+        Ok(Renewing { held })
     }
 
     /// Renews this lease from now on, which lasts that many milliseconds.
@@ -100,42 +99,45 @@ impl Slot {
 }
 
 impl Held {
+    /// Returns the job and its time, once.
+    fn give_up_if_hung(&mut self) -> Option<(Leased, Duration)> {
+        let allowed = self.overtime(HUNG_GRACE).filter(|_| !self.is_given_up)?;
+        self.is_given_up = true;
+        self.due = None;
+        self.shift = None;
+        Some((self.job.clone(), allowed))
+    }
+
     fn overtime(&self, grace: Duration) -> Option<Duration> {
         let used = self.since?.elapsed();
         self.allowed.filter(|allowed| used >= *allowed + grace)
     }
 }
 
-struct Thread {
+struct Renewer {
+    runtime: Runtime,
     held: Arc<Slot>,
     options: Options,
     pool: InboxStatus,
-    client: Option<Client>,
+    client: Option<AsyncClient>,
 }
 
-impl Thread {
-    fn give_up_if_hung(&mut self) {
-        let mut slot = self.held.lock();
-        let Some(held) = slot.as_mut().filter(|held| !held.is_given_up) else { return };
-        let Some(allowed) = held.overtime(HUNG_GRACE) else { return };
-        held.is_given_up = true;
-        held.due = None;
-        held.shift = None;
-        let job = held.job.clone();
-        drop(slot);
+impl Renewer {
+    async fn give_up_if_hung(&mut self) {
+        let Some((job, allowed)) = self.held.lock().as_mut().and_then(Held::give_up_if_hung) else { return };
         let reason = format!("the function still runs after {allowed:?}, the pool's time for an attempt");
         tracing::warn!(pool = self.pool.name, place = job.place.0, "{reason}; this worker is lost until it returns");
         job.standing.on_failed(job.attempt);
-        self.change(&job, InboxAction::GiveBack { lease: job.lease, how: Back::Retry, reason }, false);
+        self.change(&job, InboxAction::GiveBack { lease: job.lease, how: Back::Retry, reason }, false).await;
     }
 
-    fn renew_if_due(&mut self) {
+    async fn renew_if_due(&mut self) {
         let is_due = |held: &&Held| held.due.is_some_and(|due| due <= Instant::now());
         let due = self.held.lock().as_ref().filter(is_due).map(|held| (held.job.clone(), held.since.is_none()));
         let Some((job, is_waiting)) = due else { return };
-        let changed = self.change(&job, InboxAction::Renew { lease: job.lease, lease_ms: 0 }, is_waiting);
-        if let Some(Ok(now)) =
-            self.client.as_mut().map(|client| client.waiting(&self.pool.name, InboxSeq(u64::MAX), false))
+        let changed = self.change(&job, InboxAction::Renew { lease: job.lease, lease_ms: 0 }, is_waiting).await;
+        if let Some(client) = &mut self.client
+            && let Ok(now) = client.waiting(&self.pool.name, InboxSeq(u64::MAX), false).await
         {
             self.pool.rules = now.inbox.rules;
         }
@@ -157,11 +159,11 @@ impl Thread {
     }
 
     /// The worker meets any error itself when its job ends. A new client reads the key file again.
-    fn change(&mut self, job: &Leased, action: InboxAction, is_waiting: bool) -> Option<InboxChanged> {
-        let mut client = self.client.take().or_else(|| Client::new(self.options.clone()).ok())?;
+    async fn change(&mut self, job: &Leased, action: InboxAction, is_waiting: bool) -> Option<InboxChanged> {
+        let mut client = self.client.take().or_else(|| AsyncClient::on(self.runtime, self.options.clone()).ok())?;
         let mut worker = job.standing.facts();
         worker.is_waiting = is_waiting;
-        let changed = client.change_inbox_as(&self.pool.name, self.pool.inbox, action, Some(worker));
+        let changed = client.change_inbox_as(&self.pool.name, self.pool.inbox, action, Some(worker)).await;
         self.client = changed.is_ok().then_some(client);
         changed.inspect_err(|error| tracing::debug!(%error, "a lease was not changed")).ok()
     }

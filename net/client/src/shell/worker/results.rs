@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
+use client_macros::blocking;
 use proto::description::{Description, Details, DetailsError};
 use proto::error::Refusal;
 use proto::ids::ImageId;
 use proto::pools::PoolPlace;
 
-use super::{Ending, Fault, Job, Results, Worker};
+use super::{AsyncWorker, Ending, Fault, Job, Results, Worker};
 use crate::error::{ClientError, SendError};
 use crate::session::SessionFailure;
-use crate::shell::sender::Sender;
+use crate::shell::image::Image;
+use crate::shell::sender::AsyncSender;
 use crate::shell::source::ImageSource;
 
 /// The label in which a result has the id of its input.
@@ -18,11 +20,12 @@ pub const INPUT_LABEL: &str = "input";
 /// The name of a plain result of a sealed image.
 const HIDDEN_NAME: &str = "result";
 
-impl Worker {
+#[blocking(Worker)]
+impl AsyncWorker {
     /// Results go to these receivers, from a sender of that name.
-    pub fn with_results_to(mut self, sender: &str, receivers: &[String]) -> Result<Worker, ClientError> {
+    pub async fn with_results_to(mut self, sender: &str, receivers: &[String]) -> Result<Self, ClientError> {
         self.results = Some(Results {
-            sender: Sender::connect(self.options.clone(), sender)?,
+            sender: AsyncSender::on(self.runtime, self.options.clone(), sender).await?,
             name: sender.to_owned(),
             receivers: receivers.to_vec(),
         });
@@ -37,24 +40,26 @@ impl Worker {
     /// Sends the result and finishes the image, in one commit. The result has the image's id in `INPUT_LABEL`, and its name, path and
     /// labels: but see `with_revealed_details`. While a receiver is full it waits, which costs no attempt. After an error it may be
     /// called again.
-    pub fn send_result(&mut self, job: &Job, result: Arc<dyn ImageSource>) -> Result<Ending, SendError> {
+    pub async fn send_result(&mut self, job: &Job, result: Arc<dyn ImageSource>) -> Result<Ending, SendError> {
         self.check_own(job)?;
         if let Some(ending) = &job.unread {
             return Ok(ending.clone());
         }
         // The cluster cannot see that a sealed result is empty.
         if result.length() == 0 {
-            return Ok(self.report(job, Fault::Failed("its result is empty".to_owned()), None)?);
+            return Ok(self.report(job, Fault::Failed("its result is empty".to_owned()), None).await?);
         }
-        let descriptions = match self.descriptions(job) {
-            Ok(descriptions) => descriptions,
-            Err(error) => return Ok(self.fail(job, Fault::Rejected(format!("its result cannot name it: {error}")))?),
+        let image = match self.image_of(job, result) {
+            Ok(image) => image,
+            Err(error) => {
+                return Ok(self.fail(job, Fault::Rejected(format!("its result cannot name it: {error}"))).await?);
+            }
         };
         self.renewing.set_shift(None);
         self.renewing.set_waiting(true);
         // Another try is harmless whatever became of the last one: the input goes with the first result.
         let ending = loop {
-            let why = match self.offer(job, result.clone(), &descriptions) {
+            let why = match self.offer(image.clone()).await {
                 Ok(()) => break Ending::Done,
                 Err(SendError::Refused { refusal: Refusal::NotWaiting, .. }) => break Ending::Superseded,
                 Err(SendError::Refused { refusal: Refusal::NoSpace, text }) => {
@@ -63,17 +68,17 @@ impl Worker {
                 Err(
                     error @ (SendError::Refused { refusal: Refusal::ImageTooLarge, .. } | SendError::Source { .. }),
                 ) => {
-                    return Ok(self.fail(job, Fault::Failed(format!("its result was refused: {error}")))?);
+                    return Ok(self.fail(job, Fault::Failed(format!("its result was refused: {error}"))).await?);
                 }
-                Err(error) if self.may_offer_again(&error) => format!("a result waits: {error}"),
+                Err(error) if self.may_offer_again(&error).await => format!("a result waits: {error}"),
                 // That is no fault of this image.
-                Err(error) => return self.give_back(job).map_err(SendError::from).and(Err(error)),
+                Err(error) => return self.give_back(job).await.map_err(SendError::from).and(Err(error)),
             };
             if self.retrying.is_stopped() {
-                self.give_back(job)?;
+                self.give_back(job).await?;
                 return Ok(Ending::Superseded);
             }
-            self.retrying.wait(&self.pool.name, why);
+            self.retrying.wait(self.runtime, &self.pool.name, &why).await;
         };
         self.renewing.release();
         self.retrying.on_success(&self.pool.name);
@@ -93,39 +98,35 @@ impl Worker {
         );
     }
 
-    /// What the result says about itself if it is sealed, and if it is not.
-    fn descriptions(&self, job: &Job) -> Result<[Description; 2], DetailsError> {
-        let whole = description_of_result(job.head.image, &job.head.name, &job.head.details)?;
-        let plain = match self.hides(job) {
-            true => description_of_result(job.head.image, HIDDEN_NAME, &Details::default())?,
-            false => whole.clone(),
-        };
-        Ok([whole, plain])
+    fn image_of(&self, job: &Job, result: Arc<dyn ImageSource>) -> Result<Image, DetailsError> {
+        let input = PoolPlace { name: self.pool.name.clone(), inbox: self.pool.inbox, place: job.head.seq };
+        let description = description_of_result(job.head.image, &job.head.name, &job.head.details)?;
+        let mut image = Image::new(result).description(description).result_of(input);
+        if self.hides(job) {
+            image.if_plain = Some(description_of_result(job.head.image, HIDDEN_NAME, &Details::default())?);
+        }
+        Ok(image)
     }
 
-    fn offer(
-        &mut self,
-        job: &Job,
-        result: Arc<dyn ImageSource>,
-        descriptions: &[Description; 2],
-    ) -> Result<(), SendError> {
+    async fn offer(&mut self, image: Image) -> Result<(), SendError> {
         let Some(Results { sender, name, receivers }) = &mut self.results else {
             let text = "a result needs receivers: see `Worker::with_results_to`".to_owned();
             return Err(SendError::Refused { refusal: Refusal::BadRequest, text });
         };
         if sender.has_ended() {
-            *sender = Sender::connect(self.options.clone(), name)?;
+            *sender = AsyncSender::on(self.runtime, self.options.clone(), name).await?;
         }
-        let input = PoolPlace { name: self.pool.name.clone(), inbox: self.pool.inbox, place: job.head.seq };
-        sender.submit_result(result, descriptions, receivers, input)?.wait().map(drop)
+        sender.send(image.to(&*receivers)).await.map(drop)
     }
 
-    fn may_offer_again(&mut self, error: &SendError) -> bool {
+    async fn may_offer_again(&mut self, error: &SendError) -> bool {
         match error {
             SendError::Refused { refusal: Refusal::WrongSeal, .. }
             | SendError::Client(ClientError::Session(SessionFailure::SessionUnknown { .. })) => true,
             // A full receiver can look like this, too.
-            SendError::Unconfirmed { .. } => self.retrying.is_endless || self.client.inbox(&self.pool.name).is_ok(),
+            SendError::Unconfirmed { .. } => {
+                self.retrying.is_endless || self.client.inbox(&self.pool.name).await.is_ok()
+            }
             // Somebody may confirm the new key on this machine.
             SendError::KeyChanged { .. } => self.retrying.is_endless,
             SendError::Client(error) => self.retrying.bears(error),

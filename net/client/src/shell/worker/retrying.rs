@@ -1,6 +1,5 @@
 //! Which troubles a worker waits out, and how it says so.
 
-use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -10,6 +9,7 @@ use proto::error::Refusal;
 use crate::error::ClientError;
 use crate::limits::{WORKER_PAUSE, WORKER_WARNS_AGAIN};
 use crate::session::SessionFailure;
+use crate::shell::runtime::Runtime;
 
 /// See the top of this file.
 #[derive(Clone, Debug, Default)]
@@ -37,12 +37,12 @@ impl Retrying {
     }
 
     /// Pauses before another try.
-    pub fn wait(&mut self, pool: &str, why: impl Display) {
+    pub async fn wait(&mut self, runtime: Runtime, pool: &str, why: &str) {
         if self.warned.is_none_or(|warned| warned.elapsed() >= WORKER_WARNS_AGAIN) {
             self.warned = Some(Instant::now());
             tracing::warn!(pool, "{why}; trying again");
         }
-        std::thread::sleep(WORKER_PAUSE);
+        runtime.sleep(WORKER_PAUSE).await;
     }
 
     pub fn on_success(&mut self, pool: &str) {

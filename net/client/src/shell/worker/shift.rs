@@ -2,13 +2,17 @@
 //! back at the same moment, and use up their attempts, too. Any job may hang, so that has a bound; but two such images never
 //! run at once.
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use event_listener::Event;
+use futures_lite::future::block_on;
+
 use crate::limits::ALONE_MAX;
+use crate::shell::runtime::Runtime;
 
 static FLOOR: Mutex<Floor> = Mutex::new(Floor { shifts: 0, closed_until: None });
-static CHANGED: Condvar = Condvar::new();
+static CHANGED: Event = Event::new();
 
 struct Floor {
     shifts: usize,
@@ -16,6 +20,13 @@ struct Floor {
 }
 
 impl Floor {
+    /// False if another shift has a suspect image.
+    fn close(&mut self, until: Instant) -> bool {
+        let is_free = self.closed_until.is_none();
+        self.closed_until.get_or_insert(until);
+        is_free
+    }
+
     fn closed_for(&self) -> Option<Duration> {
         self.closed_until?.checked_duration_since(Instant::now())
     }
@@ -30,26 +41,44 @@ pub struct Shift {
 impl Shift {
     /// Waits while another worker has a suspect image, for some seconds at most.
     pub fn begin() -> Shift {
-        let mut floor = floor();
-        while let Some(left) = floor.closed_for() {
-            floor = CHANGED.wait_timeout(floor, left).unwrap_or_else(PoisonError::into_inner).0;
-        }
-        floor.shifts += 1;
-        Shift { has_suspect: false }
+        block_on(Shift::begin_on(Runtime::Threads))
     }
 
     /// Whether a job may run. For a suspect image it waits until all other shifts have ended, for some seconds at most. If another
     /// one has such an image already, the job must be given back untouched.
     pub fn admits(&mut self, is_suspect: bool) -> bool {
-        let mut floor = floor();
-        if !is_suspect || floor.closed_until.is_some() {
+        block_on(self.admits_on(Runtime::Threads, is_suspect))
+    }
+
+    pub(super) async fn begin_on(runtime: Runtime) -> Shift {
+        loop {
+            let (changed, left) = {
+                let mut floor = floor();
+                let Some(left) = floor.closed_for() else {
+                    floor.shifts += 1;
+                    return Shift { has_suspect: false };
+                };
+                (CHANGED.listen(), left)
+            };
+            runtime.wait(changed, left).await;
+        }
+    }
+
+    pub(super) async fn admits_on(&mut self, runtime: Runtime, is_suspect: bool) -> bool {
+        let until = Instant::now() + ALONE_MAX;
+        if !is_suspect || !floor().close(until + ALONE_MAX) {
             return !is_suspect;
         }
         self.has_suspect = true;
-        floor.closed_until = Some(Instant::now() + 2 * ALONE_MAX);
-        let waited = CHANGED.wait_timeout_while(floor, ALONE_MAX, |floor| floor.shifts > 1);
-        waited.unwrap_or_else(PoisonError::into_inner).0.closed_until = Some(Instant::now() + ALONE_MAX);
-        CHANGED.notify_all();
+        while let Some(left) = until.checked_duration_since(Instant::now()) {
+            let changed = CHANGED.listen();
+            if floor().shifts == 1 {
+                break;
+            }
+            runtime.wait(changed, left).await;
+        }
+        floor().closed_until = Some(Instant::now() + ALONE_MAX);
+        CHANGED.notify(usize::MAX);
         true
     }
 
@@ -69,7 +98,7 @@ impl Drop for Shift {
         let mut floor = floor();
         floor.shifts -= 1;
         floor.closed_until.take_if(|_| self.has_suspect);
-        CHANGED.notify_all();
+        CHANGED.notify(usize::MAX);
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
 use proto::workers::{WORKER_NAME_BYTES_MAX, WorkerFacts};
@@ -23,7 +22,7 @@ struct Streak {
     images: u32, // failures at a first attempt; a later one says more about the image than about the worker
     pause: Duration,
     rests_until: Option<Instant>,
-    turn: Option<(ThreadId, Instant)>, // who tries for all that share this, and since when
+    turn: Option<(u64, Instant)>, // who tries for all that share this, and since when
 }
 
 impl Standing {
@@ -64,9 +63,9 @@ impl Standing {
         }
     }
 
-    /// Whether this thread may ask for an image now.
-    pub fn may_take(&self) -> bool {
-        self.streak().may_take(thread::current().id(), Instant::now())
+    /// Whether the worker with this id may ask for an image now.
+    pub fn may_take(&self, id: u64) -> bool {
+        self.streak().may_take(id, Instant::now())
     }
 
     fn streak(&self) -> MutexGuard<'_, Streak> {
@@ -87,7 +86,7 @@ impl Streak {
         pauses
     }
 
-    fn may_take(&mut self, asker: ThreadId, now: Instant) -> bool {
+    fn may_take(&mut self, asker: u64, now: Instant) -> bool {
         let Some(until) = self.rests_until else { return true };
         let may = now >= until && self.turn.is_none_or(|(who, since)| who == asker || now >= since + TRICKLE_PAUSE_MAX);
         if may {
@@ -103,12 +102,11 @@ mod tests {
 
     #[test]
     fn broken_worker_takes_two_images_a_minute_however_many_jobs_it_has() {
-        let threads = [(); 4].map(|()| thread::spawn(|| {}).thread().id());
         let began = Instant::now();
         let mut streak = Streak::default();
         for second in 0..3600 {
             let now = began + Duration::from_secs(second);
-            let taken = threads.iter().filter(|thread| streak.may_take(**thread, now)).count();
+            let taken = (0..4).filter(|id| streak.may_take(*id, now)).count();
             (0..taken).for_each(|_| _ = streak.add(1, now));
         }
         assert!((120..140).contains(&streak.images), "{streak:?}");

@@ -1,85 +1,123 @@
 //! Gives a worker the picture in its image, sealed or not.
 
 use std::io::{self, Cursor, Read, Write};
+use std::path::PathBuf;
 
+use client_macros::blocking;
+use futures_lite::future::block_on;
+use proto::client::ImageHead;
 use seal::OpenError;
 
-use super::{Ending, Job, Worker};
+use super::{AsyncWorker, Ending, Job, Worker};
 use crate::error::ClientError;
 use crate::shell::inbox::opened_head;
-use crate::shell::reading::Pieces;
 use crate::shell::store::load_keys;
-
-/// Appends a piece that needs no opening.
-type Add<W> = fn(&mut W, Vec<u8>) -> io::Result<()>;
 
 impl Worker {
     /// Writes the picture to `out`, and flushes that; a sealed one is opened with `SealOptions::own`. Returns `None` if it is whole.
     /// Otherwise the job has ended, also with an error, and what was written is worthless.
     pub fn read(&mut self, job: &mut Job, out: impl Write) -> Result<Option<Ending>, ClientError> {
-        self.read_with(job, out, |out, piece| out.write_all(&piece))
+        let worker = &mut self.0;
+        worker.begin_reading(job)?;
+        let own = worker.options.seals.own.clone();
+        let mut pieces = worker.pieces(job);
+        let copied = copy(&job.head, own, &mut || block_on(pieces.next()), out);
+        block_on(worker.end_reading(job, copied))
+    }
+}
+
+#[blocking(Worker)]
+impl AsyncWorker {
+    /// As [`Worker::read`], but the picture replaces `out`. Most images are one piece, which is then not copied.
+    pub async fn read_to_memory(&mut self, job: &mut Job, out: &mut Vec<u8>) -> Result<Option<Ending>, ClientError> {
+        self.begin_reading(job)?;
+        let copied = self.fetch(job, out).await;
+        self.end_reading(job, copied).await
     }
 
-    /// As `read`. Most images are one piece, which is then not copied.
-    pub(super) fn read_to_memory(&mut self, job: &mut Job, out: &mut Vec<u8>) -> Result<Option<Ending>, ClientError> {
-        self.read_with(job, out, |out, piece| {
-            if out.is_empty() {
-                **out = piece
-            } else {
-                out.extend(piece)
-            }
-            Ok(())
-        })
+    async fn fetch(&mut self, job: &Job, out: &mut Vec<u8>) -> Copied {
+        let mut pieces = self.pieces(job);
+        *out = pieces.next().await?.unwrap_or_default();
+        while let Some(piece) = pieces.next().await? {
+            out.extend(piece);
+        }
+        if !out.starts_with(seal::MAGIC) {
+            return Ok(None);
+        }
+        let head = job.head.clone();
+        let own = self.options.seals.own.clone();
+        let mut sealed = Some(std::mem::take(out));
+        let open = move || {
+            let mut picture = Vec::new();
+            (copy(&head, own, &mut || Ok(sealed.take()), &mut picture), picture)
+        };
+        let (copied, picture) = self.runtime.offload(true, open).await;
+        *out = picture;
+        copied
     }
 
-    fn read_with<W: Write>(&mut self, job: &mut Job, out: W, add: Add<W>) -> Result<Option<Ending>, ClientError> {
+    /// If the reading is cancelled, the job stays unread.
+    fn begin_reading(&self, job: &mut Job) -> Result<(), ClientError> {
         self.check_own(job)?;
         self.renewing.set_waiting(true);
-        let ending = self.copy(job, out, add).map(|()| None).or_else(|error| self.on_unread(job, error).map(Some));
-        self.renewing.set_waiting(false);
-        job.unread = ending.as_ref().map_or(Some(Ending::Superseded), Clone::clone);
-        ending
+        job.unread = Some(Ending::Superseded);
+        Ok(())
     }
 
-    fn copy<W: Write>(&mut self, job: &mut Job, mut out: W, add: Add<W>) -> Result<(), ClientError> {
-        let (own, head) = (self.options.seals.own.clone(), job.head.clone());
-        let unwritten = |error| ClientError::File { path: head.name.as_str().into(), error };
-        let mut pieces = self.pieces(job);
-        let first = pieces.next()?.unwrap_or_default();
-        let is_sealed = first.starts_with(seal::MAGIC);
-        let keys = own.as_deref().filter(|_| is_sealed).map(load_keys).transpose()?.flatten();
-        let unopened = |error| ClientError::Unopened { seq: head.seq, sender: head.sender.clone(), own, error };
-        let Some(keys) = keys else {
-            // Without keys, a file that was encrypted by hand is a file like any other.
-            if is_sealed && head.name == seal::OUTER_NAME {
-                return Err(unopened(None));
-            }
-            let mut piece = Some(first);
-            while let Some(bytes) = piece {
-                add(&mut out, bytes).map_err(unwritten)?;
-                piece = pieces.next()?;
-            }
-            return out.flush().map_err(unwritten);
-        };
-        let mut sealed = Stream { pieces, piece: Cursor::new(first), error: None };
-        let opened = seal::open_with(&keys, &mut sealed, &mut out);
-        match (sealed.error, opened) {
-            (Some(error), _) => Err(error),
-            (None, Err(OpenError::Io(error))) => Err(unwritten(error)),
-            (None, Err(error)) => Err(unopened(Some(error))),
-            (None, Ok(inside)) => {
-                out.flush().map_err(unwritten)?;
-                job.head = opened_head(head, inside);
+    async fn end_reading(&mut self, job: &mut Job, copied: Copied) -> Result<Option<Ending>, ClientError> {
+        self.renewing.set_waiting(false);
+        job.unread = match copied {
+            Ok(None) => None,
+            Ok(Some(opened)) => {
+                job.head = opened;
                 job.was_sealed = true;
-                Ok(())
+                None
             }
+            Err(error) => Some(self.on_unread(job, error).await?),
+        };
+        Ok(job.unread.clone())
+    }
+}
+
+/// The head inside the image, if it was sealed.
+type Copied = Result<Option<ImageHead>, ClientError>;
+type NextPiece<'a> = &'a mut dyn FnMut() -> Result<Option<Vec<u8>>, ClientError>;
+
+/// `own` is the file with the private keys.
+fn copy(head: &ImageHead, own: Option<PathBuf>, next: NextPiece<'_>, mut out: impl Write) -> Copied {
+    let unwritten = |error| ClientError::File { path: head.name.as_str().into(), error };
+    let first = next()?.unwrap_or_default();
+    let is_sealed = first.starts_with(seal::MAGIC);
+    let keys = own.as_deref().filter(|_| is_sealed).map(load_keys).transpose()?.flatten();
+    let unopened = |error| ClientError::Unopened { seq: head.seq, sender: head.sender.clone(), own, error };
+    let Some(keys) = keys else {
+        // Without keys, a file that was encrypted by hand is a file like any other.
+        if is_sealed && head.name == seal::OUTER_NAME {
+            return Err(unopened(None));
+        }
+        let mut piece = Some(first);
+        while let Some(bytes) = piece {
+            out.write_all(&bytes).map_err(unwritten)?;
+            piece = next()?;
+        }
+        return out.flush().map(|()| None).map_err(unwritten);
+    };
+    let mut sealed = Stream { next, piece: Cursor::new(first), error: None };
+    let opened = seal::open_with(&keys, &mut sealed, &mut out);
+    match (sealed.error, opened) {
+        (Some(error), _) => Err(error),
+        (None, Err(OpenError::Io(error))) => Err(unwritten(error)),
+        (None, Err(error)) => Err(unopened(Some(error))),
+        (None, Ok(inside)) => {
+            out.flush().map_err(unwritten)?;
+            Ok(Some(opened_head(head.clone(), inside)))
         }
     }
 }
 
 /// The pieces as one stream. It keeps the cluster's error, which `io::Error` would blur.
 struct Stream<'a> {
-    pieces: Pieces<'a>,
+    next: NextPiece<'a>,
     piece: Cursor<Vec<u8>>,
     error: Option<ClientError>,
 }
@@ -87,7 +125,7 @@ struct Stream<'a> {
 impl Read for Stream<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.piece.position() == self.piece.get_ref().len() as u64 {
-            match self.pieces.next() {
+            match (self.next)() {
                 Ok(piece) => self.piece = Cursor::new(piece.unwrap_or_default()),
                 Err(error) => return Err(io::Error::other(self.error.insert(error).to_string())),
             }

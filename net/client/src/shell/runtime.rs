@@ -1,0 +1,107 @@
+//! How a driver waits: by blocking its thread, or on tokio. Everything above this file is the same for both.
+
+use std::io;
+use std::net::{TcpStream, ToSocketAddrs};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use event_listener::{EventListener, Listener};
+use futures_lite::future::block_on;
+
+/// See the top of this file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Runtime {
+    /// Futures block while they are polled, so each needs a thread for itself.
+    Threads,
+    /// The runtime of the calling task.
+    #[cfg(feature = "tokio")]
+    Tokio,
+}
+
+/// A connection, and who tells when it is ready.
+pub(crate) enum Tcp {
+    Std(TcpStream),
+    #[cfg(feature = "tokio")]
+    Tokio(tokio::net::TcpStream),
+}
+
+impl AsFd for Tcp {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        match self {
+            Tcp::Std(stream) => stream.as_fd(),
+            #[cfg(feature = "tokio")]
+            Tcp::Tokio(stream) => stream.as_fd(),
+        }
+    }
+}
+
+impl Runtime {
+    pub async fn sleep(self, time: Duration) {
+        match self {
+            Runtime::Threads => thread::sleep(time),
+            #[cfg(feature = "tokio")]
+            Runtime::Tokio => tokio::time::sleep(time).await,
+        }
+    }
+
+    /// Until the event, or for `time` at most.
+    pub async fn wait(self, event: EventListener, time: Duration) {
+        match self {
+            Runtime::Threads => _ = event.wait_timeout(time),
+            #[cfg(feature = "tokio")]
+            Runtime::Tokio => _ = tokio::time::timeout(time, event).await,
+        }
+    }
+
+    /// Returns the thread, if it takes one.
+    pub fn spawn(
+        self,
+        name: &str,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> io::Result<Option<JoinHandle<()>>> {
+        match self {
+            Runtime::Threads => thread::Builder::new().name(name.to_owned()).spawn(move || block_on(work)).map(Some),
+            #[cfg(feature = "tokio")]
+            Runtime::Tokio => {
+                tokio::spawn(work);
+                Ok(None)
+            }
+        }
+    }
+
+    /// For work that uses a disk, or computes for long. Anything else is done at once: `is_heavy` says which it is.
+    pub async fn offload<T: Send + 'static>(self, is_heavy: bool, work: impl FnOnce() -> T + Send + 'static) -> T {
+        match (self, is_heavy) {
+            #[cfg(feature = "tokio")]
+            (Runtime::Tokio, true) => match tokio::task::spawn_blocking(work).await {
+                Ok(value) => value,
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                // The runtime shuts down, and drops this task, too.
+                Err(_) => std::future::pending().await,
+            },
+            _ => work(),
+        }
+    }
+
+    /// Tries each address of a host for `timeout`.
+    pub async fn dial(self, address: &str, timeout: Duration) -> io::Result<Tcp> {
+        let host = address.to_owned();
+        let needs_lookup = address.parse::<std::net::SocketAddr>().is_err();
+        let mut dialled = Err(io::Error::new(io::ErrorKind::NotFound, "the host has no address"));
+        for address in self.offload(needs_lookup, move || host.to_socket_addrs()).await? {
+            dialled = match self {
+                Runtime::Threads => TcpStream::connect_timeout(&address, timeout).map(Tcp::Std),
+                #[cfg(feature = "tokio")]
+                Runtime::Tokio => {
+                    let connecting = tokio::time::timeout(timeout, tokio::net::TcpStream::connect(address));
+                    connecting.await.map_err(io::Error::from).and_then(|stream| stream.map(Tcp::Tokio))
+                }
+            };
+            if dialled.is_ok() {
+                break;
+            }
+        }
+        dialled
+    }
+}
