@@ -1,49 +1,19 @@
 //! The door for programs that speak HTTP: they send, look at and acknowledge images without our client.
 //!
 //! ```text
-//! connections: TLS, bounds --guard: whose page asks? which key?--> send, read, inboxes ... --callers: an ordinary client--> any node
+//! server: TLS, bounds, whose page asks? --> http | tus | s3 | console --> shared: keys, bodies, uploads --> any node
 //! ```
 //! The gateway knows nothing that other clients do not. Each key has its own connections to the nodes, which judge what it may do. The
-//! server runs on threads of its own; calls that may block run on others.
+//! server runs on two threads of its own, with the async client.
 //!
-//! Bounds: clients and the time that they may stay silent (`connections`), memory for bodies (`spool`), keys (`callers`).
+//! Bounds: clients and the time that they may stay silent (`server`), memory for bodies (`spool`), keys (`callers`).
 
-mod blocking;
-mod callers;
-mod claims;
-mod cluster;
-mod connections;
 mod console;
-mod description;
-mod domains;
-mod door;
-mod events;
-mod guard;
-mod hangup;
-mod https;
-mod inboxes;
-mod kinds;
-mod limits;
-mod openapi;
-mod pools;
-mod probes;
-mod problem;
-mod read;
-mod receivers;
-mod relay;
-mod results;
-mod resumable;
-mod rules;
+mod http;
 mod s3;
-mod search;
-mod send;
-mod signing_in;
-mod spool;
-mod thumbnails;
-mod turn;
-mod unused_body;
-mod viewer;
-mod watch;
+mod server;
+mod shared;
+mod tus;
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
@@ -57,27 +27,28 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware;
 use client::Options;
 use proto::ids::NodeId;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tower_http::set_header::SetResponseHeaderLayer;
 use utoipa_axum::router::OpenApiRouter;
 
-use crate::callers::Callers;
-pub use crate::connections::Plain;
-use crate::connections::{Doors, Server};
-use crate::domains::Domains;
-use crate::door::Door;
-pub use crate::door::{Metrics, Report};
-use crate::guard::Guard;
-pub use crate::https::{CertificateError, Certificates};
-use crate::limits::{CONNECTIONS_MAX, PASSED_MAX, SILENCE, THREADS, WATCHES_MAX};
-use crate::probes::Readiness;
-use crate::problem::Problem;
-pub use crate::relay::MARK as RELAY_MARK;
-use crate::resumable::Resumables;
+pub use crate::console::signing_in::ConsoleToken;
+pub use crate::console::thumbnails::Decoder;
 pub use crate::s3::{S3Secret, S3SecretError};
-pub use crate::signing_in::ConsoleToken;
-pub use crate::thumbnails::Decoder;
-use crate::thumbnails::Thumbnails;
+pub use crate::server::Plain;
+use crate::server::guard::{self, Guard};
+pub use crate::server::https::{CertificateError, Certificates};
+use crate::server::probes::{self, Readiness};
+use crate::server::{Doors, Server};
+use crate::shared::callers::Callers;
+use crate::shared::domains::Domains;
+use crate::shared::door::Door;
+pub use crate::shared::door::{Metrics, Report};
+use crate::shared::limits::{CONNECTIONS_MAX, PASSED_MAX, SILENCE, THREADS, WAITING_MAX};
+use crate::shared::openapi;
+use crate::shared::problem::Problem;
+pub use crate::shared::relay::MARK as RELAY_MARK;
+use crate::shared::waiting::Waiting;
+use crate::tus::Tus;
 
 /// What a gateway needs to know.
 pub struct Gateway {
@@ -104,6 +75,8 @@ pub struct Settings {
     pub plain: Plain,
     /// Connections that are served at the same time, at least 1. Each may need two descriptors.
     pub connections_max: usize,
+    /// Descriptors for receivers and workers that wait, beside those connections. A claim takes two, any other one.
+    pub waiting_max: usize,
     /// A client that keeps the gateway waiting for so long, while no byte moves, loses its connection.
     pub silence: Duration,
     /// The S3 door, if there is to be one.
@@ -148,6 +121,7 @@ impl Settings {
             certificates,
             plain: Plain::Anybody,
             connections_max: CONNECTIONS_MAX,
+            waiting_max: WAITING_MAX,
             silence: SILENCE,
             s3: None,
             s3_domains: Vec::new(),
@@ -173,29 +147,35 @@ pub fn serve_s3(gateway: Gateway, settings: Settings) -> Result<Running, StartEr
 }
 
 fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
-    let Settings { certificates, plain, connections_max, silence, s3, s3_domains, decoder } = settings;
+    let Settings { certificates, plain, connections_max, waiting_max, silence, s3, s3_domains, decoder } = settings;
     let (s3_listener, s3) = s3.map(|door| (door.listener, (door.secret, door.upload_idle))).unzip();
     let listeners = [listener, s3_listener];
     let Gateway { options, spool, names, report, node, metrics } = gateway;
     let address =
         listeners.iter().flatten().next().ok_or_else(|| std::io::Error::other("no port is named"))?.local_addr()?;
-    let resumables = Resumables::new(node.map_or(0, |node| node.0), address.port());
     listeners.iter().flatten().try_for_each(|listener| listener.set_nonblocking(true))?;
-    let watches = Arc::new(Semaphore::new(WATCHES_MAX));
+    let waiting = Waiting::new(waiting_max);
     let (certificates, has_keys) = (Arc::new(certificates), options.key.is_some());
     let (callers, guard) =
         (Callers::new(options.clone(), connections_max), Arc::new(Guard::new(&names, certificates.clone(), has_keys)));
     let readiness = Readiness::new(options.clone(), report.clone(), node.is_some());
-    let thumbnails = Thumbnails::new(decoder);
-    let door = Arc::new(Door { callers, spool, options, node, watches, resumables, thumbnails, report, metrics });
+    let door = Arc::new(Door { callers, spool, options, node, waiting: waiting.clone(), report, metrics });
     let domains = Domains::new(&s3_domains, &names);
     let s3_guard = Arc::new(Guard::new(&names, certificates.clone(), has_keys).with_domains(domains.clone()));
     let (s3, sweep) =
         s3.map(|(secret, idle)| s3::routes(door.clone(), secret, domains, (idle, connections_max))).unzip();
     let s3 = guarded(s3.unwrap_or_default(), s3_guard, readiness.clone(), has_keys);
-    let (doors, tls) = (Doors { http: routes(door, guard, readiness), s3 }, certificates.acceptor());
+    let apis = http::routes()
+        .merge(tus::routes().with_state(Tus::new(door.clone(), address.port())))
+        .merge(console::routes(decoder));
+    let doors = Doors {
+        http: routes(apis, door, guard, readiness),
+        s3,
+        as_s3: |response| Box::pin(s3::in_its_words(response)),
+    };
+    let tls = certificates.acceptor();
     let is_reloading = tls.is_some();
-    let server = Server { doors, tls, plain, has_keys, silence, connections_max };
+    let server = Server { doors, tls, plain, has_keys, silence, connections_max, waiting };
     let (entrance, passed) = mpsc::channel(PASSED_MAX);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(THREADS)
@@ -259,24 +239,8 @@ fn guarded(s3: Router, guard: Arc<Guard>, readiness: Arc<Readiness>, has_keys: b
         .layer(SetResponseHeaderLayer::overriding(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")))
 }
 
-fn routes(door: Arc<Door>, guard: Arc<Guard>, readiness: Arc<Readiness>) -> Router {
-    let routes = OpenApiRouter::new()
-        .merge(send::routes())
-        .merge(inboxes::routes())
-        .merge(pools::routes())
-        .merge(results::routes())
-        .merge(rules::routes())
-        .merge(read::routes())
-        .merge(search::routes())
-        .merge(thumbnails::routes())
-        .merge(signing_in::routes())
-        .merge(events::routes())
-        .merge(claims::routes())
-        .merge(resumable::routes())
-        .merge(cluster::routes())
-        .merge(probes::routes().with_state(readiness))
-        .merge(console::routes());
-    openapi::finish(routes)
+fn routes(apis: OpenApiRouter<Arc<Door>>, door: Arc<Door>, guard: Arc<Guard>, readiness: Arc<Readiness>) -> Router {
+    openapi::finish(apis.merge(probes::routes().with_state(readiness)))
         .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "there is nothing here; see docs/http.md") })
         .method_not_allowed_fallback(|| async {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "this resource does not know that method")

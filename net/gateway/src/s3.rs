@@ -45,9 +45,9 @@ use self::fault::Fault;
 pub use self::fault::in_its_words;
 pub use self::secret::{S3Secret, S3SecretError};
 use self::uploads::Uploads;
-use crate::domains::Domains;
-use crate::door::Door;
-use crate::relay;
+use crate::shared::domains::Domains;
+use crate::shared::door::Door;
+use crate::shared::relay;
 
 /// How often abandoned uploads and unused shelves are looked for.
 const SWEEP: Duration = Duration::from_secs(1);
@@ -75,7 +75,7 @@ pub fn routes(
             tokio::time::sleep(SWEEP).await;
             let s3 = s3.clone();
             // Freeing large files and maps takes a while. A panic was reported.
-            let _ = tokio::task::spawn_blocking(move || (s3.uploads.sweep(), s3.shelves.sweep())).await;
+            let _ = tokio::task::spawn_blocking(move || (s3.uploads.table.sweep(), s3.shelves.sweep())).await;
         }
     };
     (router, sweep)
@@ -94,7 +94,7 @@ async fn serve(State(s3): State<Arc<S3>>, request: Request) -> Response {
 
 async fn answer(call: Call, body: Body) -> Result<Response, Fault> {
     let upload = call.parameter("uploadId").map(str::to_owned);
-    if let Some(node) = upload.as_deref().and_then(|id| call.s3.uploads.other_node_of(id)) {
+    if let Some(node) = upload.as_deref().and_then(|id| call.s3.uploads.table.other_node_of(id)) {
         let (caller, request) = (call.caller.clone(), Request::from_parts(call.head, body));
         return relay::pass_s3(caller, node, request).await.map_err(|problem| Fault::unavailable(problem.detail()));
     }

@@ -49,6 +49,8 @@ fn thumbnail_is_made_by_a_process_whose_fate_the_gateway_survives() {
     }
     get(&decoding_with(&cluster, "/missing", &[]), "1/thumbnail").fails(503, "decoder");
     ask(&real, "POST /v1/inboxes/gallery/ack", &[], br#"{"upto": 1}"#);
+    // Reading asks no leader, so this lets the node catch up first.
+    ask(&real, "GET /v1/inboxes/gallery", &[], b"");
     get(&real, "1/thumbnail").fails(404, "no image waits");
 }
 

@@ -1,7 +1,7 @@
 //! Which modules of a crate name each other, read from its sources.
 //!
 //! `mod x;` and `pub use` only say where things are, and are no arrows. Who names an item that another module exports again
-//! names the module that defines it.
+//! names both that module and the one that defines it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,17 +54,20 @@ impl Modules {
                 }
             }
         }
-        let module_of = |mut named: Path| {
+        let modules_of = |mut named: Path| {
+            let mut modules = Vec::new();
             while !files.contains_key(&named) {
-                named = match exported.get(&named) {
-                    Some(source) => source.clone(),
-                    None => named.split_last()?.1.to_vec(),
-                };
+                let source = exported.get(&named);
+                named.pop()?;
+                if let Some(source) = source {
+                    modules.push(std::mem::replace(&mut named, source.clone()));
+                }
             }
-            Some(named)
+            modules.push(named);
+            Some(modules)
         };
         let names = files.keys().map(|path| {
-            let named = used.remove(path).unwrap_or_default().into_iter().filter_map(module_of);
+            let named = used.remove(path).unwrap_or_default().into_iter().filter_map(modules_of).flatten();
             (path.clone(), named.filter(|named| named != path).collect())
         });
         Modules { names: names.collect() }
@@ -206,6 +209,11 @@ mod tests {
         assert!(has_circle(&[("lib.rs", "mod a;\nfn f() { a::g() }"), ("a.rs", "use crate::f;")]));
         let exports = ("lib.rs", "pub use a::A;\npub use b::{\nB,\n};");
         assert!(has_circle(&[exports, ("a.rs", "use crate::B;"), ("b.rs", "use crate::A;")]));
+        assert!(has_circle(&[
+            ("a.rs", "pub use c::C;\nuse crate::b::B;"),
+            ("a/c.rs", ""),
+            ("b.rs", "use crate::a::C;")
+        ]));
         assert!(!has_circle(&[exports, ("a.rs", "use crate::B;"), ("b.rs", "")]));
     }
 

@@ -28,6 +28,19 @@ fn way_of_an_image_and_consensus_group_never_name_each_other() {
 }
 
 #[test]
+fn layers_of_the_gateway_name_only_what_all_share() {
+    let arrows = Modules::read("net/gateway/src").between_files();
+    let layers: BTreeSet<&str> = arrows.keys().filter_map(|path| Some(path.first()?.as_str())).collect();
+    assert_eq!(Vec::from_iter(layers), ["console", "http", "s3", "server", "shared", "tus"]);
+    for (path, named) in arrows.iter().filter(|(path, _)| !path.is_empty()) {
+        for named in named {
+            let is_allowed = named.first().is_some_and(|layer| *layer == path[0] || layer == "shared");
+            assert!(is_allowed, "{}", text_of(&[path.clone(), named.clone()]));
+        }
+    }
+}
+
+#[test]
 fn files_of_each_crate_name_each_other_in_one_direction() {
     // In the code that a macro writes, `crate` is the crate that uses it.
     let is_checked = |file: &Source| !file.code_without_tests().is_empty() && !file.path.starts_with("proto/derive/");

@@ -184,6 +184,10 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, mut settings: Settings
         settings.connections_max = fitting;
         tracing::info!("the limit of open files is {limit}, so {fitting} clients may use HTTP at a time");
     }
+    // Alone, waiting clients may have all but the socket and the file of each other connection.
+    let spare =
+        if gateway.node.is_some() { limit / each } else { limit.saturating_sub(2 * settings.connections_max as u64) };
+    settings.waiting_max = settings.waiting_max.min(usize::try_from(spare).unwrap_or(usize::MAX));
     let (has_tls, plain) = (!settings.certificates.is_empty(), settings.plain);
     let ports = [(["HTTP", "HTTPS"], listener.as_ref()), (["S3"; 2], settings.s3.as_ref().map(|door| &door.listener))];
     let ports: Vec<_> =

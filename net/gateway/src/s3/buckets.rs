@@ -33,10 +33,9 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
     let (count, mut names, mut has_more) =
         (call.number("max-buckets")?.unwrap_or(BUCKETS_MAX).clamp(1, BUCKETS_MAX), Vec::new(), true);
     // A node may not have applied yet what another has confirmed.
-    call.caller.ask_in_turn(|client| client.probe(&[])).await?;
+    call.caller.client()?.probe(&[]).await?;
     while has_more && names.len() <= count {
-        let asked = (prefix.clone(), after.clone());
-        let page = call.caller.ask_in_turn(move |client| client.inboxes(&asked.0, &asked.1)).await?;
+        let page = call.caller.client()?.inboxes(&prefix, &after).await?;
         has_more = page.more && !page.inboxes.is_empty();
         after = page.inboxes.last().map_or(after, |last| last.name.clone());
         names.extend(page.inboxes.into_iter().map(|inbox| inbox.name).filter(|name| check_receiver(name).is_ok()));
@@ -64,7 +63,7 @@ pub async fn create(call: Call, body: Body) -> Result<Response, Fault> {
     match check(&call).await {
         Err(fault) if fault.status == StatusCode::NOT_FOUND => {
             let name = call.bucket.clone();
-            call.caller.ask_in_turn(move |client| client.configure(&name, true, Rules::default(), "")).await?;
+            call.caller.client()?.configure(&name, true, Rules::default(), "").await?;
         }
         checked => checked?,
     }

@@ -17,11 +17,11 @@ use super::secret::S3Secret;
 use super::shelf::{Shelf, Shelves};
 use super::signature::{Chain, Claim, ESCAPED};
 use super::uploads::Uploads;
-use crate::callers::Caller;
-use crate::domains::Domains;
-use crate::door::Door;
-use crate::problem::{Problem, quoted};
-use crate::viewer::{Meant, Viewer};
+use crate::shared::callers::Caller;
+use crate::shared::domains::Domains;
+use crate::shared::door::Door;
+use crate::shared::problem::{Problem, quoted};
+use crate::shared::viewer::{Meant, Viewer};
 
 /// Of a request without keys whose access key id is no name.
 const ANYBODY: &str = "s3";
@@ -202,10 +202,7 @@ impl Call {
     }
 
     pub async fn slip_under(&self, key: &str) -> Result<Option<Slip>, Fault> {
-        let sender = self.sender().to_owned();
-        let bucket = self.bucket.clone();
-        let key = key.to_owned();
-        Ok(self.caller.ask_in_turn(move |client| client.slip(&sender, &bucket, &key)).await?)
+        Ok(self.caller.client()?.slip(self.sender(), &self.bucket, key).await?)
     }
 
     /// What its history under a key is found by. `inbox` is as `Meant` names it.

@@ -11,9 +11,9 @@ use super::object::{self, Found};
 use super::put;
 use super::sums::{self, FULL_OBJECT, STORED};
 use super::xml::{Xml, moment, now_ms};
-use crate::read::Reader;
-use crate::spool::{Spool, Spooled};
-use crate::viewer::Viewer;
+use crate::shared::reader::Reader;
+use crate::shared::spool::{Spool, Spooled};
+use crate::shared::viewer::Viewer;
 
 const SOURCE: &str = "x-amz-copy-source";
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use client::Client;
 use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{InboxAction, PLACES_MAX};
 use proto::slips::{WITHDRAWAL, replaced_under};
@@ -24,7 +23,7 @@ use super::payload::{self, Checksums};
 use super::rclone;
 use super::shelf::Shelf;
 use super::xml::Xml;
-use crate::viewer::Viewer;
+use crate::shared::viewer::Viewer;
 
 const KEYS_MAX: usize = 1000;
 /// Queries for slips that one request has under way. Each waits for a read barrier.
@@ -225,19 +224,17 @@ impl<'a> Deletion<'a> {
         let inbox = self.inbox;
         let places = batch.iter().map(|target| target.place).collect();
         let is_withdrawn = batch.iter().all(Target::is_withdrawn);
-        let discard = move |client: &mut Client| {
-            let lease = if is_withdrawn && client.status()?.enabled >= Version::EVIDENCE { WITHDRAWAL } else { 0 };
-            let action = InboxAction::Discard { places, is_received: true, lease };
-            let mut count = 0;
-            loop {
-                let changed = client.change_inbox(&name, inbox, action.clone())?;
-                count += changed.images;
-                if !changed.is_unfinished {
-                    return Ok(count);
-                }
+        let mut client = self.call.caller.client()?;
+        let lease = if is_withdrawn && client.status().await?.enabled >= Version::EVIDENCE { WITHDRAWAL } else { 0 };
+        let action = InboxAction::Discard { places, is_received: true, lease };
+        let mut count = 0;
+        loop {
+            let changed = client.change_inbox(&name, inbox, action.clone()).await?;
+            count += changed.images;
+            if !changed.is_unfinished {
+                return Ok(count);
             }
-        };
-        Ok(self.call.caller.ask_in_turn(discard).await?)
+        }
     }
 
     fn on_deleted(&self, target: &Target<'_>) {

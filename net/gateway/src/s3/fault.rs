@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 
 use super::xml::Xml;
-use crate::problem::Problem;
+use crate::shared::problem::Problem;
 
 /// A problem document of this gateway has less.
 const PROBLEM_BYTES_MAX: usize = 64 << 10;
@@ -68,6 +68,12 @@ impl Fault {
 impl From<Problem> for Fault {
     fn from(problem: Problem) -> Fault {
         Fault::of(problem.status, problem.detail())
+    }
+}
+
+impl From<client::ClientError> for Fault {
+    fn from(error: client::ClientError) -> Fault {
+        Problem::from(error).into()
     }
 }
 

@@ -18,7 +18,7 @@ use super::put::{META, TIME_LABEL};
 use super::rclone;
 use super::sums;
 use super::xml::time_of;
-use crate::read::{Reader, open, range_of};
+use crate::shared::reader::{Reader, open, range_of};
 
 const PART: &str = "partNumber";
 /// Parameters that replace a header of the answer.

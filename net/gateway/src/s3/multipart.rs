@@ -17,11 +17,12 @@ use super::call::Call;
 use super::fault::Fault;
 use super::payload::{self, Checksums};
 use super::put;
-use super::sums::{self, COMPOSITE, FULL_OBJECT, STORED, Sum, TYPE_HEADER};
+use super::sums::{self, COMPOSITE, FULL_OBJECT, STORED, TYPE_HEADER};
 use super::uploads::{Checksum, Finished, Part, Subject, Upload, no_such_upload};
 use super::xml::{Xml, hex, moment, now_ms};
-use crate::blocking::blocking;
-use crate::spool::{self, Spooled};
+use crate::shared::checksums::Sum;
+use crate::shared::offload::offload;
+use crate::shared::spool::{self, Spooled};
 
 const ALGORITHM_HEADER: &str = "x-amz-checksum-algorithm";
 const NUMBER_MAX: u16 = 10_000;
@@ -55,7 +56,7 @@ pub async fn begin(call: Call) -> Result<Response, Fault> {
 /// The one that a new upload asks for.
 fn checksum_of(call: &Call) -> Result<Option<Checksum>, Fault> {
     let Some(algorithm) = call.header(ALGORITHM_HEADER)?.map(str::to_lowercase) else { return Ok(None) };
-    Sum::new(&algorithm)?;
+    sums::begin(&algorithm)?;
     let is_composite = match call.header(TYPE_HEADER)? {
         None => algorithm != STORED,
         Some(COMPOSITE) => true,
@@ -170,7 +171,7 @@ pub fn abort(call: &Call, id: &str) -> Result<Response, Fault> {
     call.s3
         .uploads
         .with(id, &subject_of(call), |upload| if upload.finished.is_some() { Err(no_such_upload()) } else { Ok(()) })?;
-    call.s3.uploads.remove(id);
+    call.s3.uploads.table.remove(id);
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -208,7 +209,7 @@ async fn check_whole(call: &Call, joined: &Arc<Joined>) -> Result<Option<Checksu
     }
     let mut verified = None;
     for name in call.head.headers.keys() {
-        let Some(algorithm) = Sum::named_by(name.as_str()) else { continue };
+        let Some(algorithm) = sums::named_by(name.as_str()) else { continue };
         let claim = call.header(name.as_str())?.and_then(|claim| claim.split('-').next()).unwrap_or_default();
         let is_composite = joined.sum_of_sums(algorithm)?.is_some_and(|sum| sums::text_of(&sum) == claim);
         if !is_composite && joined.sum_of_bytes(algorithm).await? != claim {
@@ -236,7 +237,7 @@ impl Joined {
 
     /// `None` if a part came without one.
     fn sum_of_sums(&self, algorithm: &str) -> Result<Option<Vec<u8>>, Fault> {
-        let mut sum = Sum::new(algorithm)?;
+        let mut sum = sums::begin(algorithm)?;
         Ok(self
             .0
             .iter()
@@ -249,9 +250,9 @@ impl Joined {
         if algorithm == STORED {
             return Ok(sums::text_of(&sums::stored(self.fingerprint())));
         }
-        let sum = Sum::new(algorithm)?;
+        let sum = sums::begin(algorithm)?;
         let joined = self.clone();
-        Ok(sums::text_of(&blocking(move || joined.sum(sum)).await?.map_err(spool::no_room)?))
+        Ok(sums::text_of(&offload(move || joined.sum(sum)).await?.map_err(spool::no_room)?))
     }
 
     /// May block.

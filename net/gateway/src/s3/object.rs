@@ -8,7 +8,7 @@ use proto::slips::Slip;
 use super::call::Call;
 use super::fault::Fault;
 use super::shelf::{Images, Shelf, etag_of};
-use crate::viewer::Viewer;
+use crate::shared::viewer::Viewer;
 
 /// What headers say of an image.
 pub struct Object {

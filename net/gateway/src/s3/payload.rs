@@ -17,9 +17,10 @@ use super::call::Call;
 use super::chunks::Chunks;
 use super::fault::Fault;
 use super::signature::PAYLOAD_HEADER;
-use super::sums::{self, Sum, Sums};
+use super::sums::{self, Sums};
 use super::xml::hex;
-use crate::spool::{self, Spool, Spooled};
+use crate::shared::checksums::Sum;
+use crate::shared::spool::{self, Spool, Spooled};
 
 /// A thousand keys of usual length, or the list of all parts.
 const DOCUMENT_BYTES_MAX: u64 = 2 << 20;
@@ -51,7 +52,7 @@ struct Payload {
 pub async fn spool(call: &Call, body: Body, bytes_max: u64, wanted: Option<&str>) -> Result<(Spooled, Sums), Fault> {
     let mut payload = Payload::open(call, body, bytes_max, Checksums::OfBody)?;
     if let Some(algorithm) = wanted {
-        payload.sums.insert(algorithm.to_owned(), Sum::new(algorithm)?);
+        payload.sums.insert(algorithm.to_owned(), sums::begin(algorithm)?);
     }
     let mut spool = Spool::new(&call.s3.door.spool, payload.announced.unwrap_or(0));
     while let Some(piece) = payload.next().await? {
@@ -121,7 +122,10 @@ impl Payload {
             })
         };
         if let Some(coding) = list("content-encoding")?.find(|coding| coding != "aws-chunked" && coding != "identity") {
-            return Err(Fault::not_offered(&format!("the Content-Encoding {}", crate::problem::quoted(&coding))));
+            return Err(Fault::not_offered(&format!(
+                "the Content-Encoding {}",
+                crate::shared::problem::quoted(&coding)
+            )));
         }
         if list("transfer-encoding")?.any(|coding| coding != "chunked") {
             return Err(Fault::not_offered("a Transfer-Encoding other than chunked"));
@@ -148,17 +152,17 @@ impl Payload {
         }
         let named = call.head.headers.iter().filter_map(|(name, value)| match name.as_str() {
             "content-md5" => Some(("md5", value)),
-            name => Sum::named_by(name).filter(|_| checksums == Checksums::OfBody).zip(Some(value)),
+            name => sums::named_by(name).filter(|_| checksums == Checksums::OfBody).zip(Some(value)),
         });
         let claims: Vec<_> = named
             .map(|(algorithm, value)| (algorithm.to_owned(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
             .collect();
         let trailing: Vec<_> =
-            list("x-amz-trailer")?.map(|name| Sum::named_by(&name).unwrap_or(&name).to_owned()).collect();
+            list("x-amz-trailer")?.map(|name| sums::named_by(&name).unwrap_or(&name).to_owned()).collect();
         let algorithms = claims.iter().map(|(algorithm, _)| algorithm).chain(&trailing).map(String::as_str);
         let algorithms = algorithms.chain(["md5"]).chain(signed.as_ref().map(|_| "sha256"));
         let sums = algorithms
-            .map(|algorithm| Ok((algorithm.to_owned(), Sum::new(algorithm)?)))
+            .map(|algorithm| Ok((algorithm.to_owned(), sums::begin(algorithm)?)))
             .collect::<Result<_, Fault>>()?;
         Ok(Payload {
             body,
@@ -204,7 +208,7 @@ impl Payload {
         if self.announced.is_some_and(|length| length != self.length) {
             return Err(cut("it has another length than was announced"));
         }
-        let names = trailers.iter().map(|(name, _)| Sum::named_by(name));
+        let names = trailers.iter().map(|(name, _)| sums::named_by(name));
         if !names.eq(self.trailing.iter().map(|algorithm| Some(algorithm.as_str()))) {
             return Err(Fault::bad(
                 "MalformedTrailerError",

@@ -11,7 +11,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::fault::Fault;
-use crate::problem::quoted;
+use crate::shared::problem::quoted;
 
 /// Fields that need no condition.
 const FREE: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signature"];

@@ -15,9 +15,12 @@ use super::fault::Fault;
 use super::signature::ESCAPED;
 use super::xml::{Xml, hex};
 use super::{payload, policy, put};
-use crate::problem::{Notes, Problem, quoted};
-use crate::send::{Content, Parameters, Parts, check_not_encoded, check_transfer_encoding, with_controls};
-use crate::spool;
+use crate::shared::body::content::Content;
+use crate::shared::body::head::{check_not_encoded, check_transfer_encoding};
+use crate::shared::body::parameters::Parameters;
+use crate::shared::body::parts::{Parts, with_controls};
+use crate::shared::problem::{Notes, Problem, quoted};
+use crate::shared::spool;
 
 /// Of the names and values of all fields. They are read before the sender is known.
 const TEXT_BYTES_MAX: usize = 20 << 10;

@@ -9,12 +9,12 @@ use super::call::{Call, etag_header};
 use super::fault::Fault;
 use super::folders;
 use super::payload;
-use super::sums::{self, Sum, Sums};
+use super::sums::{self, Sums};
 use super::xml::hex;
-use crate::description::Described;
-use crate::problem::Notes;
-use crate::send::{Sending, Way};
-use crate::spool::Spooled;
+use crate::shared::description::Described;
+use crate::shared::problem::Notes;
+use crate::shared::spool::Spooled;
+use crate::shared::way::{Sending, Way};
 
 pub const META: &str = "x-amz-meta-";
 /// The label in which rclone and s3fs have a file's time, in seconds since 1970.
@@ -107,7 +107,7 @@ pub async fn send(call: &Call, details: Details, image: Spooled, etag: &str) -> 
 
 pub async fn check_not_sealed(call: &Call) -> Result<(), Fault> {
     let names = [call.bucket.clone()];
-    let seals = call.caller.ask_in_turn(move |client| client.seals(&names)).await?;
+    let seals = call.caller.client()?.seals(&names).await?;
     if seals.iter().all(String::is_empty) { Ok(()) } else { Err(sealed(call)) }
 }
 
@@ -115,7 +115,7 @@ pub async fn check_not_sealed(call: &Call) -> Result<(), Fault> {
 pub fn confirm(call: &Call, sums: &Sums) -> HeaderMap {
     let mut headers = HeaderMap::from_iter(etag_header(&hex(&sums["md5"])));
     for (algorithm, sum) in sums {
-        let name = HeaderName::try_from(Sum::header(algorithm)).expect("`Sum` knows the algorithm");
+        let name = HeaderName::try_from(sums::header(algorithm)).expect("`Sum` knows the algorithm");
         if call.head.headers.contains_key(&name)
             || call
                 .head

@@ -16,8 +16,8 @@ use proto::limits::WAITING_PAGE;
 use tokio::time::timeout;
 
 use super::fault::Fault;
-use crate::limits::PATIENCE;
-use crate::viewer::{Meant, Viewer};
+use crate::shared::limits::PATIENCE;
+use crate::shared::viewer::{Meant, Viewer};
 
 /// Of all shelves of this process.
 const BYTES_MAX: usize = 512 << 20;

@@ -4,7 +4,6 @@ use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use client::Client;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -13,8 +12,8 @@ use super::call::Call;
 use super::fault::Fault;
 use super::uploads::Unfinished;
 use super::xml::{Xml, moment};
-use crate::limits::PATIENCE;
-use crate::relay::{self, Passed};
+use crate::shared::limits::PATIENCE;
+use crate::shared::relay::{self, Passed};
 
 const KNOWN: [&str; 7] =
     ["delimiter", "encoding-type", "key-marker", "max-uploads", "prefix", "upload-id-marker", "uploads"];
@@ -74,7 +73,7 @@ fn entries<'a>(call: &Call, uploads: &'a [Unfinished]) -> Vec<(&'a str, Option<&
 
 /// A node that has no S3 door or does not answer is left out: no upload could go on there.
 async fn of_other_nodes(call: &Call) -> Result<Vec<Unfinished>, Fault> {
-    let ring = call.caller.ask_in_turn(Client::status).await?.ring;
+    let ring = call.caller.status().await?.ring;
     let others = ring.members().iter().filter(|member| member.up && Some(member.node) != call.s3.door.node);
     let mut asked = JoinSet::new();
     for node in others.map(|member| member.node).take(NODES_MAX) {

@@ -1,7 +1,7 @@
 //! Uploads in parts that are under way at this gateway. Their parts are files without a name, so they end with the process.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
@@ -13,8 +13,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::fault::Fault;
 use super::sums::{COMPOSITE, FULL_OBJECT, Sums};
-use super::xml::{Xml, hex, now_ms};
-use crate::spool::Spooled;
+use super::xml::{Xml, now_ms};
+use crate::shared::spool::Spooled;
+use crate::shared::uploads::{Expiring, Table};
 
 /// Unfinished ones, in all and of one client.
 const UPLOADS_MAX: usize = 1024;
@@ -27,10 +28,9 @@ pub type Subject = ((Option<String>, String), String, String);
 
 /// See the top of this file.
 pub struct Uploads {
-    node: u64, // 0 for a gateway without one
     idle: Duration,
     parts: Arc<Semaphore>,
-    all: Mutex<BTreeMap<String, Upload>>,
+    pub table: Table<Upload>,
 }
 
 #[derive(Clone)]
@@ -43,6 +43,7 @@ pub struct Upload {
     /// Once it is accepted.
     pub finished: Option<Finished>,
     used: Instant,
+    idle_max: Duration,
     busy: Arc<()>, // has a clone for each request that is under way
 }
 
@@ -93,17 +94,12 @@ pub struct Part {
 
 impl Uploads {
     pub fn new(node: Option<NodeId>, idle: Duration, parts_max: usize) -> Uploads {
-        Uploads {
-            node: node.map_or(0, |node| node.0),
-            idle,
-            parts: Arc::new(Semaphore::new(parts_max)),
-            all: Mutex::default(),
-        }
+        Uploads { idle, parts: Arc::new(Semaphore::new(parts_max)), table: Table::new(node.map_or(0, |node| node.0)) }
     }
 
     /// Returns its id.
     pub fn begin(&self, subject: Subject, details: Details, checksum: Option<Checksum>) -> Result<String, Fault> {
-        let (mut all, mut random) = (self.lock(), [0; 16]);
+        let mut all = self.table.lock();
         let unfinished = || all.values().filter(|upload| upload.finished.is_none());
         if unfinished().count() >= UPLOADS_MAX
             || unfinished().filter(|upload| upload.subject.0 == subject.0).count() >= UPLOADS_OF_ONE_MAX
@@ -115,8 +111,7 @@ impl Uploads {
                 all.iter().min_by_key(|(_, upload)| (upload.finished.is_none(), upload.used)).map(|(id, _)| id.clone());
             oldest.iter().for_each(|id| drop(all.remove(id)));
         }
-        getrandom::fill(&mut random).map_err(Fault::unavailable)?;
-        let id = format!("{}-{}", self.node, hex(&random));
+        let id = self.table.new_id("-")?;
         all.insert(
             id.clone(),
             Upload {
@@ -127,6 +122,7 @@ impl Uploads {
                 parts: BTreeMap::new(),
                 finished: None,
                 used: Instant::now(),
+                idle_max: self.idle,
                 busy: Arc::default(),
             },
         );
@@ -145,12 +141,7 @@ impl Uploads {
                 checksum: upload.checksum.clone(),
             })
         };
-        self.lock().iter().filter_map(listed).collect()
-    }
-
-    /// The node whose gateway has the upload, unless it is this one.
-    pub fn other_node_of(&self, id: &str) -> Option<NodeId> {
-        id.split_once('-')?.0.parse().ok().filter(|node| ![0, self.node].contains(node)).map(NodeId)
+        self.table.lock().iter().filter_map(listed).collect()
     }
 
     pub fn with<T>(
@@ -159,35 +150,23 @@ impl Uploads {
         subject: &Subject,
         work: impl FnOnce(&mut Upload) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
-        let mut all = self.lock();
+        let mut all = self.table.lock();
         let upload = all.get_mut(id).filter(|upload| upload.subject == *subject).ok_or_else(no_such_upload)?;
         upload.used = Instant::now();
         work(upload)
     }
 
-    pub fn remove(&self, id: &str) {
-        let removed = self.lock().remove(id);
-        drop(removed);
-    }
-
     pub fn room_for_part(&self) -> Result<OwnedSemaphorePermit, Fault> {
         self.parts.clone().try_acquire_owned().map_err(|_| crowded("parts"))
     }
+}
 
-    /// Frees those that nobody has used for long. May block.
-    pub fn sweep(&self) {
-        let is_over = |_: &String, upload: &mut Upload| {
-            if Arc::strong_count(&upload.busy) > 1 {
-                upload.used = Instant::now();
-            }
-            upload.used.elapsed() > if upload.finished.is_some() { Duration::from_millis(REPEAT_MS) } else { self.idle }
-        };
-        let over: Vec<_> = self.lock().extract_if(.., is_over).collect();
-        drop(over);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Upload>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+impl Expiring for Upload {
+    fn has_expired(&mut self) -> bool {
+        if Arc::strong_count(&self.busy) > 1 {
+            self.used = Instant::now();
+        }
+        self.used.elapsed() > if self.finished.is_some() { Duration::from_millis(REPEAT_MS) } else { self.idle_max }
     }
 }
 

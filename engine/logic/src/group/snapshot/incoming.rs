@@ -11,7 +11,8 @@ use proto::ids::{Address, ClusterId};
 use proto::peer::PeerMessage;
 
 use crate::group::log::SnapshotMark;
-use crate::group::snapshot::{Loading, SnapshotHeader};
+use crate::group::snapshot::layout::SnapshotHeader;
+use crate::group::snapshot::load::Loading;
 use crate::group::state::State;
 use crate::seam::context::Context;
 use crate::seam::io::{DiskError, Effect, Ticket};

@@ -10,8 +10,9 @@ use proto::ids::{ClusterId, LogIndex};
 use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 
 use crate::group::log::{Log, SnapshotMark};
+use crate::group::snapshot::layout::SnapshotHeader;
+use crate::group::snapshot::load::Checking;
 use crate::group::snapshot::local::Local;
-use crate::group::snapshot::{Checking, SnapshotHeader};
 use crate::seam::bookmark::Progress;
 use crate::seam::context::Context;
 use crate::seam::io::{DiskError, Effect, Now, Ticket};

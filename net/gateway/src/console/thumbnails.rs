@@ -1,0 +1,98 @@
+//! Small copies of pictures, as JPEG.
+//!
+//! Pictures come from strangers, so another process decodes each one (`decoder`). This one only passes bytes on, and keeps the latest
+//! answers (`cache`).
+
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+mod cache;
+mod decoder;
+mod maker;
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use headers::{CacheControl, ETag, HeaderMapExt, IfNoneMatch};
+use serde::Deserialize;
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+pub use self::decoder::Decoder;
+use self::maker::Thumbnails;
+use crate::shared::callers;
+use crate::shared::door::{Door, Shared};
+use crate::shared::openapi::{Binary, Name};
+use crate::shared::problem::{Path, Problem, Query};
+use crate::shared::viewer::{Meant, Viewer};
+
+/// The routes of this file.
+pub fn routes(decoder: Option<Decoder>) -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(thumbnail)).layer(Extension(Arc::new(Thumbnails::new(decoder))))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Wanted {
+    /// The longer side has at most 320 pixels if it is `small`, the default, and 2,048 if it is `large`.
+    #[serde(default)]
+    #[param(inline)]
+    size: Size,
+}
+
+#[derive(Clone, Copy, Default, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum Size {
+    #[default]
+    Small = 320,
+    Large = 2048,
+}
+
+/// A small copy of a picture, turned as its EXIF data says; the image stays
+///
+/// 422 means that this image can have none: it is sealed, cut, too large, or no JPEG, PNG, GIF, WebP, BMP or TIFF.
+#[utoipa::path(
+    get, path = "/v1/inboxes/{name}/{place}/thumbnail", tag = "images",
+    params(
+        ("name" = Name, Path, description = "The receiver."),
+        ("place" = u64, Path, description = "The image's place in the inbox."),
+        Wanted, Meant,
+        ("If-None-Match" = Option<String>, Header, nullable = false, description = "ETags of thumbnails that you have."),
+    ),
+    responses(
+        (status = 200, description = "The thumbnail.", body = Binary, content_type = "image/jpeg"),
+        (status = 304, description = "It is the one that you have."),
+    ),
+)]
+async fn thumbnail(
+    State(door): Shared,
+    Extension(thumbnails): Extension<Arc<Thumbnails>>,
+    Path((name, place)): Path<(String, u64)>,
+    Query(Wanted { size }): Query<Wanted>,
+    Query(meant): Query<Meant>,
+    asked: HeaderMap,
+) -> Result<Response, Problem> {
+    let mut viewer = Viewer { caller: door.callers.of(callers::token(&asked)?)?, name, meant };
+    // The cluster judges the caller here, also if the thumbnail is known.
+    let Some(image) = viewer.find(place).await? else {
+        return Err(Problem::new(
+            StatusCode::NOT_FOUND,
+            format!("no image waits at place {place}: list the inbox again"),
+        ));
+    };
+    let (side, checksum, length) = (size as u32, image.fingerprint.checksum, image.fingerprint.length);
+    let tag: ETag = format!("\"{checksum:016x}-{length}-{side}\"").parse().expect("digits in quotes");
+    let mut headers = HeaderMap::new();
+    headers.typed_insert(tag.clone());
+    headers.typed_insert(CacheControl::new().with_private().with_no_cache());
+    if asked.typed_get::<IfNoneMatch>().is_some_and(|known| !known.precondition_passes(&tag)) {
+        return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
+    }
+    match thumbnails.of(viewer, image, side).await? {
+        Ok(picture) => Ok((headers, [(header::CONTENT_TYPE, "image/jpeg")], picture).into_response()),
+        Err(reason) => Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, reason)),
+    }
+}

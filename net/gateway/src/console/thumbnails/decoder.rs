@@ -1,0 +1,81 @@
+//! Runs the process that decodes one picture. Whatever becomes of it, the gateway and its node go on.
+
+use std::io;
+use std::path::PathBuf;
+use std::process::{ExitStatus, Stdio};
+
+use axum::body::Bytes;
+use axum::http::StatusCode;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, ChildStdin, Command};
+use tokio::time::timeout;
+
+use crate::shared::limits::{DECODING_PATIENCE, THUMBNAIL_BYTES_MAX};
+use crate::shared::problem::Problem;
+use crate::shared::reader::Reader;
+
+/// The exit code of a Rust program that has panicked.
+const PANIC: i32 = 101;
+
+/// A thumbnail, or why the image can have none.
+pub type Decoded = Result<Bytes, String>;
+
+/// A program that makes thumbnails. It gets the pixels of the longer side as its last argument, and the image as its input. It writes
+/// a JPEG and succeeds, or writes a reason and ends with `Decoder::REFUSAL`. It must bound its own memory and processor time.
+#[derive(Clone, Debug)]
+pub struct Decoder {
+    /// Its file.
+    pub program: PathBuf,
+    /// Its first arguments.
+    pub arguments: Vec<String>,
+    /// All of its environment.
+    pub environment: Vec<(String, String)>,
+}
+
+impl Decoder {
+    /// The exit code for an image that can have no thumbnail.
+    pub const REFUSAL: i32 = 65;
+
+    /// An error says nothing about the image. Dropping the future ends the process.
+    pub(super) async fn run(&self, reader: Reader, side: u32) -> Result<Decoded, Problem> {
+        let mut command = Command::new(&self.program);
+        command.args(&self.arguments).arg(side.to_string()).env_clear().envs(self.environment.iter().cloned());
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+        let mut child = command.spawn().map_err(unavailable)?;
+        let input = child.stdin.take().expect("it is piped");
+        let both = async { tokio::try_join!(feed(reader, input), collect(&mut child)) };
+        let ((), (status, output)) =
+            timeout(DECODING_PATIENCE, both).await.map_err(|_| unavailable("it is too slow"))??;
+        Ok(match status.code() {
+            Some(0) => Ok(output.into_boxed_slice().into()),
+            Some(Decoder::REFUSAL) => Err(String::from_utf8_lossy(&output).trim().to_owned()),
+            Some(code) if code != PANIC => return Err(unavailable(format!("it ended with code {code}"))),
+            _ => Err("decoding it takes too much memory or time, or it is damaged".to_owned()),
+        })
+    }
+}
+
+async fn feed(mut reader: Reader, mut input: ChildStdin) -> Result<(), Problem> {
+    while let Some(piece) = reader.next().await? {
+        // It has seen enough.
+        if input.write_all(&piece).await.is_err() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// A process that writes too much finds its output closed, and fails.
+async fn collect(child: &mut Child) -> Result<(ExitStatus, Vec<u8>), Problem> {
+    let (pipe, mut output) = (child.stdout.take().expect("it is piped"), Vec::new());
+    let ended: io::Result<ExitStatus> = async {
+        pipe.take(THUMBNAIL_BYTES_MAX).read_to_end(&mut output).await?;
+        child.wait().await
+    }
+    .await;
+    Ok((ended.map_err(unavailable)?, output))
+}
+
+fn unavailable(error: impl std::fmt::Display) -> Problem {
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("the decoder of thumbnails failed: {error}; try again"))
+}

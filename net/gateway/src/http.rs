@@ -1,0 +1,34 @@
+//! The API under `/v1`: sending, inboxes and pools. See docs/http.md.
+
+mod claims;
+mod cluster;
+mod events;
+mod inboxes;
+mod pools;
+mod read;
+mod receivers;
+mod results;
+mod rules;
+mod search;
+mod send;
+mod watch;
+
+use std::sync::Arc;
+
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::shared::door::Door;
+
+/// Its routes.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    send::routes()
+        .merge(inboxes::routes())
+        .merge(pools::routes())
+        .merge(results::routes())
+        .merge(rules::routes())
+        .merge(read::routes())
+        .merge(search::routes())
+        .merge(events::routes())
+        .merge(claims::routes())
+        .merge(cluster::routes())
+}

@@ -1,0 +1,173 @@
+//! "A name has one receiver at a time", for receivers that list, read and acknowledge by HTTP.
+//!
+//! ```text
+//! POST /v1/inboxes/NAME/claim --> held, held, ... --> superseded    a newer receiver took over: stop
+//!                                                 --> lost          the home changed or failed: claim again, at any gateway
+//! ```
+//! A claim is a subscription at the inbox's home that takes no images, so it meets `helio inbox` and the claims of all other
+//! gateways there. The newest one wins, so a dead or frozen receiver keeps nobody out. A claim is one request with an endless
+//! answer, so it needs no balancer to find the same gateway twice. The other routes do not ask for a claim.
+//!
+//! Each claim has a connection to the home.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::sse::{Event, Sse};
+use axum::response::{IntoResponse, Response};
+use client::session::SessionFailure;
+use client::{AsyncInboxClaim, ClientError};
+use futures_lite::{Stream, StreamExt, stream};
+use proto::ids::{InboxId, InboxSeq};
+use proto::inboxes::InboxStatus;
+use serde_json::json;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::http::watch::Pages;
+use crate::shared::callers::{self, Caller};
+use crate::shared::door::{Door, Shared};
+use crate::shared::limits::CLAIM_GAP;
+use crate::shared::openapi::Name;
+use crate::shared::problem::{Path, Problem, Query};
+use crate::shared::viewer::{Meant, Viewer};
+
+/// How often a claim is confirmed. The modules begin no image when two confirmations are missing.
+const CONFIRM_EVERY: Duration = Duration::from_secs(1);
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(claim))
+}
+
+/// What happens to a claim.
+enum News {
+    Held,
+    Filled(Fill),
+    Superseded,
+    Lost(String),
+}
+
+/// What an inbox has.
+#[derive(Clone, Copy)]
+struct Fill {
+    waiting: u64,
+    last: InboxSeq, // the place of the newest image, received or not
+}
+
+impl Fill {
+    fn of(inbox: &InboxStatus) -> Fill {
+        Fill { waiting: inbox.images, last: InboxSeq(inbox.acked.0 + inbox.images) }
+    }
+}
+
+/// Becomes the one receiver of a name
+///
+/// Ends the receiver before it, also `helio inbox`, and lasts until the connection is closed. The event `held` comes each second
+/// and when images arrive, with `inbox`, the number that is `waiting`, and the `last` place. The stream ends with `superseded`
+/// when a newer receiver takes over: stop then. After `lost`, any other end, or a silence of 10 s, claim again.
+#[utoipa::path(
+    post, path = "/v1/inboxes/{name}/claim", tag = "images",
+    params(
+        ("name" = Name, Path, description = "The receiver."),
+        ("inbox" = Option<String>, Query, nullable = false, description = "The id of the inbox that is meant; 409 if the name has another."),
+    ),
+    responses((status = 200, description = "Server-sent events.", content_type = "text/event-stream", body = String)),
+)]
+async fn claim(
+    State(door): Shared,
+    Path(name): Path<String>,
+    Query(meant): Query<Meant>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let caller = door.callers.of(callers::token(&headers)?)?;
+    let mut viewer = Viewer { caller: caller.clone(), name: name.clone(), meant };
+    // A request that is refused must not end the present receiver.
+    let status = viewer.page(InboxSeq(0), true).await?.inbox;
+    let id = viewer.meant.inbox.clone();
+    let fill = Fill::of(&status);
+    let pages = Pages::new(viewer, fill.last, CLAIM_GAP, door.waiting.permit(caller.owner(&name), 2)?);
+    let holder = Holder { caller, name: name.clone(), inbox: status.inbox, claim: None };
+    let news = Box::pin(holder.news().or(arrivals(pages)));
+    let events = events(news, name, id, fill).map(Ok::<_, Infallible>);
+    // Otherwise nginx gathers the stream in its buffers, and other proxies do to compress it.
+    let unbuffered = [("x-accel-buffering", "no"), ("cache-control", "no-cache, no-transform")];
+    Ok((unbuffered, Sse::new(events)).into_response())
+}
+
+/// The events for a receiver, up to the end of its claim.
+fn events(
+    news: impl Stream<Item = News> + Unpin,
+    name: String,
+    id: Option<String>,
+    fill: Fill,
+) -> impl Stream<Item = Event> {
+    let superseded = format!("a newer receiver took over the inbox of '{name}': run one receiver for each name");
+    stream::unfold(Some((news, fill, false)), move |state| {
+        let (id, superseded) = (id.clone(), superseded.clone());
+        async move {
+            let (mut news, mut fill, mut is_held) = state?;
+            let end =
+                |name, detail| Some((Event::default().event(name).data(json!({ "detail": detail }).to_string()), None));
+            loop {
+                match news.next().await? {
+                    News::Held => is_held = true,
+                    News::Filled(now) => fill = now,
+                    News::Superseded => return end("superseded", superseded),
+                    News::Lost(detail) => return end("lost", detail),
+                }
+                if is_held {
+                    let facts = json!({ "inbox": id, "waiting": fill.waiting, "last": fill.last.0 });
+                    return Some((Event::default().event("held").data(facts.to_string()), Some((news, fill, true))));
+                }
+            }
+        }
+    })
+}
+
+/// Tells when images have come. It never ends: whatever ends the claim, the home says so.
+fn arrivals(pages: Pages) -> impl Stream<Item = News> {
+    stream::unfold(pages, |mut pages| async move {
+        match pages.next().await {
+            Some(page) => Some((News::Filled(Fill::of(&page.inbox)), pages)),
+            None => std::future::pending().await,
+        }
+    })
+}
+
+/// Holds a claim at the home.
+struct Holder {
+    caller: Arc<Caller>,
+    name: String,
+    inbox: InboxId,
+    claim: Option<Box<AsyncInboxClaim>>,
+}
+
+impl Holder {
+    /// Claims the inbox only once the answer is being sent. A request that waited at a frozen gateway has been given up by then,
+    /// and must not end the claim that its receiver has made elsewhere.
+    fn news(self) -> impl Stream<Item = News> {
+        stream::unfold(self, |mut holder| async move {
+            let news = match holder.hold().await {
+                Ok(true) => News::Held,
+                Ok(false) => News::Lost("the server of this inbox has changed or failed; claim it again".to_owned()),
+                Err(ClientError::Session(SessionFailure::Superseded { .. })) => News::Superseded,
+                Err(error) => News::Lost(error.to_string()),
+            };
+            Some((news, holder))
+        })
+    }
+
+    /// Until the next confirmation is due. False if the connection to the home is lost.
+    async fn hold(&mut self) -> Result<bool, ClientError> {
+        if let Some(claim) = &mut self.claim {
+            return claim.keep(CONFIRM_EVERY).await;
+        }
+        let options = self.caller.connecting();
+        self.claim = Some(Box::new(Box::pin(AsyncInboxClaim::open(&options, &self.name, self.inbox)).await?));
+        Ok(true)
+    }
+}

@@ -1,0 +1,125 @@
+//! Server-sent events: one for each image that waits in an inbox or comes.
+
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, Uri};
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+use client::Details;
+use futures_lite::{StreamExt, stream};
+use proto::ids::InboxSeq;
+use proto::inboxes::WaitingImage;
+use serde::Deserialize;
+use serde_json::json;
+use utoipa::IntoParams;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::http::watch::Pages;
+use crate::shared::callers;
+use crate::shared::description::filter_of;
+use crate::shared::door::{Door, Shared};
+use crate::shared::limits::EVENTS_GAP;
+use crate::shared::openapi::{Filter, Name};
+use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
+use crate::shared::viewer::{Meant, Viewer};
+
+/// A quiet stream has a comment this often. By default, proxies end one that is silent for 30 to 60 s.
+const HEARTBEAT: Duration = Duration::from_secs(15);
+/// How long a browser waits before it connects again.
+const RECONNECT_AFTER: Duration = Duration::from_secs(1);
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(events))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Start {
+    /// Only images after this place. The header `Last-Event-ID` replaces it.
+    #[serde(default)]
+    after: u64,
+}
+
+/// What somebody who watches an inbox has seen.
+struct Watch {
+    wanted: Details,
+    images: VecDeque<WaitingImage>,
+    pages: Pages, // with the images after those
+}
+
+impl Watch {
+    /// Waits for the next image. `None` if the inbox is gone, or the right to see it: the client hears which when it asks again.
+    async fn next(&mut self) -> Option<Event> {
+        loop {
+            while let Some(image) = self.images.pop_front() {
+                if !image.details.has_labels_of(&self.wanted) {
+                    continue;
+                }
+                let event = Event::default().event("image").id(image.seq.to_string());
+                return Some(event.data(json!(self.pages.viewer.describe(&image)).to_string()));
+            }
+            self.images = self.pages.next().await?.images.clone().into();
+        }
+    }
+}
+
+/// Hear of each image that waits or comes
+#[utoipa::path(
+    get, path = "/v1/inboxes/{name}/events", tag = "images",
+    params(
+        ("name" = Name, Path, description = "The receiver."), Start, Filter, Meant,
+        ("Last-Event-ID" = Option<u64>, Header, nullable = false, description = "The place of the last image seen."),
+    ),
+    responses((
+        status = 200, description = "Server-sent events of the type `image`; `data` is an Image, `id` its place.",
+        body = String, content_type = "text/event-stream",
+    )),
+)]
+async fn events(
+    State(door): Shared,
+    Path(name): Path<String>,
+    Query(start): Query<Start>,
+    Query(meant): Query<Meant>,
+    uri: Uri,
+    notes: Notes,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let caller = door.callers.of(callers::token(&headers)?)?;
+    let (last, wanted) = (last_seen(&headers)?, filter_of(&uri)?);
+    let mut after = InboxSeq(last.unwrap_or(start.after));
+    let mut viewer = Viewer { caller, name, meant };
+    let mut page = viewer.page(after, true).await?;
+    // A browser repeats its last id by itself, also after the name was registered anew. It would miss the new images up to there.
+    if last.is_some_and(|last| last > page.inbox.acked.0 + page.inbox.images) {
+        notes.add(format!("Last-Event-ID {after} was ignored: this inbox never had that place"));
+        after = InboxSeq(0);
+        page = viewer.page(after, true).await?;
+    }
+    let after = page.images.last().map_or(after, |last| last.seq);
+    let permit = door.waiting.permit(viewer.caller.owner(&viewer.name), 1)?;
+    let pages = Pages::new(viewer, after, EVENTS_GAP, permit);
+    let watch = Watch { wanted, images: page.images.into(), pages };
+    let images = stream::unfold(watch, |mut watch| async move { Some((watch.next().await?, watch)) });
+    // Some proxies pass the head of an answer on only with its first bytes.
+    let events = stream::once(Event::default().retry(RECONNECT_AFTER)).chain(images).map(Ok::<Event, Infallible>);
+    // Otherwise nginx gathers the stream in its buffers, and others do to compress it.
+    let unbuffered = [("x-accel-buffering", "no"), ("cache-control", "no-cache, no-transform")];
+    Ok((unbuffered, Sse::new(events).keep_alive(KeepAlive::new().interval(HEARTBEAT))).into_response())
+}
+
+/// The place in `Last-Event-ID`. An empty one means that nothing was seen.
+fn last_seen(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
+    let Some(last) = headers.get("last-event-id").filter(|last| !last.is_empty()) else { return Ok(None) };
+    let last = String::from_utf8_lossy(last.as_bytes());
+    let malformed =
+        |_| Problem::bad(format!("Last-Event-ID {} is not the id of an event: give a place", quoted(&last)));
+    last.parse().map(Some).map_err(malformed)
+}

@@ -1,0 +1,378 @@
+//! Workers of pools. The gateway keeps nothing about them, so each request may go to another one, and may be repeated.
+
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::{Extension, Json};
+use proto::ids::{ClusterId, InboxId, InboxSeq};
+use proto::pools::{Back, InboxAction, InboxChanged, reason_of};
+use proto::workers::{WorkerFacts, fault_of_name};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::shared::body::unused::UnusedBody;
+use crate::shared::callers::{self, Caller};
+use crate::shared::door::{Door, Shared};
+use crate::shared::hangup::Hangup;
+use crate::shared::limits::LEASE_WAIT_MS_MAX;
+use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
+use crate::shared::viewer::{Image, Meant, Viewer};
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new()
+        .routes(routes!(lease))
+        .routes(routes!(renew))
+        .routes(routes!(give_back))
+        .routes(routes!(done))
+        .routes(routes!(retry))
+        .routes(routes!(discard))
+}
+
+/// The pool that a request means.
+pub struct Pool {
+    caller: Arc<Caller>,
+    name: String,
+    pub inbox: InboxId,
+    id: String, // as answers show it
+    worker: Option<WorkerFacts>,
+}
+
+impl Pool {
+    /// An id in the request is believed here: the cluster checks it with each change.
+    pub async fn find(caller: Arc<Caller>, name: String, meant: &Meant) -> Result<Pool, Problem> {
+        let named =
+            meant.inbox.as_ref().and_then(|id| id.rsplit_once('-')?.1.parse().ok()).filter(|id| *id > 0).map(InboxId);
+        let mut client = caller.client()?;
+        let inbox = match named.filter(|_| client.cluster() != ClusterId::UNKNOWN) {
+            Some(inbox) => inbox,
+            None => client.inbox(&name).await?.inbox,
+        };
+        Ok(Pool { id: meant.check(client.cluster(), &name, inbox)?, caller, name, inbox, worker: None })
+    }
+
+    async fn of((door, headers): (&Door, &HeaderMap), name: String, inbox: String) -> Result<Pool, Problem> {
+        Pool::find(door.callers.of(callers::token(headers)?)?, name, &Meant { inbox: Some(inbox) }).await
+    }
+
+    fn for_worker(self, worker: WorkerFacts) -> Pool {
+        Pool { worker: Some(worker), ..self }
+    }
+
+    async fn change(&self, action: InboxAction) -> Result<InboxChanged, Problem> {
+        let waits = matches!(action, InboxAction::Lease { wait_ms: 1.., .. });
+        let mut client = if waits { self.caller.waiting_client()? } else { self.caller.client()? };
+        let mut images = 0;
+        loop {
+            let changed = client.change_inbox_as(&self.name, self.inbox, action.clone(), self.worker.clone()).await?;
+            images += changed.images;
+            if !changed.is_unfinished {
+                return Ok(InboxChanged { images, ..changed });
+            }
+        }
+    }
+
+    async fn count(&self, action: InboxAction, notes: &Notes) -> Result<Json<Changed>, Problem> {
+        Ok(Json(Changed { images: self.change(action).await?.images, notes: notes.texts() }))
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+struct OfLease {
+    /// The pool.
+    #[param(pattern = "^[A-Za-z0-9._-]{1,128}$")]
+    name: String,
+    /// 16 hex digits, which the worker draws at random.
+    #[param(pattern = "^[0-9a-f]{16}$")]
+    lease: String,
+}
+
+fn number_of(lease: &str) -> Result<u64, Problem> {
+    let number = u64::from_str_radix(lease, 16).ok().filter(|number| *number > 0 && lease.len() == 16);
+    number.ok_or_else(|| Problem::bad(format!("{} is no lease: draw 16 hex digits at random", quoted(lease))))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+struct OfImage {
+    /// The pool.
+    #[param(pattern = "^[A-Za-z0-9._-]{1,128}$")]
+    name: String,
+    /// The place of the image.
+    place: u64,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Known {
+    /// The `inbox` of the lease, or of a list.
+    inbox: String,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Wish {
+    /// Wait so long for an image.
+    #[serde(default)]
+    #[param(maximum = 20000)]
+    wait_ms: u32,
+    /// Take the image at this place, even a failed one, unless it is leased. Otherwise the next one.
+    #[serde(default)]
+    place: u64,
+    /// Take no image that `is_suspect`.
+    #[serde(default)]
+    avoid_suspects: bool,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Who {
+    /// The worker's name, for reasons and to give retries to others; at most 64 bytes. With it, a wait for a lease may end early
+    /// without an image: ask again.
+    #[param(min_length = 1, max_length = 64, nullable = false)]
+    worker: Option<String>,
+    /// Its failed attempts in a row. Retries prefer workers with fewer.
+    #[serde(default)]
+    failures: u32,
+}
+
+impl Who {
+    fn facts(&self) -> Result<WorkerFacts, Problem> {
+        match self.worker.as_deref().and_then(fault_of_name) {
+            Some(text) => Err(Problem::bad(text)),
+            None => Ok(WorkerFacts::new(self.worker.as_deref().unwrap_or_default(), self.failures)),
+        }
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Doing {
+    /// The worker only waits, as for a full receiver, so the attempt's time starts anew.
+    #[serde(default)]
+    waits: bool,
+}
+
+// An annotation can only have the number itself.
+const _: () = assert!(LEASE_WAIT_MS_MAX == 20_000);
+
+#[derive(Serialize, ToSchema)]
+struct Lease {
+    name: String,
+    /// The id of the pool, for all further requests about this lease and its image.
+    inbox: String,
+    /// Null if there was none: ask again with the same lease, unless it is over.
+    #[schema(required = true)]
+    image: Option<Image>,
+    /// The image had failed before it was leased by its place. It is failed again when it is given back.
+    was_failed: bool,
+    #[serde(flatten)]
+    time: LeaseTime,
+}
+
+#[derive(Serialize, ToSchema)]
+struct LeaseTime {
+    /// How long the lease lasts from now, unless it is renewed.
+    lease_ms: u64,
+    /// It has no image any more: draw another.
+    is_over: bool,
+    /// In a renewal by a named worker: how long the pool now lets an attempt last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    attempt_ms: Option<u64>,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Changed {
+    /// 1, or 0 if nothing had to be done, or could be.
+    images: u64,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+/// Lease an image; a lease gets only one, however often this is repeated
+#[utoipa::path(
+    put, path = "/v1/pools/{name}/leases/{lease}", tag = "pools", params(OfLease, Wish, Meant, Who),
+    responses((status = 200, description = "The lease, and its image if it has one.", body = Lease)),
+)]
+async fn lease(
+    State(door): Shared,
+    Path(path): Path<OfLease>,
+    (Query(wish), Query(who), Query(meant)): (Query<Wish>, Query<Who>, Query<Meant>),
+    Extension(hangup): Extension<Hangup>,
+    notes: Notes,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Lease>, Problem> {
+    let (caller, lease, began) = (door.callers.of(callers::token(&headers)?)?, number_of(&path.lease)?, Instant::now());
+    if wish.wait_ms > LEASE_WAIT_MS_MAX {
+        return Err(Problem::bad(format!("wait_ms is at most {LEASE_WAIT_MS_MAX}")));
+    }
+    let mut worker = who.facts()?;
+    worker.avoids_suspects = wish.avoid_suspects;
+    let pool = Pool::find(caller, path.name, &meant).await?.for_worker(worker);
+    let ask = |wait_ms| {
+        pool.change(InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(wish.place), done: InboxSeq(0), wait_ms })
+    };
+    let (mut changed, mut permit) = (ask(0).await?, None);
+    // A wait only ends with the call to ask again. A named worker does that itself, which proves that it is still there.
+    while changed.leased.is_none() && !changed.is_over && wish.place == 0 {
+        let left_ms = u128::from(wish.wait_ms).saturating_sub(began.elapsed().as_millis());
+        if left_ms == 0 {
+            break;
+        }
+        permit = Some(permit.map_or_else(|| door.waiting.permit(pool.caller.owner(&pool.name), 1), Ok)?);
+        changed = ask(left_ms.min(proto::pools::LEASE_WAIT_MS_MAX.into()) as u32).await?;
+        if who.worker.is_some() || hangup.has_happened() {
+            break;
+        }
+    }
+    let Pool { caller, name, id: inbox, .. } = pool;
+    let viewer = Viewer { caller, name, meant: Meant { inbox: Some(inbox.clone()) } };
+    let time =
+        LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, attempt_ms: None, notes: notes.texts() };
+    let image = changed.leased.map(|image| viewer.describe(&image));
+    Ok(Json(Lease { image, was_failed: changed.was_failed, name: viewer.name, inbox, time }))
+}
+
+/// Renew a lease; do that when a quarter of its time has passed
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/leases/{lease}/renew", tag = "pools", params(OfLease, Known, Who, Doing),
+    responses((status = 200, description = "Its time.", body = LeaseTime)),
+)]
+async fn renew(
+    State(door): Shared,
+    Path(path): Path<OfLease>,
+    Query(known): Query<Known>,
+    (Query(doing), Query(who)): (Query<Doing>, Query<Who>),
+    notes: Notes,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<LeaseTime>, Problem> {
+    let action = InboxAction::Renew { lease: number_of(&path.lease)?, lease_ms: 0 };
+    let mut worker = who.facts()?;
+    worker.is_waiting = doing.waits;
+    let pool = Pool::of((&door, &headers), path.name.clone(), known.inbox).await?.for_worker(worker);
+    let changed = pool.change(action).await?;
+    let attempt_ms = match who.worker {
+        Some(_) => {
+            Some(pool.caller.client()?.waiting(&path.name, InboxSeq(u64::MAX), false).await?.inbox.rules.attempt_ms())
+        }
+        None => None,
+    };
+    Ok(Json(LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, attempt_ms, notes: notes.texts() }))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Why {
+    /// `failed`: this attempt has. `rejected`: no attempt can succeed. `untouched`: this was no attempt.
+    #[param(inline)]
+    how: How,
+    /// For people. Its last 512 bytes are kept.
+    #[serde(default)]
+    reason: String,
+}
+
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum How {
+    Failed,
+    Rejected,
+    Untouched,
+}
+
+/// Give the image of a lease back
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/leases/{lease}/back", tag = "pools", params(OfLease, Known, Why, Who),
+    responses((status = 200, description = "The lease has no image any more.", body = Changed)),
+)]
+async fn give_back(
+    State(door): Shared,
+    Path(path): Path<OfLease>,
+    Query(known): Query<Known>,
+    (Query(why), Query(who)): (Query<Why>, Query<Who>),
+    notes: Notes,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Changed>, Problem> {
+    let how = match why.how {
+        How::Failed => Back::Retry,
+        How::Rejected => Back::Reject,
+        How::Untouched => Back::Untouched,
+    };
+    let action = InboxAction::GiveBack { lease: number_of(&path.lease)?, how, reason: reason_of(&why.reason) };
+    Pool::of((&door, &headers), path.name, known.inbox).await?.for_worker(who.facts()?).count(action, &notes).await
+}
+
+/// Finish an image that was leased, without a result
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/images/{place}/done", tag = "pools", params(OfImage, Known),
+    responses((status = 200, description = "It is gone, unless it was never leased.", body = Changed)),
+)]
+async fn done(
+    State(door): Shared,
+    Path(path): Path<OfImage>,
+    Query(known): Query<Known>,
+    notes: Notes,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Changed>, Problem> {
+    let action = InboxAction::Done { places: vec![InboxSeq(path.place)] };
+    Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
+}
+
+/// Give a failed image all its attempts again
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/images/{place}/retry", tag = "pools", params(OfImage, Known),
+    responses((status = 200, description = "It waits again, if it had failed.", body = Changed)),
+)]
+async fn retry(
+    State(door): Shared,
+    Path(path): Path<OfImage>,
+    Query(known): Query<Known>,
+    notes: Notes,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Changed>, Problem> {
+    let action = InboxAction::Revive { places: vec![InboxSeq(path.place)] };
+    Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Under {
+    /// Delete the image only if this lease has it. Otherwise only if none has.
+    #[param(pattern = "^[0-9a-f]{16}$", nullable = false)]
+    lease: Option<String>,
+}
+
+/// Delete an image of a pool
+#[utoipa::path(
+    delete, path = "/v1/pools/{name}/images/{place}", tag = "pools", params(OfImage, Known, Under),
+    responses((status = 200, description = "It is gone, unless `lease` does not fit.", body = Changed)),
+)]
+async fn discard(
+    State(door): Shared,
+    Path(path): Path<OfImage>,
+    Query(known): Query<Known>,
+    Query(under): Query<Under>,
+    notes: Notes,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Changed>, Problem> {
+    let lease = under.lease.as_deref().map_or(Ok(0), number_of)?;
+    let action = InboxAction::Discard { places: vec![InboxSeq(path.place)], is_received: false, lease };
+    Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
+}

@@ -1,0 +1,112 @@
+//! The bytes of an image that waits, whole or in part, under the conditions of RFC 9110.
+
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use headers::{AcceptRanges, CacheControl, ContentLength, ContentRange, ETag, HeaderMapExt, IfMatch, IfNoneMatch};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::shared::door::{Door, Shared};
+use crate::shared::openapi::{Binary, Name};
+use crate::shared::problem::{Notes, Path, Problem, Query};
+use crate::shared::reader::{Reader, open, range_of};
+use crate::shared::viewer::{Meant, Viewer};
+use crate::shared::{callers, description, kinds};
+
+/// Bytes of a file name that a header has as %XX.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(read))
+}
+
+/// Read an image; it stays
+#[utoipa::path(
+    get, path = "/v1/inboxes/{name}/{place}", tag = "images",
+    params(
+        ("name" = Name, Path, description = "The receiver."),
+        ("place" = u64, Path, description = "The image's place in the inbox."),
+        Meant,
+        ("Range" = Option<String>, Header, nullable = false,
+            description = "For example bytes=0-1023. Several ranges get the whole image."),
+        ("If-Range" = Option<String>, Header, nullable = false, description = "The range counts only with this ETag."),
+        ("If-None-Match" = Option<String>, Header, nullable = false, description = "ETags of images that you have."),
+    ),
+    responses(
+        (status = 200, description = "The whole image.", body = Binary, content_type = "*/*", headers(
+            ("Heliograph-Path" = String, description = "Its path, percent-encoded."),
+            ("Heliograph-Modified" = String, description = "Its time, by RFC 3339."),
+            ("Heliograph-Content-Type" = String, description = "The content type that its sender gave."),
+            ("Heliograph-Labels" = String, description = "Its labels, written as a query: `line=3&verdict=ok`."),
+        )),
+        (status = 206, description = "A part of it.", body = Binary, content_type = "*/*"),
+        (status = 304, description = "It is the one that you have."),
+    ),
+)]
+async fn read(
+    State(door): Shared,
+    Path((name, place)): Path<(String, u64)>,
+    Query(meant): Query<Meant>,
+    method: Method,
+    notes: Notes,
+    asked: HeaderMap,
+) -> Result<Response, Problem> {
+    let mut viewer = Viewer { caller: door.callers.of(callers::token(&asked)?)?, name, meant };
+    // A client that probably has the image needs none of its bytes.
+    let opened = if asked.contains_key(header::IF_NONE_MATCH) { None } else { open(&mut viewer, place).await? };
+    let (image, chunk) = match opened {
+        Some((image, chunk)) => (Some(image), Some(chunk)),
+        None => (viewer.find(place).await?, None),
+    };
+    let Some(image) = image else {
+        let name = viewer.name;
+        let text = format!("no image waits at place {place}: it was received, or comes later. See /v1/inboxes/{name}");
+        return Err(Problem::new(StatusCode::NOT_FOUND, text));
+    };
+    let length = image.fingerprint.length;
+    let tag: ETag = format!("\"{:016x}-{length}\"", image.fingerprint.checksum).parse().expect("digits in quotes");
+    if asked.typed_get::<IfMatch>().is_some_and(|wanted| !wanted.precondition_passes(&tag)) {
+        let text = "the image at this place is not the one that If-Match names: list the inbox again";
+        return Err(Problem::new(StatusCode::PRECONDITION_FAILED, text));
+    }
+    let mut headers = HeaderMap::new();
+    headers.typed_insert(tag.clone());
+    headers.typed_insert(CacheControl::new().with_private().with_no_cache());
+    if asked.typed_get::<IfNoneMatch>().is_some_and(|known| !known.precondition_passes(&tag)) {
+        return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
+    }
+    let (status, (start, end)) = match range_of(&asked, &tag, length).filter(|_| method == Method::GET) {
+        None => (StatusCode::OK, (0, length)),
+        Some((start, end)) if start < end => {
+            headers.typed_insert(ContentRange::bytes(start..end, length).expect("it has an end"));
+            (StatusCode::PARTIAL_CONTENT, (start, end))
+        }
+        Some(_) => {
+            let problem = Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, format!("the image has {length} bytes"));
+            let mut response = problem.into_response();
+            response.headers_mut().typed_insert(ContentRange::unsatisfied_bytes(length));
+            return Ok(response);
+        }
+    };
+    headers.typed_insert(AcceptRanges::bytes());
+    headers.typed_insert(ContentLength(end - start));
+    description::write_headers(&image.details, &mut headers, &notes);
+    let given = image.details.content_type().and_then(kinds::harmless);
+    let name = utf8_percent_encode(&image.name, ESCAPED).to_string();
+    let (kind, pieces) = Reader::new(viewer, image, (start, end)).begin(chunk).await?;
+    let shown = if kind.is_some() { "inline" } else { "attachment" };
+    let described = [
+        (header::CONTENT_TYPE, kind.or(given.as_deref()).unwrap_or("application/octet-stream").to_owned()),
+        (header::CONTENT_DISPOSITION, format!("{shown}; filename*=UTF-8''{name}")),
+        (header::CONTENT_SECURITY_POLICY, "default-src 'none'; sandbox".to_owned()),
+    ];
+    Ok((status, headers, described, Body::from_stream(pieces)).into_response())
+}

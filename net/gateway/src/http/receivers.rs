@@ -1,0 +1,35 @@
+//! Counts who is connected to inboxes. Only one node knows that of each: its home, or the leader if it is a pool.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use client::{AsyncClient, Options, Routing};
+use proto::client::NodeStatus;
+use proto::inboxes::InboxStatus;
+
+use crate::shared::callers::Caller;
+use crate::shared::limits::GLANCE_PATIENCE;
+
+/// The receivers or workers of each of these inboxes, which are a page of the list with that `prefix` and `after`. An inbox is left
+/// out if its node does not answer in time.
+pub async fn count(caller: &Caller, inboxes: &[InboxStatus], (prefix, after): (&str, &str)) -> BTreeMap<String, u64> {
+    let Ok(NodeStatus { ring, leader, .. }) = caller.status().await else { return BTreeMap::new() };
+    let mut by_address: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for inbox in inboxes {
+        if let Some(member) = if inbox.pool.is_some() { ring.member(leader) } else { ring.home(&inbox.name) } {
+            by_address.entry(&member.client_address).or_default().push(&inbox.name);
+        }
+    }
+    let (mut counts, began) = (BTreeMap::new(), Instant::now());
+    for (address, names) in by_address {
+        if began.elapsed() >= GLANCE_PATIENCE {
+            break;
+        }
+        let (nodes, deadline) = (vec![address.to_owned()], Some(GLANCE_PATIENCE / 2));
+        let client = AsyncClient::new(Options { nodes, routing: Routing::Fixed, deadline, ..caller.connecting() });
+        let Ok(page) = async { client?.inboxes(prefix, after).await }.await else { continue };
+        let own = page.inboxes.into_iter().filter(|inbox| names.contains(&inbox.name.as_str()));
+        counts.extend(own.map(|inbox| (inbox.name, inbox.receivers)));
+    }
+    counts
+}

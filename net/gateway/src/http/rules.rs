@@ -1,0 +1,174 @@
+//! Registers pools, and changes and shows the rules of inboxes. Older gateways would ignore parameters, so these are routes.
+
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use proto::inboxes::InboxStatus;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::shared::body::unused::UnusedBody;
+use crate::shared::callers;
+use crate::shared::door::{Door, Shared};
+use crate::shared::openapi::Name;
+use crate::shared::problem::{Notes, Path, Problem, Query};
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(register_pool)).routes(routes!(change_rules))
+}
+
+/// In a request, a rule that is left out stays as it is, and 0 removes it.
+#[derive(Deserialize, Serialize, IntoParams, ToSchema)]
+#[into_params(parameter_in = Query)]
+struct Rules {
+    /// The inbox is full with so many images.
+    #[param(nullable = false)]
+    max_images: Option<u64>,
+    /// It is full with so many bytes.
+    #[param(nullable = false)]
+    max_bytes: Option<u64>,
+    /// Whether a full inbox deletes its oldest images, instead of refusing new ones.
+    #[param(nullable = false)]
+    drops_oldest: Option<bool>,
+    /// Images are deleted when they have waited for this long.
+    #[param(nullable = false)]
+    keep_for_ms: Option<u64>,
+    /// An image of a pool fails after so many attempts; by default 5.
+    #[param(nullable = false, maximum = 1000)]
+    attempts: Option<u32>,
+    /// The wait after the first attempt, by default a second. Each further one is four times as long.
+    #[param(nullable = false)]
+    retry_after_ms: Option<u64>,
+    /// How long a lease lasts unless it is renewed: at least a second, by default 15.
+    #[param(nullable = false)]
+    lease_ms: Option<u64>,
+    /// How long one attempt may take: at least a second, by default an hour.
+    #[param(nullable = false)]
+    attempt_time_ms: Option<u64>,
+}
+
+/// The rules of an inbox, and what they and workers have done.
+#[derive(Serialize, ToSchema)]
+pub struct Standing {
+    rules: Rules,
+    /// When its oldest image was accepted, in milliseconds since 1970; null if none waits.
+    #[schema(required = true)]
+    oldest_ms: Option<u64>,
+    /// Images that were deleted for their age.
+    expired: u64,
+    /// Images that were deleted to make room, or from a pool by a client.
+    dropped: u64,
+    /// Whether its limits would refuse another image of its average size.
+    is_full: bool,
+    /// Null for an ordered inbox.
+    #[schema(required = true)]
+    pool: Option<Stages>,
+}
+
+/// The images of a pool by their stage.
+#[derive(Serialize, ToSchema)]
+struct Stages {
+    fresh: u64,
+    leased: u64,
+    waiting: u64,
+    failed: u64,
+}
+
+impl Standing {
+    /// As the status says.
+    pub fn of(inbox: &InboxStatus) -> Standing {
+        let client::Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms } =
+            *inbox.rules;
+        let (keep_for_ms, retry_after_ms, attempt_time_ms) = (keep_ms, delay_ms, attempt_ms);
+        Standing {
+            rules: Rules {
+                max_images,
+                max_bytes,
+                drops_oldest,
+                keep_for_ms,
+                attempts,
+                retry_after_ms,
+                lease_ms,
+                attempt_time_ms,
+            },
+            oldest_ms: (inbox.images > 0).then_some(inbox.oldest_ms),
+            expired: inbox.expired,
+            dropped: inbox.dropped,
+            is_full: inbox.is_full,
+            pool: inbox.pool.map(|pool| Stages {
+                fresh: inbox.images - pool.out(),
+                leased: pool.leased,
+                waiting: pool.waiting,
+                failed: pool.failed,
+            }),
+        }
+    }
+}
+
+#[derive(Serialize, ToSchema)]
+struct Configured {
+    name: String,
+    #[serde(flatten)]
+    standing: Standing,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+/// Register a pool, or change its rules
+#[utoipa::path(
+    put, path = "/v1/pools/{name}", tag = "pools",
+    params(("name" = Name, Path, description = "The pool."), Rules),
+    responses((status = 200, description = "It is a pool, with these rules.", body = Configured)),
+)]
+async fn register_pool(
+    door: Shared,
+    Path(name): Path<String>,
+    Query(rules): Query<Rules>,
+    notes: Notes,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Configured>, Problem> {
+    configure(door, (name, true, rules), &notes, &headers).await
+}
+
+/// Change the rules of an inbox; an unknown name gets an ordered one
+#[utoipa::path(
+    put, path = "/v1/inboxes/{name}/rules", tag = "pools",
+    params(("name" = Name, Path, description = "The receiver."), Rules),
+    responses((status = 200, description = "It has these rules.", body = Configured)),
+)]
+async fn change_rules(
+    door: Shared,
+    Path(name): Path<String>,
+    Query(rules): Query<Rules>,
+    notes: Notes,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Configured>, Problem> {
+    configure(door, (name, false, rules), &notes, &headers).await
+}
+
+async fn configure(
+    State(door): Shared,
+    (name, is_pool, rules): (String, bool, Rules),
+    notes: &Notes,
+    headers: &HeaderMap,
+) -> Result<Json<Configured>, Problem> {
+    let Rules { max_images, max_bytes, drops_oldest, keep_for_ms, attempts, retry_after_ms, lease_ms, attempt_time_ms } =
+        rules;
+    let (keep_ms, delay_ms, attempt_ms) = (keep_for_ms, retry_after_ms, attempt_time_ms);
+    let rules =
+        client::Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms };
+    let mut client = door.callers.of(callers::token(headers)?)?.client()?;
+    client.configure(&name, is_pool, rules, "").await?;
+    let inbox = client.inbox(&name).await?;
+    Ok(Json(Configured { standing: Standing::of(&inbox), name: inbox.name, notes: notes.texts() }))
+}

@@ -1,0 +1,163 @@
+//! Searches an inbox from either end, by sender, path, label and state.
+
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderMap, Uri};
+use proto::ids::InboxSeq;
+use proto::pools::Stage;
+use proto::search::Search;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::http::rules::Standing;
+use crate::shared::callers;
+use crate::shared::description::filter_of;
+use crate::shared::door::{Door, Shared};
+use crate::shared::limits::{LIST_MAX, LIST_TEXT_BYTES_MAX, SEARCH_STEPS_MAX};
+use crate::shared::openapi::{Filter, Name};
+use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
+use crate::shared::viewer::{Image, Meant, Viewer, text_bytes};
+
+/// Characters of `path`. Any so many fit into the bytes of a path.
+const TEXT_MAX: usize = 256;
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(search))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Wanted {
+    /// Which images come first; by default the oldest.
+    #[serde(default)]
+    #[param(inline)]
+    order: Order,
+    /// Only images that come after this place, in that order.
+    #[serde(default)]
+    past: u64,
+    /// At most so many.
+    #[param(nullable = false, minimum = 1, maximum = 256)]
+    limit: Option<usize>,
+    /// Only images of this sender.
+    #[serde(default)]
+    #[param(pattern = "^[A-Za-z0-9._@/-]{0,161}$")]
+    from: String,
+    /// Only images with this text in their path, or in their name if they have none. Upper and lower case are the same.
+    #[serde(default)]
+    #[param(max_length = 256)]
+    path: String,
+    /// Only images in one of these states, separated by commas. All images of an ordered inbox are fresh.
+    #[param(nullable = false, pattern = "^(fresh|leased|waiting|failed)(,(fresh|leased|waiting|failed))*$")]
+    state: Option<String>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum Order {
+    #[default]
+    Oldest,
+    Newest,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Findings {
+    name: String,
+    /// The id of the inbox, among all clusters. Places count only together with it.
+    inbox: String,
+    /// All images of the inbox, wanted or not.
+    waiting: u64,
+    bytes: u64,
+    /// The last place that an image has got.
+    last_place: u64,
+    /// Whether it takes only sealed images. Their paths and labels cannot be searched.
+    is_sealed: bool,
+    #[serde(flatten)]
+    standing: Standing,
+    images: Vec<Image>,
+    /// The `past` with which the search goes on, even if it has found nothing yet; null at its end.
+    #[schema(required = true)]
+    next_past: Option<u64>,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+/// Search the images that wait, as one node knows them; they stay
+#[utoipa::path(
+    get, path = "/v1/inboxes/{name}/search", tag = "images",
+    params(("name" = Name, Path, description = "The receiver."), Wanted, Filter, Meant),
+    responses((status = 200, description = "Images in the order that was asked for.", body = Findings)),
+)]
+async fn search(
+    State(door): Shared,
+    Path(name): Path<String>,
+    Query(wanted): Query<Wanted>,
+    Query(meant): Query<Meant>,
+    uri: Uri,
+    notes: Notes,
+    headers: HeaderMap,
+) -> Result<Json<Findings>, Problem> {
+    let mut viewer = Viewer { caller: door.callers.of(callers::token(&headers)?)?, name: name.clone(), meant };
+    let mut search = Search { name, details: filter_of(&uri)?, ..wanted.into_search()? };
+    let (mut images, mut bytes, mut steps) = (Vec::new(), 0, 0);
+    loop {
+        let mut client = viewer.caller.client()?;
+        let found = client.search(&search).await?;
+        let inbox = viewer.meant.check(client.cluster(), &viewer.name, found.inbox.inbox)?;
+        viewer.meant.inbox = Some(inbox.clone());
+        images.extend(found.images.iter().map(|image| viewer.describe(image)));
+        bytes += found.images.iter().map(text_bytes).sum::<usize>();
+        (search.past, search.limit) = (found.next, search.limit.saturating_sub(found.images.len() as u32));
+        steps += 1;
+        if found.next.0 == 0 || search.limit == 0 || bytes >= LIST_TEXT_BYTES_MAX || steps == SEARCH_STEPS_MAX {
+            return Ok(Json(Findings {
+                name: viewer.name,
+                inbox,
+                waiting: found.inbox.images,
+                bytes: found.inbox.bytes,
+                last_place: found.inbox.acked.0 + found.inbox.images,
+                is_sealed: !found.inbox.seal.is_empty(),
+                standing: Standing::of(&found.inbox),
+                images,
+                next_past: Some(found.next.0).filter(|place| *place > 0),
+                notes: notes.texts(),
+            }));
+        }
+    }
+}
+
+impl Wanted {
+    fn into_search(self) -> Result<Search, Problem> {
+        let Wanted { order, past, limit, from: sender, path: text, state } = self;
+        let limit = limit.unwrap_or(LIST_MAX);
+        if limit == 0 || limit > LIST_MAX {
+            return Err(Problem::bad(format!("limit is 1 to {LIST_MAX}")));
+        }
+        if text.chars().count() > TEXT_MAX {
+            return Err(Problem::bad(format!("path has at most {TEXT_MAX} characters: give a part of it")));
+        }
+        if proto::name::check_prefix(&sender).is_err() {
+            return Err(Problem::bad(format!("{} is not the name of a sender", quoted(&sender))));
+        }
+        let mut stages = 0;
+        for word in state.iter().flat_map(|words| words.split(',')) {
+            let stage = Stage::ALL.into_iter().find(|stage| stage.to_string() == word);
+            if stage.is_none() && word != "fresh" {
+                return Err(Problem::bad(format!(
+                    "{} is no state: give fresh, leased, waiting or failed",
+                    quoted(word)
+                )));
+            }
+            stages |= Search::bit_of(stage);
+        }
+        let (past, is_backwards, limit) = (InboxSeq(past), order == Order::Newest, limit as u32);
+        Ok(Search { past, is_backwards, limit, sender, text, stages, ..Search::default() })
+    }
+}

@@ -1,0 +1,334 @@
+//! `POST /v1/images`. 201 means that every picture of the request is stored as its sender meant it.
+//!
+//! ```text
+//! body --content: digests, coding--> [parts --form-->] spool --way--> cluster
+//! ```
+//! Nothing is sent before the whole body has arrived and was found right. Until then a request has no session and no permit, and
+//! keeps its turn only for a moment.
+
+mod form;
+mod turn;
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, Uri};
+use serde::Serialize;
+use tokio::sync::Semaphore;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use self::form::{Address, Form};
+use self::turn::Turn;
+use crate::shared::body::content::Content;
+use crate::shared::body::head;
+use crate::shared::body::parameters::Parameters;
+use crate::shared::body::parts::{self, Parts};
+use crate::shared::callers::{self, Caller};
+use crate::shared::description::{Asked, Described, Offered};
+use crate::shared::door::{Door, Shared};
+use crate::shared::limits::{MEMORY_BYTES_MAX, TURN, TURN_OF_BODY, TURN_PATIENCE, TURNS_BYTES};
+use crate::shared::openapi::{Binary, Describing, FormOfFiles, IdempotencyKey, Name, Receivers};
+use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
+use crate::shared::spool::{self, Spool, Spooled};
+use crate::shared::way::{self, Sending, Way};
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    let (schemas, mut paths, handler) = routes!(send);
+    let mut same = paths.paths["/v1/images"].clone();
+    if let Some(post) = &mut same.post {
+        post.operation_id = Some("send_described".to_owned());
+        post.summary =
+            Some("The same as POST /v1/images, but a gateway that would drop a path or labels answers 404".to_owned());
+    }
+    paths.paths.insert("/v1/images/described".to_owned(), same);
+    OpenApiRouter::new().routes((schemas, paths, handler)).routes(routes!(send_after))
+}
+
+impl Address {
+    fn sending(&self, described: Described) -> Result<Sending, Problem> {
+        let missing =
+            |field| Problem::bad(format!("missing field `{field}`: expected /v1/images?from=SENDER&to=RECEIVER"));
+        let from = self.from.clone().ok_or_else(|| missing("from"))?;
+        Ok(Sending { from, to: self.to.clone().ok_or_else(|| missing("to"))?, described })
+    }
+}
+
+/// An image that is stored. All of this is the same when it is sent again under its key.
+#[derive(Clone, Serialize, ToSchema)]
+struct Stored {
+    /// Its id.
+    image: String,
+    /// The log record that accepted it.
+    record: u64,
+    bytes: u64,
+    /// Its CRC-64, in hex.
+    checksum: String,
+    /// The file name that its receivers get.
+    name: String,
+}
+
+impl Stored {
+    fn of(receipt: &client::Receipt, name: String) -> Stored {
+        let (image, checksum) = (receipt.image.to_string(), format!("{:016x}", receipt.fingerprint.checksum));
+        Stored { image, record: receipt.index.0, bytes: receipt.fingerprint.length, checksum, name }
+    }
+}
+
+/// The image; of a form, its first file.
+#[derive(Serialize, ToSchema)]
+pub struct Receipt {
+    #[serde(flatten)]
+    first: Stored,
+    /// Only for a form: all its files, in their order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    images: Vec<Stored>,
+    /// What was changed or ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+impl Receipt {
+    /// That of a single image.
+    pub fn of(receipt: &client::Receipt, name: String, notes: &Notes) -> Receipt {
+        Receipt { first: Stored::of(receipt, name), images: Vec::new(), notes: notes.texts() }
+    }
+}
+
+/// Send an image, or each file of a form; answers once all are accepted
+///
+/// A form is checked whole before its first file is sent. If a later file fails, the problem lists the stored ones in `images`.
+/// Sending the form again with the problem's `idempotency_key` stores only the others.
+#[utoipa::path(
+    post, path = "/v1/images", tag = "images",
+    params(
+        ("from" = Name, Query, description = "Who sends. A form may have it as a field instead."),
+        ("to" = Receivers, Query, description = "Who receives. A form may have it as a field instead."),
+        ("name" = Option<String>, Query, nullable = false,
+            description = "A file name for the receiver. Otherwise `path` or `Content-Disposition` gives it."),
+        Describing,
+        ("Idempotency-Key" = Option<IdempotencyKey>, Header, nullable = false,
+            description = "The image is sent once, however often and wherever the request is repeated."),
+    ),
+    request_body(
+        description = "Any type but a form is the picture itself, which keeps that type and its `Last-Modified`. \
+                       `Content-Encoding` may be gzip or deflate. `Content-Digest`, \
+                       `Repr-Digest`, `Digest` and `Content-MD5` are checked. A `Content-Range` must cover all bytes.",
+        content((Binary = "application/octet-stream"), (FormOfFiles = "multipart/form-data")),
+    ),
+    responses((status = 201, description = "Accepted: it arrives exactly once.", body = Receipt)),
+)]
+async fn send(
+    State(door): Shared,
+    Query(mut address): Query<Address>,
+    uri: Uri,
+    notes: Notes,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<(StatusCode, Json<Receipt>), Problem> {
+    let caller = door.callers.of(callers::token(&headers)?)?;
+    head::check_unconditional(&headers)?;
+    let key = key_of(&headers)?;
+    let kind = Parameters::of(&headers, "content-type")?;
+    let claims_form = kind.kind == "multipart/form-data";
+    let boundary = if claims_form { kind.get("boundary")? } else { None };
+    let mut asked = Asked::of(&uri, &notes)?;
+    let in_query = address.name.take().filter(|name| !name.is_empty());
+    let is_named_by_header = in_query.is_none() && asked.name().is_none();
+    let name =
+        if is_named_by_header { Parameters::of(&headers, "content-disposition")?.file_name()? } else { in_query };
+    let named = name.map(|name| Offered::named(&name, &notes));
+    // What is wrong with the address is said before the body is sent.
+    if boundary.is_none() || address.from.is_some() && address.to.is_some() {
+        let described = asked.describe(&named.clone().unwrap_or_default(), &notes)?;
+        Way::open(caller.clone(), address.sending(described)?, None).await?;
+    }
+    let image_bytes_max = caller.image_bytes_max().await?;
+    let mut receipt = if let Some(boundary) = boundary {
+        let limit = form::bytes_max(&headers, image_bytes_max);
+        let content = Content::open((&headers, body), (limit, form::too_large), &notes)?;
+        let mut spool = Spool::new(&door.spool, content.expected());
+        let parts = Parts::new(content, &boundary)?;
+        let form =
+            Form { parts, spool: &mut spool, address: &mut address, asked: &mut asked, image_bytes_max, notes: &notes };
+        let described = describe_files(form.read().await?, named, &asked, &notes)?;
+        let files = described.into_iter().zip(spool.finish().await?).collect();
+        let images = send_all(caller, &address, files, key, &notes).await?;
+        Receipt { first: images[0].clone(), images, notes: Vec::new() }
+    } else {
+        let content = Content::open((&headers, body), (image_bytes_max, spool::too_large), &notes)?;
+        let mut turn = turn_of(content.expected()).await;
+        let image = turn.keep_for(TURN_OF_BODY, read_picture(&door, content, image_bytes_max)).await?;
+        if claims_form && (image.begins_with(b"--").await? || image.begins_with(b"\r\n--").await?) {
+            return Err(parts::no_boundary());
+        }
+        if kind.kind.starts_with("multipart/") {
+            notes.add("the body was stored whole, as one image: only multipart/form-data with a boundary is split");
+        }
+        let described = asked.describe(&named.unwrap_or_default().with_headers(&headers, &notes), &notes)?;
+        let sent = send_one(caller, &address, (described, image), (key, is_named_by_header), &notes);
+        let first = turn.keep_for(TURN, sent).await?;
+        Receipt { first, images: Vec::new(), notes: Vec::new() }
+    };
+    receipt.notes = notes.texts();
+    Ok((StatusCode::CREATED, Json(receipt)))
+}
+
+/// Send a further image under an idempotency key
+///
+/// This is faster than a new key, and the cluster remembers only the newest image of a key. Repeat the request until it is answered
+/// with 201 or 4xx. After 409 the image has not arrived, and never will: send it under a new key.
+#[utoipa::path(
+    post, path = "/v1/images/after/{image}", tag = "images",
+    params(
+        ("image" = String, Path, pattern = "^s?[0-9]+\\.[0-9]+$", description = "The last image that was accepted under the key."),
+        ("from" = Name, Query, description = "Who sent that one."),
+        ("to" = Receivers, Query, description = "Who receives."),
+        ("name" = Option<String>, Query, nullable = false, description = "A file name for the receiver."),
+        Describing,
+        ("Idempotency-Key" = IdempotencyKey, Header, description = "The key of that image."),
+    ),
+    request_body(description = "The picture, as for POST /v1/images. No form.", content((Binary = "application/octet-stream"))),
+    responses((status = 201, description = "Accepted: it arrives exactly once.", body = Receipt)),
+)]
+async fn send_after(
+    door: Shared,
+    Path(image): Path<String>,
+    Query(address): Query<Address>,
+    uri: Uri,
+    notes: Notes,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<(StatusCode, Json<Receipt>), Problem> {
+    let no_id =
+        |_| Problem::bad(format!("{} is not the id of an image: give `image` of the last receipt", quoted(&image)));
+    let after = Some(image.parse().map_err(no_id)?);
+    if key_of(&headers)?.is_none() {
+        return Err(Problem::bad("an image follows another under the same Idempotency-Key: send that header"));
+    }
+    if Parameters::of(&headers, "content-type")?.kind == "multipart/form-data" {
+        return Err(Problem::bad("a form cannot follow an image: send it to /v1/images"));
+    }
+    send(door, Query(Address { after, ..address }), uri, notes, headers, body).await
+}
+
+fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
+    let key = head::single(headers, "idempotency-key")?;
+    key.as_deref().map(|key| way::check_key(if key.is_ascii() { key } else { "" })).transpose()?;
+    Ok(key)
+}
+
+/// Waits until an image of that length may be read, if it is to stay in memory. Reading more than the cluster takes gains nothing.
+async fn turn_of(bytes: u64) -> Turn<'static> {
+    static TURNS: Semaphore = Semaphore::const_new(TURNS_BYTES);
+    let bytes = if bytes <= MEMORY_BYTES_MAX as u64 { bytes as u32 } else { 0 };
+    Turn::within(TURN_PATIENCE, &TURNS, bytes).await
+}
+
+/// The whole body.
+pub async fn read_picture(door: &Door, mut content: Content, bytes_max: u64) -> Result<Spooled, Problem> {
+    let mut spool = Spool::new(&door.spool, content.expected());
+    while let Some(piece) = content.next().await? {
+        spool.push(piece, bytes_max).await?;
+    }
+    spool.end_image();
+    spool.finish().await?.pop().ok_or_else(|| Problem::bad("the body is empty: an image has at least one byte"))
+}
+
+/// Describes the files of a form. A name or a path in the request replaces that of its only file.
+fn describe_files(
+    mut files: Vec<Offered>,
+    named: Option<Offered>,
+    asked: &Asked,
+    notes: &Notes,
+) -> Result<Vec<Described>, Problem> {
+    if files.len() > 1 && asked.name().is_some() {
+        return Err(Problem::bad("one path cannot be that of several files: put each file's path into its filename"));
+    }
+    let named = named.map(|named| (named.name, named.path)).or_else(|| Some((asked.name()?.to_owned(), None)));
+    match (&mut files[..], named) {
+        (_, None) => {}
+        ([only], Some((name, path))) => {
+            if !only.name.is_empty() && only.name != name {
+                let (old, new) = (quoted(&only.name), quoted(&name));
+                notes.add(format!("the name {old} was changed to {new}, as the request says"));
+            }
+            (only.name, only.path) = (name, path.or(only.path.take()));
+        }
+        (_, Some((name, _))) => notes.add(format!("the name {} was ignored: each file keeps its own", quoted(&name))),
+    }
+    files.iter().map(|file| asked.describe(file, notes)).collect()
+}
+
+/// Sends the body of a request.
+///
+/// Gateways of the first release took no name from a header. If one of them has accepted this request, the key belongs to an image
+/// without a name, and the answer is that image's.
+async fn send_one(
+    caller: Arc<Caller>,
+    address: &Address,
+    (described, image): (Described, Spooled),
+    (key, is_named_by_header): (Option<String>, bool),
+    notes: &Notes,
+) -> Result<Stored, Problem> {
+    let may_be_nameless = is_named_by_header && !described.is_demanded && !described.description.name().is_empty();
+    let send = |described| send_all(caller.clone(), address, vec![(described, image.clone())], key.clone(), notes);
+    let mut sent = send(described).await;
+    if may_be_nameless && sent.as_ref().is_err_and(|problem| problem.status == StatusCode::UNPROCESSABLE_ENTITY) {
+        sent = send(Described::default()).await;
+        notes.add("the name was ignored: the key was used before");
+    }
+    Ok(sent?.remove(0))
+}
+
+/// Sends the files in their order, and stops at the first that fails.
+async fn send_all(
+    caller: Arc<Caller>,
+    address: &Address,
+    files: Vec<(Described, Spooled)>,
+    key: Option<String>,
+    notes: &Notes,
+) -> Result<Vec<Stored>, Problem> {
+    let (count, has_key) = (files.len(), key.is_some());
+    // Several files always get a key: without one, a form that fails halfway could not be completed safely.
+    let key = if has_key || count == 1 { key } else { Some(random_key()?) };
+    let mut ways = Vec::new();
+    for (index, (described, image)) in files.iter().enumerate() {
+        let mut way = Way::open(caller.clone(), address.sending(described.clone())?, key.clone()).await?;
+        way.hide_details(image, notes).await?;
+        ways.push(way.of_file(index).after(address.after));
+    }
+    let mut stored = Vec::new();
+    for (way, (described, image)) in ways.into_iter().zip(files) {
+        let name = described.description.name().to_owned();
+        let receipt = match way.send(image, notes.clone()).await {
+            Ok(receipt) => receipt,
+            Err(problem) if count == 1 => return Err(problem),
+            Err(problem) => return Err(halfway(problem, (&stored, &name), (&key.unwrap_or_default(), has_key))),
+        };
+        stored.push(Stored::of(&receipt, name));
+    }
+    Ok(stored)
+}
+
+/// The answer to a form whose file `name` failed. `is_own` tells that the key came with the request.
+fn halfway(mut problem: Problem, (stored, name): (&[Stored], &str), (key, is_own): (&str, bool)) -> Problem {
+    // Clients repeat a request after a server error. Without the key, the stored files would arrive twice.
+    if problem.status.is_server_error() && !is_own && !stored.is_empty() {
+        problem.status = StatusCode::CONFLICT;
+    }
+    let (name, count) = (quoted(name), stored.len());
+    let text = format!(
+        "the file {name} failed; the {count} before it are stored. Send the form again only with `Idempotency-Key: {key}`. The cause"
+    );
+    problem.within(&text).with_member("images", stored).with_member("idempotency_key", key)
+}
+
+fn random_key() -> Result<String, Problem> {
+    let random = || getrandom::u64().map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error));
+    Ok(format!("{:016x}{:016x}", random()?, random()?))
+}

@@ -1,0 +1,27 @@
+//! Turns keep a crowd from filling the memory for bodies. Whoever is slow gives up the turn and goes on, so that nobody waits with them.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
+
+/// A turn, until it is given up or dropped.
+pub struct Turn<'a>(Option<SemaphorePermit<'a>>);
+
+impl<'a> Turn<'a> {
+    /// Waits for so many permits, and goes on without them after `patience`.
+    pub async fn within(patience: Duration, turns: &'a Semaphore, permits: u32) -> Turn<'a> {
+        Turn(timeout(patience, turns.acquire_many(permits)).await.ok().and_then(Result::ok))
+    }
+
+    /// Does `work`, and gives up the turn once that has taken longer than `time`.
+    pub async fn keep_for<T>(&mut self, time: Duration, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        if let Ok(done) = timeout(time, &mut work).await {
+            return done;
+        }
+        self.0 = None;
+        work.await
+    }
+}

@@ -1,0 +1,151 @@
+//! Connections, from their first byte to their end.
+//!
+//! ```text
+//! crowd: is there room? --> first byte: TLS or plain? --> requests (hyper) --> linger --> close
+//! ```
+//! Every wait for the client is a read or a write on the socket, and `line` bounds those. No route needs a timeout of its own for a client.
+
+mod crowd;
+pub mod guard;
+pub mod https;
+mod line;
+pub mod probes;
+mod request;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use proto::tunnel::Tunnel;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+use tokio_rustls::TlsAcceptor;
+
+use self::crowd::Crowd;
+use self::line::{Line, Socket};
+use self::request::Arrival;
+pub use self::request::Doors;
+use crate::shared::limits::{ACCEPT_AGAIN, BUFFER_BYTES, LINGER, LINGER_MALFORMED};
+use crate::shared::waiting::Waiting;
+
+/// Who may speak HTTP without TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Plain {
+    /// Whoever reaches the port.
+    Anybody,
+    /// Clients with a loopback address.
+    Loopback,
+    /// Nobody.
+    Nobody,
+}
+
+/// What all connections of a gateway share.
+pub struct Server {
+    pub doors: Doors,
+    pub tls: Option<TlsAcceptor>,
+    pub plain: Plain,
+    pub has_keys: bool,
+    pub silence: Duration,
+    pub connections_max: usize,
+    pub waiting: Arc<Waiting>,
+}
+
+impl Server {
+    /// Serves those who connect to a door, and the connections of other gateways that the node passes on. Never returns.
+    pub async fn run(self, [http, s3]: [Option<TcpListener>; 2], mut passed: mpsc::Receiver<std::net::TcpStream>) {
+        let mut crowd = Crowd::new(self.connections_max, self.waiting.clone());
+        let server = Arc::new(self);
+        loop {
+            let next = tokio::select! {
+                accepted = accept(http.as_ref()) => accepted.map(|stream| (stream, false, false)),
+                accepted = accept(s3.as_ref()) => accepted.map(|stream| (stream, false, true)),
+                Some(stream) = passed.recv() => TcpStream::from_std(stream).map(|stream| (stream, true, false)),
+            };
+            let (stream, is_passed, is_s3) = match next {
+                Ok(next) => next,
+                Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept an HTTP connection");
+                    sleep(ACCEPT_AGAIN).await;
+                    continue;
+                }
+            };
+            let allows_plain = server.allows_plain(&stream, is_passed);
+            let line = Arc::new(Line::new(stream, server.silence));
+            let place = crowd.admit(&line).await;
+            let arrival =
+                Arrival { is_passed, is_surplus: place.is_surplus, needs_tls: !allows_plain, is_tls: false, is_s3 };
+            let server = server.clone();
+            tokio::spawn(async move {
+                let outcome = tokio::select! {
+                    outcome = server.serve(&line, arrival) => outcome,
+                    () = line.abandoned() => Ok(()),
+                };
+                if let Err(error) = outcome {
+                    tracing::debug!(%error, "an HTTP connection failed");
+                }
+                drop((line, place));
+            });
+        }
+    }
+
+    fn allows_plain(&self, stream: &TcpStream, is_passed: bool) -> bool {
+        match self.plain {
+            _ if is_passed => !self.has_keys,
+            Plain::Anybody => true,
+            Plain::Loopback => stream.peer_addr().is_ok_and(|peer| peer.ip().to_canonical().is_loopback()),
+            Plain::Nobody => false,
+        }
+    }
+
+    async fn serve(&self, line: &Arc<Line>, arrival: Arrival) -> io::Result<()> {
+        let mut socket = Socket::new(line.clone());
+        let Some(first) = socket.peek().await? else { return Ok(()) };
+        let outcome = match self.tls.as_ref().filter(|_| Tunnel::begins_with(first)) {
+            // Boxed, or plain connections would take as much memory.
+            Some(tls) => {
+                let mut stream = Box::new(Box::pin(tls.accept(socket)).await?);
+                stream.get_mut().1.set_buffer_limit(Some(BUFFER_BYTES));
+                self.answer(stream, line, Arrival { needs_tls: false, is_tls: true, ..arrival }).await
+            }
+            None => self.answer(socket, line, arrival).await,
+        };
+        match &outcome {
+            Ok(()) => line.linger(LINGER).await,
+            Err(error) if error.is_parse() => line.linger(LINGER_MALFORMED).await,
+            Err(_) => {}
+        }
+        outcome.map_err(io::Error::other)
+    }
+
+    /// Answers requests until one side closes.
+    async fn answer(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        line: &Arc<Line>,
+        arrival: Arrival,
+    ) -> hyper::Result<()> {
+        let service = service_fn(|request| request::answer(self.doors.clone(), line.clone(), arrival, request));
+        http1::Builder::new()
+            // Some clients close their half after the request. With this, hyper also reads only when it needs more from the client.
+            .half_close(true)
+            // It would count the time in which bytes move, too.
+            .header_read_timeout(None)
+            .max_buf_size(BUFFER_BYTES)
+            .max_header_size(BUFFER_BYTES)
+            .serve_connection(TokioIo::new(stream), service)
+            .await
+    }
+}
+
+async fn accept(listener: Option<&TcpListener>) -> io::Result<TcpStream> {
+    match listener {
+        Some(listener) => listener.accept().await.map(|(stream, _)| stream),
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,219 @@
+//! The socket of one client, and for how long that client has kept the gateway waiting.
+//!
+//! A read or write fails once it has waited for `silence` while no byte moved in either direction. That lies below TLS and HTTP, so it
+//! bounds handshakes, headers, bodies, unread answers and idle connections alike, and never ends a slow client that makes progress.
+
+use std::future::poll_fn;
+use std::io::{self, ErrorKind, IoSlice};
+use std::net::Shutdown;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use socket2::SockRef;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, Interest, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, Sleep, sleep, timeout};
+
+use crate::shared::hangup::Hangup;
+use crate::shared::limits::{LINGER_BYTES_MAX, UNSENT_BYTES, YIELD_IDLE, YIELD_STALLED};
+
+/// See the top of this file.
+pub struct Line {
+    stream: TcpStream,
+    silence: Duration,
+    waits: Mutex<Waits>,
+    has_events: watch::Sender<bool>, // whether the last answer is a stream of events
+    evicted: Notify,
+    pub hangup: Hangup,
+}
+
+/// Since when the gateway waits for the client.
+#[derive(Default)]
+struct Waits {
+    read: Option<Instant>,
+    write: Option<Instant>,
+    request: Option<Instant>, // for a whole head; single bytes do not end this wait
+    is_handling: bool,        // a request has come, and has no answer yet
+    has_timed_out: bool,
+}
+
+/// Reads and writes a line.
+pub struct Socket {
+    line: Arc<Line>,
+    alarm: Pin<Box<Sleep>>,
+}
+
+impl Line {
+    pub fn new(stream: TcpStream, silence: Duration) -> Line {
+        // Both fail only for a socket that is broken, which the first read reports.
+        let _ = stream.set_nodelay(true);
+        // Otherwise the kernel takes megabytes, and a slow reader seems silent until it has read a third of them.
+        let _ = SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES);
+        let waits = Mutex::new(Waits { request: Some(Instant::now()), ..Waits::default() });
+        Line {
+            stream,
+            silence,
+            waits,
+            has_events: watch::Sender::new(false),
+            evicted: Notify::new(),
+            hangup: Hangup::default(),
+        }
+    }
+
+    /// The head of a request has come.
+    pub fn on_request(&self) {
+        *self.waits() = Waits { is_handling: true, ..Waits::default() };
+    }
+
+    /// The head of its answer is ready.
+    pub fn on_answer(&self, has_events: bool) {
+        self.waits().is_handling = false;
+        if self.has_events.send_replace(has_events) != has_events {
+            // Events are too few to block a write. Only the kernel notices that nobody acknowledges them.
+            let _ = SockRef::from(&self.stream).set_tcp_user_timeout(has_events.then_some(self.silence));
+        }
+    }
+
+    /// For how long the client was silent, if a read or write failed for that.
+    pub fn timed_out(&self) -> Option<Duration> {
+        self.waits().has_timed_out.then_some(self.silence)
+    }
+
+    /// From when on it must make room for another client in a full gateway. `None` while it does not wait for its own.
+    pub fn yields_at(&self) -> Option<Instant> {
+        let waits = self.waits();
+        match (waits.write, waits.request) {
+            (None, Some(since)) => Some(since + YIELD_IDLE),
+            _ => waits.write.or(waits.read).map(|since| since + YIELD_STALLED),
+        }
+    }
+
+    /// Ends the connection.
+    pub fn evict(&self) {
+        self.evicted.notify_one();
+    }
+
+    /// Returns when it is evicted, or when a client that gets events has closed it. Other answers end by themselves.
+    pub async fn abandoned(&self) {
+        let closed = async {
+            // Unlike `READABLE`, this is not met by bytes that wait to be read, such as the last record of TLS.
+            let _ = self.stream.ready(Interest::PRIORITY).await;
+            self.hangup.on_closed();
+            let _ = self.has_events.subscribe().wait_for(|has_events| *has_events).await;
+        };
+        tokio::select! {
+            () = closed => {}
+            () = self.evicted.notified() => {}
+        }
+    }
+
+    /// Discards what the client still sends, for at most `time`. Closing with unread bytes resets the connection, and a client that is
+    /// still writing would see that instead of its answer.
+    pub async fn linger(self: &Arc<Line>, time: Duration) {
+        if self.timed_out().is_some() {
+            return;
+        }
+        // Whatever fails here, the connection is over.
+        let _ = SockRef::from(&self.stream).shutdown(Shutdown::Write);
+        let mut rest = Socket::new(self.clone()).take(LINGER_BYTES_MAX);
+        let _ = timeout(time, tokio::io::copy(&mut rest, &mut tokio::io::sink())).await;
+    }
+
+    fn waits(&self) -> MutexGuard<'_, Waits> {
+        self.waits.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Socket {
+    pub fn new(line: Arc<Line>) -> Socket {
+        Socket { alarm: Box::pin(sleep(line.silence)), line }
+    }
+
+    /// The next byte, which stays unread; `None` at the end.
+    pub async fn peek(&mut self) -> io::Result<Option<u8>> {
+        let mut byte = [0];
+        let peek = |cx: &mut Context<'_>| {
+            let peeked = self.line.stream.poll_peek(cx, &mut ReadBuf::new(&mut byte));
+            self.watch(cx, Interest::READABLE, peeked)
+        };
+        Ok((poll_fn(peek).await? > 0).then_some(byte[0]))
+    }
+
+    /// Notes how a read or write went. Turns it into an error if it has waited too long.
+    fn watch<T>(&mut self, cx: &mut Context<'_>, way: Interest, polled: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        let (now, mut guard) = (Instant::now(), self.line.waits());
+        let waits = &mut *guard;
+        let (own, other) = match way.is_readable() {
+            true => (&mut waits.read, &mut waits.write),
+            false => (&mut waits.write, &mut waits.read),
+        };
+        if polled.is_ready() {
+            (*own, *other) = (None, other.map(|_| now));
+            return polled;
+        }
+        own.get_or_insert(now);
+        if way.is_readable() && !waits.is_handling {
+            waits.request.get_or_insert(now);
+        }
+        let end = waits.read.max(waits.write).unwrap_or(now) + self.line.silence;
+        if self.alarm.deadline() != end {
+            self.alarm.as_mut().reset(end);
+        }
+        ready!(self.alarm.as_mut().poll(cx));
+        waits.has_timed_out = true;
+        Poll::Ready(Err(io::Error::new(ErrorKind::TimedOut, "the client fell silent")))
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let stream = &self.line.stream;
+        let read = attempt(|| stream.poll_read_ready(cx), || stream.try_read_buf(into).map(drop));
+        self.watch(cx, Interest::READABLE, read)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let stream = &self.line.stream;
+        let written = attempt(|| stream.poll_write_ready(cx), || stream.try_write_vectored(parts));
+        self.watch(cx, Interest::WRITABLE, written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(SockRef::from(&self.line.stream).shutdown(Shutdown::Write))
+    }
+}
+
+/// Makes a call that does not block whenever the socket seems ready for it.
+fn attempt<T>(
+    mut poll_ready: impl FnMut() -> Poll<io::Result<()>>,
+    mut call: impl FnMut() -> io::Result<T>,
+) -> Poll<io::Result<T>> {
+    loop {
+        ready!(poll_ready())?;
+        match call() {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            outcome => return Poll::Ready(outcome),
+        }
+    }
+}

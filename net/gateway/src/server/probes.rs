@@ -1,0 +1,147 @@
+//! What balancers and orchestrators ask: whether the process runs, and whether it can accept images.
+//!
+//! A probe needs no key, no TLS and no header. The gateway of a node asks only that node, which answers without asking others. So a silent
+//! node fails no probe but its own.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode, Uri, header};
+use client::{ClientError, NodeReport, Options};
+use proto::client::NodeStatus;
+use proto::error::Refusal;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::shared::door::Report;
+use crate::shared::limits::{GLANCE_PATIENCE, PROBE_NODES_MAX, PROBE_PATIENCE, READY_FRESH, READY_STALE};
+use crate::shared::offload::offload;
+use crate::shared::problem::Problem;
+
+/// Finds out whether images can be accepted, once for all probes that come together.
+pub struct Readiness {
+    options: Options,
+    report: Report,
+    voters: Option<Mutex<Vec<String>>>, // of a gateway without a node: whom it may ask beside those of `options`
+    known: watch::Sender<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    is_ready: bool,
+    at: Option<Instant>,
+    is_asking: bool,
+}
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Readiness>> {
+    OpenApiRouter::new().routes(routes!(is_alive)).routes(routes!(is_ready))
+}
+
+/// Whether the request is answered whoever makes it.
+pub fn is_probe(request: &Request) -> bool {
+    matches!(*request.method(), Method::GET | Method::HEAD) && matches!(request.uri().path(), "/livez" | "/readyz")
+}
+
+/// Balancers probe with `OPTIONS`, by default without a path. That becomes the `GET` that they mean.
+pub fn translate(request: &mut Request) {
+    if request.method() != Method::OPTIONS || request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD) {
+        return;
+    }
+    let path = match request.uri().path() {
+        "/" | "*" | "/readyz" => "/readyz",
+        "/livez" => "/livez",
+        _ => return,
+    };
+    (*request.method_mut(), *request.uri_mut()) = (Method::GET, Uri::from_static(path));
+}
+
+/// Whether the process runs
+#[utoipa::path(get, path = "/livez", tag = "state", responses((status = 200, description = "It runs.", body = String)))]
+async fn is_alive() -> &'static str {
+    "alive\n"
+}
+
+/// Whether the cluster can accept images
+///
+/// The node answers from its own knowledge. `OPTIONS /` gets the same answer.
+#[utoipa::path(get, path = "/readyz", tag = "state", responses((status = 200, description = "It can.", body = String)))]
+async fn is_ready(State(readiness): State<Arc<Readiness>>) -> Result<&'static str, Problem> {
+    let text = "this node knows no leader, or does not answer; see `helio status`";
+    readiness.get().await.then_some("ready\n").ok_or_else(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
+}
+
+impl Readiness {
+    /// With `has_node`, `options` name the node beside this gateway.
+    pub fn new(options: Options, report: Report, has_node: bool) -> Arc<Readiness> {
+        let voters = (!has_node).then(Mutex::default);
+        Arc::new(Readiness { options, report, voters, known: watch::Sender::default() })
+    }
+
+    /// Takes at most `PROBE_PATIENCE`. A node that is slower counts with its last answer, for a while.
+    async fn get(self: &Arc<Readiness>) -> bool {
+        let is_due = self.known.send_if_modified(|known| {
+            let is_due = !known.is_asking && known.at.is_none_or(|at| at.elapsed() >= READY_FRESH);
+            known.is_asking |= is_due;
+            is_due
+        });
+        if is_due {
+            let own = self.clone();
+            tokio::spawn(async move { own.note(own.ask().await) });
+        }
+        let _ = timeout(PROBE_PATIENCE, self.known.subscribe().wait_for(|known| !known.is_asking)).await;
+        let known = self.known.borrow();
+        known.is_ready && known.at.is_some_and(|at| at.elapsed() < READY_STALE)
+    }
+
+    fn note(&self, is_ready: bool) {
+        self.known.send_replace(Known { is_ready, at: Some(Instant::now()), is_asking: false });
+    }
+
+    /// Asks the nodes side by side. The first one that knows a leader decides.
+    async fn ask(&self) -> bool {
+        let mut answers = JoinSet::new();
+        for address in self.addresses() {
+            let Options { key, cluster, .. } = self.options.clone();
+            answers.spawn(async move { NodeReport::fetch(&address, key.as_ref(), cluster, GLANCE_PATIENCE).await });
+        }
+        let mut is_refused = false;
+        while let Some(Ok(answer)) = answers.join_next().await {
+            match answer.map(|report| report.status) {
+                Ok(status) if status.leader.0 > 0 => {
+                    self.learn(&status);
+                    return true;
+                }
+                Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => is_refused = true,
+                Ok(_) | Err(_) => {}
+            }
+        }
+        // `Gateway::options` need not have a key that the nodes admit.
+        is_refused && {
+            let report = self.report.clone();
+            let report = offload(move || report()).await.unwrap_or_default();
+            report["majority"] == true && !report["leader"].is_null()
+        }
+    }
+
+    fn addresses(&self) -> Vec<String> {
+        let mut addresses: Vec<String> = self.options.nodes.iter().take(PROBE_NODES_MAX).cloned().collect();
+        if let Some(voters) = &self.voters {
+            addresses.extend(voters.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned());
+        }
+        addresses.sort_unstable();
+        addresses.dedup();
+        addresses
+    }
+
+    fn learn(&self, status: &NodeStatus) {
+        let Some(voters) = &self.voters else { return };
+        let found = status.ring.members().iter().filter(|member| member.voter).take(PROBE_NODES_MAX);
+        *voters.lock().unwrap_or_else(PoisonError::into_inner) =
+            found.map(|member| member.client_address.clone()).collect();
+    }
+}

@@ -1,0 +1,138 @@
+//! One request between its connection and the routes: what the connection forbids, and what the answer means for the connection.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+
+use axum::Router;
+use axum::body::{Body, Bytes, HttpBody};
+use axum::http::{HeaderName, HeaderValue, Request, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use headers::{Connection, HeaderMapExt};
+use hyper::body::{Frame, Incoming, SizeHint};
+use tower::ServiceExt;
+
+use super::line::Line;
+use crate::server::probes;
+use crate::shared::problem::Problem;
+use crate::shared::relay;
+
+const TUS_RESUMABLE: HeaderName = HeaderName::from_static("tus-resumable");
+
+/// How a connection came.
+#[derive(Clone, Copy)]
+pub struct Arrival {
+    /// From another gateway, through the node's port for clients.
+    pub is_passed: bool,
+    /// When the gateway was full.
+    pub is_surplus: bool,
+    /// Without TLS, from somebody who must use it.
+    pub needs_tls: bool,
+    /// With TLS.
+    pub is_tls: bool,
+    /// At the port of the S3 door.
+    pub is_s3: bool,
+}
+
+/// The routes of both doors.
+#[derive(Clone)]
+pub struct Doors {
+    pub http: Router,
+    pub s3: Router,
+    /// Rewrites an error as S3 clients expect it.
+    pub as_s3: fn(Response) -> futures_lite::future::Boxed<Response>,
+}
+
+/// A body that tells whether it was read to its end.
+struct Tracked {
+    body: Incoming,
+    is_read: Arc<AtomicBool>,
+}
+
+/// The answer to a request.
+pub async fn answer(
+    doors: Doors,
+    line: Arc<Line>,
+    mut arrival: Arrival,
+    request: Request<Incoming>,
+) -> Result<Response, Infallible> {
+    line.on_request();
+    let is_read = Arc::new(AtomicBool::new(request.body().is_end_stream()));
+    let mut request = request.map(|body| Body::new(Tracked { body, is_read: is_read.clone() }));
+    request.extensions_mut().insert(line.hangup.clone());
+    let speaks_tus = request.headers().contains_key(TUS_RESUMABLE);
+    if arrival.is_passed {
+        request.extensions_mut().insert(relay::Passed);
+        arrival.is_s3 = relay::restore_s3(&mut request);
+    } else if arrival.is_s3 && arrival.is_tls {
+        // For URLs in the answer, which another gateway may write.
+        request.headers_mut().entry("x-forwarded-proto").or_insert(HeaderValue::from_static("https"));
+    }
+    let routes = if arrival.is_s3 { doors.s3 } else { doors.http };
+    probes::translate(&mut request);
+    let mut response = match arrival.refusal(&request) {
+        Some(problem) => problem.into_response(),
+        None => routes.oneshot(request).await?,
+    };
+    if let Some(silence) = line.timed_out().filter(|_| !response.status().is_success()) {
+        let text = format!("no byte of the body came for {} s; send it again", silence.as_secs());
+        let (head, body) = Problem::new(StatusCode::REQUEST_TIMEOUT, text).into_response().into_parts();
+        (*response.status_mut(), *response.body_mut()) = (head.status, body);
+        response.headers_mut().remove(header::CONTENT_LENGTH);
+        response.headers_mut().extend(head.headers);
+    }
+    if arrival.is_s3 {
+        response = (doors.as_s3)(response).await;
+    }
+    let headers = response.headers_mut();
+    // The rest of a body stands in the way of the next request.
+    if arrival.is_surplus || arrival.needs_tls || !is_read.load(Ordering::Relaxed) {
+        headers.typed_insert(Connection::close());
+    }
+    if speaks_tus {
+        headers.entry(TUS_RESUMABLE).or_insert(HeaderValue::from_static("1.0.0"));
+    }
+    let kind = headers.get(header::CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
+    line.on_answer(!arrival.is_s3 && kind.starts_with(b"text/event-stream"));
+    Ok(response)
+}
+
+impl Arrival {
+    /// Why this request is not served on such a connection.
+    fn refusal(self, request: &Request<Body>) -> Option<Problem> {
+        if self.is_passed && !self.is_s3 && !relay::admits(request) {
+            return Some(Problem::new(StatusCode::NOT_FOUND, "this port takes only uploads that a gateway passes on"));
+        }
+        if probes::is_probe(request) {
+            return None;
+        }
+        if self.needs_tls {
+            return Some(Problem::bad("this port speaks HTTPS: begin the address with https:// instead of http://"));
+        }
+        let text = "this server has too many connections; try again, or another node";
+        self.is_surplus.then(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
+    }
+}
+
+impl HttpBody for Tracked {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if frame.is_none() || self.body.is_end_stream() {
+            self.is_read.store(true, Ordering::Relaxed);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

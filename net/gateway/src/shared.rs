@@ -1,0 +1,21 @@
+//! What all APIs share: who calls, the bodies of requests, checksums, uploads, and the way to and from the cluster.
+
+pub mod body;
+pub mod callers;
+pub mod checksums;
+pub mod description;
+pub mod domains;
+pub mod door;
+pub mod hangup;
+pub mod kinds;
+pub mod limits;
+pub mod offload;
+pub mod openapi;
+pub mod problem;
+pub mod reader;
+pub mod relay;
+pub mod spool;
+pub mod uploads;
+pub mod viewer;
+pub mod waiting;
+pub mod way;

@@ -1,0 +1,82 @@
+//! Undoes a `Content-Encoding`, a little at a time: however far a body expands, its reader sees the limit passed at once.
+
+use axum::body::Bytes;
+use axum::http::{HeaderMap, StatusCode, header};
+use flate2::{Decompress, FlushDecompress, Status};
+
+use crate::shared::body::head;
+use crate::shared::problem::{Problem, quoted};
+
+/// Bytes that are decompressed at once.
+const PIECE_BYTES: usize = 16 << 10;
+/// The largest window of the format.
+const WINDOW_BITS: u8 = 15;
+
+/// Decompresses one body.
+pub struct Decoder {
+    is_gzip: bool,
+    stream: Option<Decompress>, // from the first byte of a compressed stream to its end
+    has_ended: bool,            // a stream has
+    input: Bytes,
+}
+
+impl Decoder {
+    /// The one that the headers ask for, if any.
+    pub fn of(headers: &HeaderMap) -> Result<Option<Decoder>, Problem> {
+        let is_gzip = match head::content_codings(headers).join(", ").as_str() {
+            "" => return Ok(None),
+            "gzip" | "x-gzip" => true,
+            "deflate" => false,
+            other => {
+                let text = format!("Content-Encoding {} is not supported: use gzip, deflate or none", quoted(other));
+                let problem = Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text);
+                return Err(problem.with_header(header::ACCEPT_ENCODING, "gzip, deflate"));
+            }
+        };
+        Ok(Some(Decoder { is_gzip, stream: None, has_ended: false, input: Bytes::new() }))
+    }
+
+    /// Takes more compressed bytes, after `next` has returned `None`.
+    pub fn feed(&mut self, input: Bytes) {
+        assert!(self.input.is_empty(), "{} bytes are left", self.input.len());
+        self.input = input;
+    }
+
+    /// The next bytes; `None` if more input is needed.
+    pub fn next(&mut self) -> Result<Option<Bytes>, Problem> {
+        let mut output = vec![0; PIECE_BYTES];
+        while self.stream.is_some() || !self.input.is_empty() {
+            // Only gzip may have several streams in a row.
+            if self.has_ended && !self.is_gzip {
+                return Err(self.malformed("bytes follow its end"));
+            }
+            let begin = || if self.is_gzip { Decompress::new_gzip(WINDOW_BITS) } else { Decompress::new(true) };
+            let stream = self.stream.get_or_insert_with(begin);
+            let before = (stream.total_in(), stream.total_out());
+            let status = stream.decompress(&self.input, &mut output, FlushDecompress::None);
+            let (taken, made) = (stream.total_in() - before.0, stream.total_out() - before.1);
+            self.input = self.input.slice(taken as usize..);
+            if status.map_err(|error| self.malformed(&error.to_string()))? == Status::StreamEnd {
+                (self.stream, self.has_ended) = (None, true);
+            }
+            if made > 0 {
+                output.truncate(made as usize);
+                return Ok(Some(output.into()));
+            }
+            if taken == 0 && self.stream.is_some() {
+                break;
+            }
+        }
+        if self.input.is_empty() { Ok(None) } else { Err(self.malformed("it cannot be read")) }
+    }
+
+    /// Whether the body may end here.
+    pub fn finish(&self) -> Result<(), Problem> {
+        if self.has_ended && self.stream.is_none() { Ok(()) } else { Err(self.malformed("it is cut off")) }
+    }
+
+    fn malformed(&self, fault: &str) -> Problem {
+        let format = if self.is_gzip { "gzip" } else { "deflate in the zlib format" };
+        Problem::bad(format!("the body is not {format}, as its Content-Encoding says: {fault}"))
+    }
+}

@@ -1,0 +1,208 @@
+//! What headers and trailers say about the bytes of a body: their digests, and how many they are. All of it concerns the bytes as they are
+//! sent, before a content coding is undone (RFC 9530).
+
+use axum::http::{HeaderMap, HeaderValue};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD_NO_PAD;
+use headers::{ContentRange, HeaderMapExt};
+
+use crate::shared::body::head;
+use crate::shared::checksums::{Algorithm, Sum};
+use crate::shared::problem::{Notes, Problem, quoted};
+
+/// How a field gives its digests.
+enum Layout {
+    /// Pairs of an algorithm and a value.
+    Pairs,
+    /// Only a value. The field's name tells the algorithm.
+    Value(&'static str),
+    Unsupported,
+}
+
+fn layout_of(field: &str) -> Option<Layout> {
+    Some(match field {
+        "content-digest" | "repr-digest" | "digest" | "upload-checksum" | "x-goog-hash" => Layout::Pairs,
+        "content-md5" => Layout::Value("md5"),
+        "x-amz-checksum-crc64nvme" => Layout::Value("crc64nvme"),
+        "x-amz-checksum-sha1" => Layout::Value("sha-1"),
+        "x-amz-checksum-sha256" | "x-amz-content-sha256" => Layout::Value("sha-256"),
+        "unencoded-digest" | "x-amz-decoded-content-length" | "x-amz-trailer" => Layout::Unsupported,
+        _ if field.starts_with("x-amz-checksum-") => Layout::Unsupported,
+        _ => return None,
+    })
+}
+
+/// Whether a field of that name, in lower case, has a digest of the body.
+pub fn is_digest(field: &str) -> bool {
+    layout_of(field).is_some()
+}
+
+/// What was said about a body, and what its bytes have been so far.
+#[derive(Default)]
+pub struct Claims {
+    digests: Vec<(String, Algorithm, Vec<u8>)>, // each with the name of its field
+    lengths: Vec<(&'static str, u64)>,          // the same
+    awaited: Vec<String>,                       // fields with digests that are announced as trailers
+    hashers: Vec<(Algorithm, Sum)>,
+    length: u64,
+}
+
+impl Claims {
+    /// Those of the headers. Refuses what cannot be checked, and a body that is only a part of something.
+    pub fn of(headers: &HeaderMap, notes: &Notes) -> Result<Claims, Problem> {
+        let mut claims = Claims::default();
+        for (field, value) in headers {
+            claims.add(field.as_str(), value, notes)?;
+        }
+        for field in ["Content-Length", "Upload-Length"] {
+            let Some(text) = head::single(headers, field)? else { continue };
+            let malformed = |_| Problem::bad(format!("{field} {} is not a number", quoted(&text)));
+            claims.lengths.push((field, text.parse().map_err(malformed)?));
+        }
+        // Those of resumable uploads, each with the value that it has for a whole body.
+        for (field, whole) in [("Upload-Offset", "0"), ("Upload-Complete", "?1"), ("Upload-Incomplete", "?0")] {
+            if let Some(text) = head::single(headers, field)?.filter(|text| text != whole) {
+                return Err(only_a_part(field, &text));
+            }
+        }
+        if let Some(text) = head::single(headers, "content-range")? {
+            claims
+                .lengths
+                .push(("Content-Range", whole_length(headers).ok_or_else(|| only_a_part("Content-Range", &text))?));
+        }
+        // Which algorithm a trailer uses is known only at the end.
+        claims.awaited = head::list(headers, "trailer").into_iter().filter(|field| is_digest(field)).collect();
+        for algorithm in [Algorithm::Crc64, Algorithm::Md5, Algorithm::Sha1, Algorithm::Sha256, Algorithm::Sha512] {
+            if !claims.awaited.is_empty() || claims.digests.iter().any(|(_, used, _)| *used == algorithm) {
+                claims.hashers.push((algorithm, Sum::new(algorithm)));
+            }
+        }
+        Ok(claims)
+    }
+
+    /// The length that the headers announce.
+    pub fn announced(&self) -> Option<u64> {
+        self.lengths.first().map(|(_, length)| *length)
+    }
+
+    /// Bytes so far.
+    pub fn length(&self) -> u64 {
+        self.length
+    }
+
+    /// Takes the next bytes.
+    pub fn update(&mut self, piece: &[u8]) {
+        self.length += piece.len() as u64;
+        for (_, hasher) in &mut self.hashers {
+            hasher.update(piece);
+        }
+    }
+
+    /// Takes the fields that follow a chunked body.
+    pub fn add_trailers(&mut self, trailers: &HeaderMap, notes: &Notes) -> Result<(), Problem> {
+        for (field, value) in trailers {
+            let field = field.as_str();
+            if is_digest(field) {
+                self.add(field, value, notes)?;
+            } else if field.starts_with("content-") || field == "idempotency-key" {
+                return Err(Problem::bad(format!("{field} comes too late in a trailer: send it as a header")));
+            } else {
+                notes.add(format!("the trailer {} was ignored", quoted(field)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes the digests that were announced as trailers and did not come. Proxies drop trailers.
+    pub fn note_missing(&self, notes: &Notes) {
+        for field in self.awaited.iter().filter(|field| self.digests.iter().all(|(known, ..)| known != *field)) {
+            notes.add(format!("the trailer {} was announced and did not come, so it was not checked", quoted(field)));
+        }
+    }
+
+    /// Whether all of it is true of the bytes, now that they have ended.
+    pub fn verify(&self) -> Result<(), Problem> {
+        if let Some((field, length)) = self.lengths.iter().find(|(_, length)| *length != self.length) {
+            return Err(Problem::bad(format!("{field} announces {length} bytes, and {} came", self.length)));
+        }
+        for (field, algorithm, expected) in &self.digests {
+            let Some((_, hasher)) = self.hashers.iter().find(|(known, _)| known == algorithm) else {
+                return Err(Problem::bad(format!("{field} cannot be checked: announce it with `Trailer: {field}`")));
+            };
+            if hasher.clone().finish() != *expected {
+                let text = format!("the bytes that came do not have the digest in {field}; nothing was stored");
+                return Err(Problem::bad(text));
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, field: &str, value: &HeaderValue, notes: &Notes) -> Result<(), Problem> {
+        let text = String::from_utf8_lossy(value.as_bytes());
+        let pairs: Vec<(&str, &str)> = match layout_of(field) {
+            Some(Layout::Pairs) => {
+                let members = text.split(',').map(str::trim).filter(|member| !member.is_empty());
+                members.map(|member| member.split_once(['=', ' ']).unwrap_or((member, ""))).collect()
+            }
+            Some(Layout::Value(_)) if text == "UNSIGNED-PAYLOAD" => return Ok(()),
+            Some(Layout::Value(algorithm)) => vec![(algorithm, &text)],
+            Some(Layout::Unsupported) => Vec::new(),
+            None => {
+                let sounds_like_one =
+                    ["checksum", "digest", "md5", "sha1", "sha256"].iter().any(|word| field.contains(word));
+                if sounds_like_one && !field.starts_with("want-") {
+                    notes.add(format!("the header {} was ignored: use Content-Digest", quoted(field)));
+                }
+                return Ok(());
+            }
+        };
+        let count = self.digests.len();
+        for (name, value) in pairs {
+            let Some((algorithm, length)) = algorithm_of(name) else {
+                notes.add(format!("the algorithm {} in {field} was ignored", quoted(name)));
+                continue;
+            };
+            let malformed = || Problem::bad(format!("{field}: {} is not a digest of {name} in base64", quoted(value)));
+            self.digests.push((field.to_owned(), algorithm, bytes_of(value, length).ok_or_else(malformed)?));
+        }
+        if self.digests.len() == count {
+            let text = format!("{} cannot be checked: use Content-Digest with sha-256 or sha-512", quoted(field));
+            return Err(Problem::bad(text));
+        }
+        Ok(())
+    }
+}
+
+/// With the bytes of its digests.
+fn algorithm_of(name: &str) -> Option<(Algorithm, usize)> {
+    match name.to_lowercase().as_str() {
+        "crc64nvme" => Some((Algorithm::Crc64, 8)),
+        "md5" => Some((Algorithm::Md5, 16)),
+        "sha" | "sha1" | "sha-1" => Some((Algorithm::Sha1, 20)),
+        "sha256" | "sha-256" => Some((Algorithm::Sha256, 32)),
+        "sha512" | "sha-512" => Some((Algorithm::Sha512, 64)),
+        _ => None,
+    }
+}
+
+/// A digest of `length` bytes in base64, or in hex as many clients write it.
+fn bytes_of(value: &str, length: usize) -> Option<Vec<u8>> {
+    let value = value.split(';').next()?.trim().trim_matches(':');
+    if value.len() == 2 * length {
+        return (0..length).map(|at| u8::from_str_radix(value.get(2 * at..2 * at + 2)?, 16).ok()).collect();
+    }
+    BASE64_STANDARD_NO_PAD.decode(value.trim_end_matches('=')).ok().filter(|bytes| bytes.len() == length)
+}
+
+/// The length in a `Content-Range` that goes from the first byte to the last.
+fn whole_length(headers: &HeaderMap) -> Option<u64> {
+    let range = headers.typed_get::<ContentRange>()?;
+    let length = range.bytes_len()?;
+    (range.bytes_range()? == (0, length.checked_sub(1)?)).then_some(length)
+}
+
+/// A field with that value says that the bytes are a part of something.
+pub fn only_a_part(field: &str, value: &str) -> Problem {
+    let value = quoted(value);
+    Problem::bad(format!("{field} {value} is not the whole: send all bytes at once, or in parts by tus at /v1/uploads"))
+}

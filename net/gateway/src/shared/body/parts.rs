@@ -1,0 +1,164 @@
+//! Splits a multipart body (RFC 2046) into its parts, while it arrives.
+//!
+//! ```text
+//! preamble CRLF --boundary CRLF headers CRLF bytes CRLF --boundary CRLF headers CRLF bytes CRLF --boundary-- CRLF
+//! ```
+//! The crate `multer` does this too, but it buffers without a bound, and drops repeated headers and all that follows the last boundary. A
+//! file that contains its boundary would be cut silently.
+
+use axum::body::Bytes;
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use memchr::memmem::{self, Finder};
+
+use crate::shared::body::content::Content;
+use crate::shared::problem::Problem;
+
+/// Bytes of the headers of one part.
+const HEAD_BYTES_MAX: usize = 8 << 10;
+/// Headers of one part.
+const HEADERS_MAX: usize = 32;
+/// RFC 2046 allows 70, and some clients take more.
+const BOUNDARY_BYTES_MAX: usize = 256;
+
+/// No header can have a control character, but a file name can, and clients write it as it is. So the headers of a part get the
+/// noncharacters from this one on in their place, which Unicode keeps for such inner uses.
+const STAND_INS: u32 = 0xfdd0;
+
+/// A multipart body that is being read. It begins in the preamble: call `next_piece` until it returns `None`, then `next_head`, and so on.
+pub struct Parts {
+    content: Content,
+    delimiter: Finder<'static>,
+    buffer: Bytes,
+}
+
+impl Parts {
+    /// `boundary` is that of the `Content-Type`.
+    pub fn new(content: Content, boundary: &str) -> Result<Parts, Problem> {
+        if boundary.is_empty() || boundary.len() > BOUNDARY_BYTES_MAX {
+            return Err(no_boundary());
+        }
+        let delimiter = Finder::new(&format!("\r\n--{boundary}")).into_owned();
+        // The first boundary needs no line break before it.
+        Ok(Parts { content, delimiter, buffer: Bytes::from_static(b"\r\n") })
+    }
+
+    /// The next bytes of the present part; `None` at its end.
+    pub async fn next_piece(&mut self) -> Result<Option<Bytes>, Problem> {
+        let length = self.delimiter.needle().len();
+        self.need(length).await?;
+        match self.delimiter.find(&self.buffer) {
+            Some(0) => {
+                self.skip(length);
+                Ok(None)
+            }
+            Some(at) => Ok(Some(self.buffer.split_to(at))),
+            // The last bytes may begin a delimiter.
+            None => Ok(Some(self.buffer.split_to(self.buffer.len() - (length - 1)))),
+        }
+    }
+
+    /// The headers of the next part; `None` if the body has ended well.
+    pub async fn next_head(&mut self) -> Result<Option<HeaderMap>, Problem> {
+        self.need(2).await?;
+        if self.buffer.starts_with(b"--") {
+            self.skip(2);
+            return self.check_end().await.map(|()| None);
+        }
+        let end = loop {
+            match memmem::find(&self.buffer[..self.buffer.len().min(HEAD_BYTES_MAX)], b"\r\n\r\n") {
+                Some(at) => break at + 4,
+                None if self.buffer.len() < HEAD_BYTES_MAX => self.need(self.buffer.len() + 1).await?,
+                None => return Err(malformed(&format!("the headers of a part have more than {HEAD_BYTES_MAX} bytes"))),
+            }
+        };
+        let headers = headers_of(&self.buffer[..end])?;
+        // In a part without bytes, the empty line may be the start of the delimiter.
+        self.skip(end - 2);
+        self.need(self.delimiter.needle().len()).await?;
+        if !self.buffer.starts_with(self.delimiter.needle()) {
+            self.skip(2);
+        }
+        Ok(Some(headers))
+    }
+
+    /// Reads to the end of the body, which also checks its digests.
+    async fn check_end(&mut self) -> Result<(), Problem> {
+        let (mut rest, mut length) = (Some(std::mem::take(&mut self.buffer)), 0);
+        while let Some(piece) = rest {
+            length += piece.len();
+            if length > HEAD_BYTES_MAX || !piece.trim_ascii().is_empty() {
+                return Err(malformed("bytes follow its last boundary; perhaps a file contains the boundary"));
+            }
+            rest = self.content.next().await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the buffer has so many bytes.
+    async fn need(&mut self, length: usize) -> Result<(), Problem> {
+        while self.buffer.len() < length {
+            // A client that stalls here keeps only these few bytes, and not the piece that they came in.
+            let mut bytes = std::mem::take(&mut self.buffer).to_vec();
+            let piece = self.content.next().await?.ok_or_else(|| malformed("it ends before its last boundary"))?;
+            bytes.extend_from_slice(&piece);
+            self.buffer = bytes.into();
+        }
+        Ok(())
+    }
+
+    fn skip(&mut self, length: usize) {
+        self.buffer = self.buffer.slice(length..);
+    }
+}
+
+/// `head` goes from the end of a boundary to the end of the empty line.
+fn headers_of(head: &[u8]) -> Result<HeaderMap, Problem> {
+    let padding = head.iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count();
+    let Some(lines) = head[padding..].strip_prefix(b"\r\n") else {
+        return Err(malformed("no line break (CR LF) follows a boundary; perhaps a file contains the boundary"));
+    };
+    let lines = &without_controls(lines);
+    let mut room = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    let header = |line: &httparse::Header<'_>| {
+        Some((HeaderName::try_from(line.name).ok()?, HeaderValue::from_bytes(line.value).ok()?))
+    };
+    let headers = match httparse::parse_headers(lines, &mut room) {
+        Ok(httparse::Status::Complete((length, found))) if length == lines.len() => found.iter().map(header).collect(),
+        _ => None,
+    };
+    headers.ok_or_else(|| malformed("the headers of a part cannot be read"))
+}
+
+fn without_controls(lines: &[u8]) -> Vec<u8> {
+    let mut changed = Vec::with_capacity(lines.len());
+    for &byte in lines {
+        // DEL takes the place of NUL, which no name has.
+        let is_replaced = byte.is_ascii_control() && !b"\0\t\r\n".contains(&byte);
+        match char::from_u32(STAND_INS + u32::from(byte % 0x7f)).filter(|_| is_replaced) {
+            Some(stand_in) => changed.extend(stand_in.encode_utf8(&mut [0; 4]).bytes()),
+            None => changed.push(byte),
+        }
+    }
+    changed
+}
+
+/// A text from the headers of a part, as it was sent.
+pub fn with_controls(text: &str) -> String {
+    let original = |character: char| match u32::from(character).checked_sub(STAND_INS) {
+        Some(0) => '\x7f',
+        Some(code @ ..0x20) => char::from(code as u8),
+        _ => character,
+    };
+    text.chars().map(original).collect()
+}
+
+/// The parts of a form cannot be found.
+pub fn no_boundary() -> Problem {
+    Problem::bad(format!(
+        "the Content-Type of a form needs a boundary of 1 to {BOUNDARY_BYTES_MAX} characters: let your HTTP library set this header"
+    ))
+}
+
+fn malformed(fault: &str) -> Problem {
+    Problem::bad(format!("the form is malformed, and nothing was stored: {fault}"))
+}

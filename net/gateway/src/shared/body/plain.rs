@@ -1,0 +1,33 @@
+//! Bodies that are stored as they come, as those of resumable uploads are.
+
+use axum::http::{HeaderMap, HeaderName, header};
+
+use crate::shared::body::digests;
+use crate::shared::body::head::{check_not_encoded, check_request, check_unconditional, list};
+use crate::shared::problem::Problem;
+
+/// Refuses all that wraps, cuts or describes a body.
+pub fn check_plain(headers: &HeaderMap) -> Result<(), Problem> {
+    check_request(headers)?;
+    check_unconditional(headers)?;
+    check_not_encoded(headers)?;
+    let announced = list(headers, "trailer");
+    let mut names = headers.keys().map(HeaderName::as_str).chain(announced.iter().map(String::as_str));
+    match names.find(|name| digests::is_digest(name) || *name == header::CONTENT_RANGE) {
+        Some(name) => Err(not_checked(name)),
+        None => Ok(()),
+    }
+}
+
+/// The same for the fields after a chunked body.
+pub fn check_plain_trailers(trailers: &HeaderMap) -> Result<(), Problem> {
+    match trailers.keys().map(HeaderName::as_str).find(|name| digests::is_digest(name) || name.starts_with("content-"))
+    {
+        Some(name) => Err(not_checked(name)),
+        None => Ok(()),
+    }
+}
+
+fn not_checked(name: &str) -> Problem {
+    Problem::bad(format!("{name} cannot be honoured here: leave it out, or send the whole image to /v1/images"))
+}

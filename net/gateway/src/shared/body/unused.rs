@@ -1,0 +1,36 @@
+//! Bodies of requests that need none. Success would tell `curl -T cat.jpg && rm cat.jpg` that the picture is safe.
+
+use axum::body::to_bytes;
+use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::response::{IntoResponse, Response};
+
+use crate::shared::limits::JSON_BYTES_MAX;
+use crate::shared::problem::{Notes, Problem};
+
+const REMEDY: &str = "send images with POST /v1/images, results with POST .../result, and options in the query";
+
+/// Refuses a body that may be a picture. Some clients add `{}` or the like to every request, so a short text only gets a note.
+pub struct UnusedBody;
+
+impl<S: Send + Sync> FromRequest<S> for UnusedBody {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, state: &S) -> Result<UnusedBody, Response> {
+        let (mut parts, body) = request.into_parts();
+        let notes = Notes::from_request_parts(&mut parts, state).await.map_err(IntoResponse::into_response)?;
+        match to_bytes(body, JSON_BYTES_MAX).await {
+            Ok(bytes) if bytes.is_empty() => {}
+            Ok(bytes) if is_text(&bytes) => notes.add(format!("the body was ignored: {REMEDY}")),
+            _ => {
+                return Err(
+                    Problem::bad(format!("this request stores no body, so nothing was done: {REMEDY}")).into_response()
+                );
+            }
+        }
+        Ok(UnusedBody)
+    }
+}
+
+fn is_text(bytes: &[u8]) -> bool {
+    str::from_utf8(bytes).is_ok_and(|text| !text.contains('\0') && !text.contains("<svg"))
+}

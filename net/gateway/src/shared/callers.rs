@@ -1,0 +1,358 @@
+//! Who asks: each key has its own connections to the cluster, which judges what that key may do.
+
+mod kept;
+mod queries;
+mod watches;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use axum::http::{HeaderMap, StatusCode, header};
+use client::credentials::TOKEN_BYTES;
+use client::{AsyncClient, AsyncSender, KeyError, KeySource, Options, read_key_file};
+use headers::authorization::Bearer;
+use headers::{Authorization, HeaderMapExt};
+use proto::client::NodeStatus;
+use proto::ids::InboxSeq;
+use proto::limits::IMAGE_BYTES_MAX;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use self::kept::Kept;
+use self::queries::Queries;
+use self::watches::{Seen, Watches};
+use crate::shared::limits::{
+    CALLERS_MAX, CALLERS_MIN, CLIENTS_SPARE, FETCHES_A_KEY, KEY_FILE_KEPT, LIMIT_KEPT, PATIENCE, QUERY_CONNECTIONS_MAX,
+    SENDER_IDLE, SENDERS_MAX, SENDERS_SPARE, WAIT_CONNECTIONS_MAX, WAITS_A_CONNECTION, WATCH_WAIT,
+};
+use crate::shared::problem::Problem;
+
+/// All who asked lately.
+pub struct Callers {
+    common: Arc<Common>,
+    known: Mutex<BTreeMap<Option<String>, Used>>, // by token
+    known_max: usize,
+}
+
+/// A key, and when it was last used.
+type Used = (Arc<Caller>, Instant);
+
+/// What all keys share.
+struct Common {
+    options: Options,                     // with the gateway's own key
+    limit: Mutex<Option<(Instant, u64)>>, // the largest image, and when the cluster told it
+    spare_senders: Arc<Semaphore>,
+    spare_clients: Arc<Semaphore>,
+    own_key: Mutex<Option<(Instant, KeySource)>>, // what its file said, and when
+}
+
+/// The connections of one key.
+pub struct Caller {
+    common: Arc<Common>,
+    key: Option<Mutex<TokenKey>>,
+    senders: Mutex<Kept<Known>>, // requests share them
+    lent: Mutex<Kept<Known>>,    // a request takes one for itself
+    queries: Mutex<Queries>,
+    waits: Mutex<Queries>, // for requests that wait at a node
+    watches: Watches,
+    pub fetches: Semaphore,              // a permit for each chunk that is being read
+    admission: tokio::sync::Mutex<()>,   // held while the cluster is asked for that
+    admitted_at: Mutex<Option<Instant>>, // when the cluster last did what it asked
+}
+
+/// A token, together with the authorities in the gateway's key file.
+struct TokenKey {
+    token: String,
+    own: KeySource, // what that file said
+    source: KeySource,
+}
+
+/// A connection on which images of one sender are sent.
+pub struct Known {
+    pub sender: Arc<AsyncSender>,
+    name: String,
+    key: Option<KeySource>,
+    used: Instant,
+}
+
+impl Callers {
+    /// For a gateway that serves `connections_max` clients. The connections of each key need descriptors, too.
+    pub fn new(options: Options, connections_max: usize) -> Callers {
+        let options = Options { deadline: Some(PATIENCE), ..options };
+        let [spare_senders, spare_clients] = [SENDERS_SPARE, CLIENTS_SPARE].map(Semaphore::new).map(Arc::new);
+        let common = Arc::new(Common {
+            options,
+            limit: Mutex::default(),
+            spare_senders,
+            spare_clients,
+            own_key: Mutex::default(),
+        });
+        Callers { common, known: Mutex::default(), known_max: (connections_max / 2).clamp(CALLERS_MIN, CALLERS_MAX) }
+    }
+
+    /// The connections for a token.
+    pub fn of(&self, token: Option<String>) -> Result<Arc<Caller>, Problem> {
+        let mut known = lock(&self.known);
+        if let Some((caller, used)) = known.get_mut(&token) {
+            *used = Instant::now();
+            return Ok(caller.clone());
+        }
+        let caller = Arc::new(Caller::new(self.common.clone(), self.key_of(token.as_deref())?));
+        if known.len() >= self.known_max {
+            // Made-up tokens replace each other, and not the keys that are in use.
+            let oldest = known.iter().min_by_key(|(_, (caller, used))| (caller.admitted_at().is_some(), *used));
+            if let Some(token) = oldest.map(|(token, _)| token.clone()) {
+                known.remove(&token);
+            }
+        }
+        known.insert(token, (caller.clone(), Instant::now()));
+        Ok(caller)
+    }
+
+    fn key_of(&self, token: Option<&str>) -> Result<Option<TokenKey>, Problem> {
+        match (&self.common.options.key, token) {
+            (None, _) => Ok(None),
+            (Some(_), Some(token)) if token.len() != 2 * TOKEN_BYTES => {
+                let text = "a token has 64 hex digits: copy it from a key file of `helio keys client`";
+                Err(Problem::new(StatusCode::UNAUTHORIZED, text))
+            }
+            (Some(key), Some(token)) => {
+                // That says nothing about the token: the file may be half written.
+                let unusable = |error| {
+                    Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("the gateway's own key file: {error}"))
+                };
+                self.common.text_of(key).and_then(|own| TokenKey::new(token, own)).map(Some).map_err(unusable)
+            }
+            (Some(_), None) => {
+                let text = "this cluster admits only clients with a key: send `Authorization: Bearer TOKEN`, with the token of \
+                            a key file from `helio keys client`";
+                Err(Problem::new(StatusCode::UNAUTHORIZED, text))
+            }
+        }
+    }
+}
+
+impl Common {
+    /// What the gateway's key file says. It is small, and read so seldom that this needs no other thread.
+    fn text_of(&self, key: &KeySource) -> Result<KeySource, KeyError> {
+        let KeySource::File(path) = key else { return Ok(key.clone()) };
+        let mut known = lock(&self.own_key);
+        if let Some((_, text)) = known.as_ref().filter(|(at, _)| at.elapsed() < KEY_FILE_KEPT) {
+            return Ok(text.clone());
+        }
+        Ok(known.insert((Instant::now(), KeySource::Text(read_key_file(path)?.into()))).1.clone())
+    }
+}
+
+impl TokenKey {
+    fn new(token: &str, own: KeySource) -> Result<TokenKey, KeyError> {
+        Ok(TokenKey { source: own.of_client(token)?, token: token.to_owned(), own })
+    }
+}
+
+impl Caller {
+    fn new(common: Arc<Common>, key: Option<TokenKey>) -> Caller {
+        Caller {
+            key: key.map(Mutex::new),
+            senders: Mutex::new(Kept::new(&common.spare_senders, SENDERS_MAX)),
+            lent: Mutex::new(Kept::new(&common.spare_senders, SENDERS_MAX)),
+            queries: Mutex::new(Queries::new(&common.spare_clients, QUERY_CONNECTIONS_MAX, 1)),
+            waits: Mutex::new(Queries::new(&common.spare_clients, WAIT_CONNECTIONS_MAX, WAITS_A_CONNECTION)),
+            watches: Watches::default(),
+            fetches: Semaphore::new(FETCHES_A_KEY),
+            admission: tokio::sync::Mutex::default(),
+            admitted_at: Mutex::default(),
+            common,
+        }
+    }
+
+    /// Whether the cluster has keys.
+    pub fn has_key(&self) -> bool {
+        self.key.is_some()
+    }
+
+    /// The key for new connections. It changes when the gateway's file names other authorities.
+    pub fn key(&self) -> Option<KeySource> {
+        let own = self.common.text_of(self.common.options.key.as_ref()?);
+        let mut key = lock(self.key.as_ref()?);
+        // While the file cannot be used, the former authorities stay in use.
+        if let Some(Ok(changed)) = own.ok().filter(|own| *own != key.own).map(|own| TokenKey::new(&key.token, own)) {
+            *key = changed;
+        }
+        Some(key.source.clone())
+    }
+
+    /// Options for a connection of its own.
+    pub fn connecting(&self) -> Options {
+        self.options(&self.key())
+    }
+
+    fn options(&self, key: &Option<KeySource>) -> Options {
+        Options { key: key.clone(), ..self.common.options.clone() }
+    }
+
+    /// Whose share a client uses that waits for this inbox.
+    pub fn owner(&self, name: &str) -> String {
+        self.key.as_ref().map_or_else(|| name.to_owned(), |key| lock(key).token.clone())
+    }
+
+    /// For queries that are answered at once. It counts as busy until it is dropped.
+    pub fn client(&self) -> Result<AsyncClient, Problem> {
+        let key = self.key();
+        Ok(lock(&self.queries).client(&self.common.options, key)?)
+    }
+
+    /// The state of one of the nodes. This also checks the key.
+    pub async fn status(&self) -> Result<NodeStatus, Problem> {
+        Ok(self.client()?.status().await?)
+    }
+
+    /// For requests that wait at a node.
+    pub fn waiting_client(&self) -> Result<AsyncClient, Problem> {
+        let key = self.key();
+        Ok(lock(&self.waits).client(&self.common.options, key)?)
+    }
+
+    /// Waits for images after a place, some seconds at most.
+    pub async fn watch(&self, name: &str, after: InboxSeq) -> Seen {
+        let ask = || async {
+            let mut client = self.waiting_client()?;
+            let page = client.watch(name, after, WATCH_WAIT).await?;
+            Ok((Arc::new(page), client.cluster()))
+        };
+        self.watches.join(name, after, ask).await
+    }
+
+    fn admitted_at(&self) -> Option<Instant> {
+        let answered_at = lock(&self.queries).answered_at();
+        answered_at.max(*lock(&self.admitted_at))
+    }
+
+    /// The cluster has just done what this key asked.
+    pub fn on_admitted(&self) {
+        *lock(&self.admitted_at) = Some(Instant::now());
+    }
+
+    /// The largest image that the cluster accepts. Fails if it does not admit the key. Requests that come together share one question,
+    /// and a key whose images are being accepted needs none.
+    pub async fn image_bytes_max(self: &Arc<Caller>) -> Result<u64, Problem> {
+        let silent = |_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the cluster does not answer; try again");
+        let _asking = timeout(PATIENCE, self.admission.lock()).await.map_err(silent)?;
+        let is_admitted = self.admitted_at().is_some_and(|at| at.elapsed() < LIMIT_KEPT);
+        if let Some((told_at, bytes_max)) = lock(&self.common.limit).as_mut().filter(|_| is_admitted) {
+            if told_at.elapsed() < LIMIT_KEPT {
+                return Ok(*bytes_max);
+            }
+            // This key asks for all that are admitted.
+            *told_at = Instant::now();
+        }
+        let settings = self.status().await?.settings;
+        // A node that has applied nothing yet does not know it.
+        let bytes_max = settings.image_bytes_max.filter(|bytes| *bytes > 0).unwrap_or(IMAGE_BYTES_MAX);
+        *lock(&self.common.limit) = Some((Instant::now(), bytes_max));
+        Ok(bytes_max)
+    }
+
+    /// The session in which images of `name` are sent, in the order in which they come.
+    pub async fn sender(&self, name: &str) -> Result<Arc<AsyncSender>, Problem> {
+        let key = self.key();
+        let shared = |senders: &mut Kept<Known>| {
+            let known = senders.touch(|known| known.name == name)?;
+            known.used = Instant::now();
+            Some(known.sender.clone())
+        };
+        end_stale(&self.senders, &key);
+        if let Some(sender) = shared(&mut lock(&self.senders)) {
+            return Ok(sender);
+        }
+        let known = self.connect(name, key).await?;
+        let mut senders = lock(&self.senders);
+        // Another request may have opened one meanwhile.
+        if let Some(sender) = shared(&mut senders) {
+            return Ok(sender);
+        }
+        let sender = known.sender.clone();
+        senders.keep(known);
+        Ok(sender)
+    }
+
+    /// This session has ended: the next image begins another one.
+    pub fn forget(&self, sender: &Arc<AsyncSender>) {
+        lock(&self.senders).take(|known| Arc::ptr_eq(&known.sender, sender));
+    }
+
+    /// A connection of `name` that nobody else uses until it is given back.
+    pub async fn lend(&self, name: &str) -> Result<Known, Problem> {
+        let key = self.key();
+        end_stale(&self.lent, &key);
+        let idle = lock(&self.lent).take(|known| known.name == name);
+        match idle {
+            Some(idle) => Ok(idle),
+            None => self.connect(name, key).await,
+        }
+    }
+
+    /// The oldest one ends if there is no room.
+    pub fn give_back(&self, known: Known) {
+        lock(&self.lent).keep(Known { used: Instant::now(), ..known });
+    }
+
+    async fn connect(&self, name: &str, key: Option<KeySource>) -> Result<Known, Problem> {
+        let sender = Arc::new(AsyncSender::connect(self.options(&key), name).await?);
+        self.on_admitted();
+        Ok(Known { sender, name: name.to_owned(), key, used: Instant::now() })
+    }
+}
+
+/// Ends the connections that were unused for long, or trust other authorities than `key`.
+fn end_stale(senders: &Mutex<Kept<Known>>, key: &Option<KeySource>) {
+    let now = Instant::now();
+    let take = || lock(senders).take(|known| now > known.used + SENDER_IDLE || known.key != *key);
+    std::iter::from_fn(take).for_each(drop);
+}
+
+/// The token with which the request is made: `Authorization: Bearer TOKEN`.
+pub fn token(headers: &HeaderMap) -> Result<Option<String>, Problem> {
+    if !headers.contains_key(header::AUTHORIZATION) {
+        return Ok(None);
+    }
+    let token = headers.typed_get::<Authorization<Bearer>>().map(|bearer| bearer.token().trim().to_ascii_lowercase());
+    match token.filter(|token| !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_hexdigit())) {
+        Some(token) => Ok(Some(token)),
+        None => {
+            let text = "expected the header `Authorization: Bearer TOKEN`, with the token of a key file from `helio keys client`";
+            Err(Problem::new(StatusCode::UNAUTHORIZED, text))
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thousand_keys_are_remembered_and_made_up_tokens_do_not_replace_them() {
+        let callers = Callers::new(Options::new(["127.0.0.1:1"]), crate::shared::limits::CONNECTIONS_MAX);
+        let of = |number: usize| callers.of(Some(number.to_string())).unwrap();
+        let admit = |number| {
+            let caller = of(number);
+            caller.on_admitted();
+            caller
+        };
+        let cameras: Vec<Arc<Caller>> = (0..1000).map(admit).collect();
+        (1000..1200).for_each(|number| drop(of(number)));
+        assert!(cameras.iter().enumerate().all(|(number, camera)| Arc::ptr_eq(camera, &of(number))));
+        assert_eq!(lock(&callers.known).len(), CALLERS_MAX);
+        (2000..2000 + CALLERS_MAX - 999).for_each(|number| drop(admit(number)));
+        assert!(
+            Arc::ptr_eq(&cameras[1], &of(1)) && !Arc::ptr_eq(&cameras[0], &of(0)),
+            "the one unused for the longest goes"
+        );
+    }
+}

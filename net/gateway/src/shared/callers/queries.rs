@@ -1,0 +1,45 @@
+//! Connections of one key that its requests share.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use client::{AsyncClient, ClientError, KeySource, Options, SharedConnection};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Each key may have one. Further ones need a permit, and all keys share those.
+pub struct Queries {
+    connections: Vec<(SharedConnection, Option<OwnedSemaphorePermit>)>,
+    key: Option<KeySource>, // with which they connect
+    spare: Arc<Semaphore>,
+    connections_max: usize,
+    load: usize, // a further one is opened when each has so many clients
+}
+
+impl Queries {
+    pub fn new(spare: &Arc<Semaphore>, connections_max: usize, load: usize) -> Queries {
+        Queries { connections: Vec::new(), key: None, spare: spare.clone(), connections_max, load }
+    }
+
+    /// A client on the least busy connection. `key` replaces that of the options.
+    pub fn client(&mut self, options: &Options, key: Option<KeySource>) -> Result<AsyncClient, ClientError> {
+        let is_same = self.key == key;
+        self.key = key;
+        self.connections.retain(|(connection, _)| is_same && !connection.has_ended());
+        let best =
+            self.connections.iter().map(|(connection, _)| connection).min_by_key(|connection| connection.clients());
+        let wants_more =
+            best.is_some_and(|best| best.clients() >= self.load) && self.connections.len() < self.connections_max;
+        let permit = wants_more.then(|| self.spare.clone().try_acquire_owned().ok()).flatten();
+        if let (Some(best), None) = (best, &permit) {
+            return Ok(best.client());
+        }
+        let connection = SharedConnection::new(Options { key: self.key.clone(), ..options.clone() })?;
+        let client = connection.client();
+        self.connections.push((connection, permit));
+        Ok(client)
+    }
+
+    pub fn answered_at(&self) -> Option<Instant> {
+        self.connections.iter().filter_map(|(connection, _)| connection.answered_at()).max()
+    }
+}

@@ -1,0 +1,240 @@
+//! What a request says about an image: its name, path, time, content type and labels.
+//!
+//! ```text
+//! Asked:    query, fields of a form, labels of tus      refused if it is invalid        \
+//! Offered:  headers, file names, other metadata of tus  left out with a note if it is   /  Described
+//! ```
+//! Clients send what is `Offered` without being told to, and did so before images had details. So none of it makes a request fail.
+
+mod shown;
+
+use std::borrow::Cow;
+use std::fmt::Display;
+
+use axum::http::{HeaderMap, Uri, header};
+use client::{Description, Details};
+use percent_encoding::percent_decode_str;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+pub use self::shown::{Shown, labels_of, write_headers};
+use crate::shared::problem::{Notes, Problem, quoted};
+
+/// The parameters of a query that describe an image.
+const PARAMETERS: [&str; 4] = ["path", "modified", "content_type", "label"];
+/// A field of a form or a key of metadata is a label if its name begins with this.
+pub const LABEL_PREFIX: &str = "label.";
+/// Types that HTTP clients give to any body. They say nothing about an image.
+const TYPES_OF_ANYTHING: [&str; 4] =
+    ["", "application/octet-stream", "application/x-www-form-urlencoded", "binary/octet-stream"];
+
+/// The details that a request asks for. They hold for each of its files.
+#[derive(Default)]
+pub struct Asked(Details);
+
+impl Asked {
+    /// Those in the query.
+    pub fn of(uri: &Uri, notes: &Notes) -> Result<Asked, Problem> {
+        let mut asked = Asked::default();
+        for (key, value) in parameters(uri).filter(|(key, _)| PARAMETERS.contains(&&**key)) {
+            asked.add(&key, &value, notes)?;
+        }
+        Ok(asked)
+    }
+
+    /// Whether `add` takes a field of that name.
+    pub fn knows(key: &str) -> bool {
+        PARAMETERS.contains(&key) || key.starts_with(LABEL_PREFIX)
+    }
+
+    /// Adds one parameter or field.
+    pub fn add(&mut self, key: &str, value: &[u8], notes: &Notes) -> Result<(), Problem> {
+        let (known, text) = (&self.0, String::from_utf8_lossy(value));
+        let (was_given, details) = match key {
+            "path" => {
+                note_replaced(&text, notes);
+                (known.path().is_some(), known.clone().with_path(&text))
+            }
+            "content_type" => (known.content_type().is_some(), known.clone().with_content_type(&text)),
+            "modified" => {
+                let expected = "expected a time like 2026-03-01T12:30:00Z; a query writes + as %2B";
+                let time = OffsetDateTime::parse(&text, &Rfc3339).map_err(|_| invalid(key, value, expected))?;
+                let Some(ns) = kept_time(time.unix_timestamp_nanos(), &text, notes) else { return Ok(()) };
+                (known.modified_ns().is_some(), Ok(known.clone().with_modified_ns(ns)))
+            }
+            _ => (false, Ok(with_label(known.clone(), key, value)?)),
+        };
+        let details = details.map_err(|error| invalid(key, value, error))?;
+        if was_given && details != *known {
+            return Err(Problem::bad(format!("{key} is given twice, with different values: give it once")));
+        }
+        self.0 = details;
+        Ok(())
+    }
+
+    /// The file name with which its path ends.
+    pub fn name(&self) -> Option<&str> {
+        self.0.path().map(base_name)
+    }
+
+    /// The description of one file. What was asked for counts before what came with the file.
+    pub fn describe(&self, file: &Offered, notes: &Notes) -> Result<Described, Problem> {
+        let mut details = self.0.clone();
+        let is_demanded = details.path().is_some() || details.labels().next().is_some();
+        if let Some(path) = file.path.as_deref().filter(|path| details.path() != Some(path)) {
+            match details.clone().with_path(path) {
+                Ok(_) if details.path().is_some() => ignore("path", path, "the request gives another one", notes),
+                // A name is never taken from here: a request that is repeated after an upgrade must mean the same image.
+                Ok(_) if base_name(path) != file.name => {
+                    ignore("path", path, "it does not end with the file name", notes);
+                }
+                Ok(with_path) => {
+                    note_replaced(path, notes);
+                    details = with_path;
+                }
+                Err(error) => ignore("path", path, error, notes),
+            }
+        }
+        if let Some(ns) = file.modified_ns.filter(|_| details.modified_ns().is_none()) {
+            details = details.with_modified_ns(ns);
+        }
+        if let Some(text) = file.content_type.as_deref().filter(|_| details.content_type().is_none()) {
+            match details.clone().with_content_type(text) {
+                Ok(with_type) => details = with_type,
+                Err(error) => ignore("content type", text, error, notes),
+            }
+        }
+        let description = Description::new(&file.name, details);
+        let description = description.map_err(|error| invalid("file name", file.name.as_bytes(), error))?;
+        Ok(Described { description, is_demanded })
+    }
+}
+
+/// What comes with one file. Path and type are not checked yet.
+#[derive(Clone, Default)]
+pub struct Offered {
+    /// The file name that its receivers get.
+    pub name: String,
+    pub path: Option<String>,
+    modified_ns: Option<i64>,
+    content_type: Option<String>,
+}
+
+impl Offered {
+    /// A file that its sender calls `given`. Browsers put the folders into the name when a whole folder is chosen.
+    pub fn named(given: &str, notes: &Notes) -> Offered {
+        if !given.contains('/') || Details::default().with_path(given).is_err() {
+            return Offered { name: notes.file_name(given), ..Offered::default() };
+        }
+        let name = base_name(given);
+        notes.add(format!("the name {} was changed to {}, and taken as the path", quoted(given), quoted(name)));
+        Offered { name: name.to_owned(), path: Some(given.to_owned()), ..Offered::default() }
+    }
+
+    /// Adds what the headers of a body or of a part say.
+    pub fn with_headers(mut self, headers: &HeaderMap, notes: &Notes) -> Offered {
+        let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
+        if let Some(kind) = text(header::CONTENT_TYPE) {
+            self.offer_type(&kind);
+        }
+        if let Some(time) = text(header::LAST_MODIFIED) {
+            self.offer_time(&time, notes);
+        }
+        self
+    }
+
+    /// Takes a content type, unless it only tells how the bytes were sent.
+    pub fn offer_type(&mut self, text: &str) {
+        let kind = text.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+        if !TYPES_OF_ANYTHING.contains(&&*kind) && !kind.starts_with("multipart/") {
+            self.content_type = Some(text.trim().to_owned());
+        }
+    }
+
+    /// Takes a time as RFC 3339 or HTTP write it.
+    pub fn offer_time(&mut self, text: &str, notes: &Notes) {
+        let of_http = || httpdate::parse_http_date(text).ok().map(OffsetDateTime::from);
+        match OffsetDateTime::parse(text, &Rfc3339).ok().or_else(of_http) {
+            Some(time) => self.modified_ns = kept_time(time.unix_timestamp_nanos(), text, notes),
+            None => ignore("time", text, "expected one like 2026-03-01T12:30:00Z", notes),
+        }
+    }
+
+    /// Takes a time as browsers have it for a file: in milliseconds since 1970.
+    pub fn offer_time_ms(&mut self, text: &str, notes: &Notes) {
+        match text.parse::<i64>() {
+            Ok(ms) => self.modified_ns = kept_time(i128::from(ms) * 1_000_000, text, notes),
+            Err(_) => self.offer_time(text, notes),
+        }
+    }
+}
+
+/// The description with which an image is to be sent.
+#[derive(Clone, Default)]
+pub struct Described {
+    pub description: Description,
+    /// A path or labels were asked for. The image is refused rather than sent without them.
+    pub is_demanded: bool,
+}
+
+impl Described {
+    /// Keeps only the name, and says why.
+    pub fn strip(&mut self, why: &str, notes: &Notes) {
+        let details = self.description.details();
+        let given = [
+            ("path", details.path().is_some()),
+            ("time", details.modified_ns().is_some()),
+            ("content type", details.content_type().is_some()),
+        ];
+        let lost: Vec<&str> = given.into_iter().filter_map(|(what, is_given)| is_given.then_some(what)).collect();
+        notes.add(format!("the image is sent without its {}: {why}", lost.join(" and ")));
+        self.description = Description::named(self.description.name());
+    }
+}
+
+/// The labels that the images of a list must have.
+pub fn filter_of(uri: &Uri) -> Result<Details, Problem> {
+    let mut labels = parameters(uri).filter(|(key, _)| key == "label");
+    labels.try_fold(Details::default(), |wanted, (key, value)| with_label(wanted, &key, &value))
+}
+
+/// Adds `label`, whose value is `KEY=VALUE`, or `label.KEY`.
+fn with_label(details: Details, key: &str, value: &[u8]) -> Result<Details, Problem> {
+    let text = str::from_utf8(value).map_err(|_| invalid(key, value, "a label must be UTF-8"))?;
+    let added = match key.strip_prefix(LABEL_PREFIX) {
+        Some(key) => details.with_label(key, text),
+        None => details.with_label_text(text),
+    };
+    added.map_err(|error| invalid(key, value, error))
+}
+
+/// The parameters of a query. `Query` would silently replace bytes that are not UTF-8.
+fn parameters(uri: &Uri) -> impl Iterator<Item = (Cow<'_, str>, Vec<u8>)> {
+    uri.query().unwrap_or_default().split('&').map(|pair| {
+        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        (percent_decode_str(key).decode_utf8_lossy(), percent_decode_str(&value.replace('+', " ")).collect())
+    })
+}
+
+fn base_name(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(_, name)| name)
+}
+
+/// A camera with a wrong clock must still get its pictures through.
+fn kept_time(ns: i128, text: &str, notes: &Notes) -> Option<i64> {
+    i64::try_from(ns).map_err(|_| ignore("time", text, "an image keeps times from 1678 to 2261", notes)).ok()
+}
+
+fn note_replaced(path: &str, notes: &Notes) {
+    if path.contains(char::REPLACEMENT_CHARACTER) {
+        notes.add(format!("the path {} was changed: U+FFFD replaces bytes that are not UTF-8", quoted(path)));
+    }
+}
+
+fn ignore(what: &str, text: &str, why: impl Display, notes: &Notes) {
+    notes.add(format!("the {what} {} was ignored: {why}", quoted(text)));
+}
+
+fn invalid(key: &str, value: &[u8], why: impl Display) -> Problem {
+    Problem::bad(format!("{key} {}: {why}", quoted(&String::from_utf8_lossy(value))))
+}

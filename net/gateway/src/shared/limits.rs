@@ -1,0 +1,131 @@
+//! Bounds of the gateway.
+
+use std::time::Duration;
+
+/// Threads that serve connections.
+pub const THREADS: usize = 2;
+/// Connections that are served at the same time. With full buffers and TLS, each takes about 70 KiB.
+pub const CONNECTIONS_MAX: usize = 2048;
+/// Further ones that may probe, or hear that the gateway is busy.
+pub const SURPLUS_MAX: usize = 32;
+/// Connections of other gateways that the node has passed on, and that are not served yet.
+pub const PASSED_MAX: usize = 64;
+/// Bytes that a connection buffers in each direction. The head of a request must fit; nginx allows as much.
+pub const BUFFER_BYTES: usize = 32 << 10;
+/// Bytes of an answer that wait in the kernel, beside those on their way.
+pub const UNSENT_BYTES: u32 = 32 << 10;
+/// How long a client may keep the gateway waiting while no byte moves. Proxies reuse an idle connection for up to 60 s.
+pub const SILENCE: Duration = Duration::from_secs(65);
+/// In a full gateway, a connection gives way to a new one after so long without a request.
+pub const YIELD_IDLE: Duration = Duration::from_secs(2);
+/// The same for one that stalls in a body or an answer.
+pub const YIELD_STALLED: Duration = Duration::from_secs(5);
+/// How long a client may go on sending after its last answer.
+pub const LINGER: Duration = Duration::from_secs(30);
+/// The same after a head that is malformed or too long.
+pub const LINGER_MALFORMED: Duration = Duration::from_millis(300);
+/// Bytes that it may send in that time.
+pub const LINGER_BYTES_MAX: u64 = 256 << 20;
+/// The pause after a connection could not be accepted, mostly for lack of descriptors.
+pub const ACCEPT_AGAIN: Duration = Duration::from_secs(1);
+/// How often the files of certificates are read.
+pub const CERTIFICATE_LOOK: Duration = Duration::from_secs(1);
+/// How long a browser may remember the answer to a preflight.
+pub const PREFLIGHT_AGE: Duration = Duration::from_secs(600);
+/// How long a node may take to say what it knows itself.
+pub const GLANCE_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a probe waits for that. Kubernetes gives it one second.
+pub const PROBE_PATIENCE: Duration = Duration::from_millis(700);
+/// How long it may take to admit or refuse a key. It waits 2 s for a leader before it says that it has none.
+pub const ADMISSION_PATIENCE: Duration = Duration::from_secs(4);
+/// Probes within this time share one answer of the node.
+pub const READY_FRESH: Duration = Duration::from_millis(200);
+/// An answer that is older does not count while the node is slow.
+pub const READY_STALE: Duration = Duration::from_secs(5);
+/// Nodes that a gateway without one asks for a probe: so many that it was given, and so many voters.
+pub const PROBE_NODES_MAX: usize = 7;
+/// Images that are being sent at the same time; more are told to come back.
+pub const UPLOADS_MAX: usize = 256;
+/// Bytes of an image that are kept in memory. A larger one waits in a file.
+pub const MEMORY_BYTES_MAX: usize = 1 << 20;
+/// Bytes that are written to that file at once.
+pub const WRITE_BYTES: usize = 256 << 10;
+/// Bytes of the disk that waiting images never take.
+pub const DISK_RESERVE_BYTES: u64 = 256 << 20;
+/// Resumable uploads that are not finished.
+pub const RESUMABLE_MAX: usize = 1024;
+/// One that makes no progress for so long is dropped.
+pub const RESUMABLE_IDLE: Duration = Duration::from_secs(24 * 3600);
+/// How long another gateway may take to accept a connection.
+pub const RELAY_PATIENCE: Duration = Duration::from_secs(2);
+/// Keys that are remembered, each with its connections: half as many as the gateway serves connections, and at most so many. The
+/// one unused for the longest is forgotten first.
+pub const CALLERS_MAX: usize = 1024;
+/// At least so many.
+pub const CALLERS_MIN: usize = 64;
+/// Senders that are remembered for each key; as many again for images with idempotency keys.
+pub const SENDERS_MAX: usize = 64;
+/// Those of all keys together, beside the first of each.
+pub const SENDERS_SPARE: usize = 3072;
+/// The same of connections for queries.
+pub const CLIENTS_SPARE: usize = 1024;
+/// Connections of one key for queries. Each query takes the least busy one.
+pub const QUERY_CONNECTIONS_MAX: usize = 16;
+/// Connections of one key for requests that wait at a node.
+pub const WAIT_CONNECTIONS_MAX: usize = 128;
+/// A further one is opened when each carries so many.
+pub const WAITS_A_CONNECTION: usize = 128;
+/// Chunks that one key fetches at the same time. A node refuses more.
+pub const FETCHES_A_KEY: usize = 16;
+/// Descriptors for receivers and workers that wait. A claim takes two, any other one.
+pub const WAITING_MAX: usize = 32_768;
+/// For so long the text of the gateway's own key file is not read again.
+pub const KEY_FILE_KEPT: Duration = Duration::from_millis(20);
+/// An image that takes the cluster longer lets the next one begin.
+pub const TURN: Duration = Duration::from_millis(250);
+/// Bytes of small images that have their turn at the same time. The others stay in their sockets, which costs less than a file.
+pub const TURNS_BYTES: usize = 16 << 20;
+/// One whose body takes longer to arrive lets the next one begin. On a busy machine, all that have a turn must fit into this.
+pub const TURN_OF_BODY: Duration = Duration::from_millis(100);
+/// After so long, an image begins without a turn. It then tends to wait in a file, which slows a crowd further.
+pub const TURN_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a request waits for the cluster.
+pub const PATIENCE: Duration = Duration::from_secs(30);
+/// How long the cluster's limit for images is remembered, and that it admits a key.
+pub const LIMIT_KEPT: Duration = Duration::from_secs(1);
+/// Images in one answer, unless the request says otherwise. Also the most.
+pub const LIST_MAX: usize = 256;
+/// Bytes of names and details after which a list ends. JSON may need six times as many, and the modules read 4 MiB.
+pub const LIST_TEXT_BYTES_MAX: usize = 512 << 10;
+/// Pages of an inbox that one request searches for labels. The next request continues.
+pub const LIST_PAGES_MAX: usize = 16;
+/// How long a node waits for a new image of an inbox that somebody watches.
+pub const WATCH_WAIT: Duration = Duration::from_secs(4);
+/// The pause after the cluster could not be asked for that.
+pub const WATCH_AGAIN: Duration = Duration::from_millis(300);
+/// The least time between two such questions for a stream of events.
+pub const EVENTS_GAP: Duration = Duration::from_millis(1);
+/// The same for a claim. Its receiver lists and acknowledges after each piece of news, and a key may make 100 changes a second.
+pub const CLAIM_GAP: Duration = Duration::from_millis(25);
+/// Bytes of a JSON document in a request.
+pub const JSON_BYTES_MAX: usize = 4096;
+/// A sender that is unused for so long gets a new session.
+pub const SENDER_IDLE: Duration = Duration::from_secs(3600);
+/// Bytes of an `Idempotency-Key`.
+pub const KEY_BYTES_MAX: usize = 255;
+/// The longest wait of a request for a lease. Proxies cut requests that are silent for a minute.
+pub const LEASE_WAIT_MS_MAX: u32 = 20_000;
+/// Questions to a node for one search. The next request continues.
+pub const SEARCH_STEPS_MAX: usize = 16;
+/// Processes that decode pictures at the same time.
+pub const DECODERS_MAX: usize = 2;
+/// One is ended after so long, even if it gets no processor time.
+pub const DECODING_PATIENCE: Duration = Duration::from_secs(30);
+/// Bytes of one thumbnail. Noise of the largest size has less.
+pub const THUMBNAIL_BYTES_MAX: u64 = 8 << 20;
+/// Bytes of the thumbnails that are kept.
+pub const THUMBNAILS_BYTES_MAX: usize = 32 << 20;
+/// Bytes of a key file with which somebody signs in.
+pub const KEY_FILE_BYTES_MAX: u64 = 16 << 10;
+/// Such files that are tried at the same time.
+pub const SIGN_INS_MAX: usize = 4;

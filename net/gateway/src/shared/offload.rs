@@ -1,0 +1,12 @@
+//! Keeps work on files, and the callbacks for reports, off the threads that serve connections.
+
+use axum::http::StatusCode;
+
+use crate::shared::problem::Problem;
+
+/// Runs what may block on a thread for that.
+pub async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
+    let failed =
+        |_| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the request failed; the log of the node says why");
+    tokio::task::spawn_blocking(work).await.map_err(failed)
+}

@@ -1,0 +1,161 @@
+//! Errors as `application/problem+json` (RFC 9457): what is wrong, and what to do.
+
+mod notes;
+
+use axum::extract::FromRequestParts;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use client::session::SessionFailure;
+use client::{ClientError, SendError, Troubles};
+use proto::error::Refusal;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+pub use self::notes::{Notes, quoted};
+
+/// An answer that says what is wrong.
+#[derive(Clone, Debug)]
+pub struct Problem {
+    pub status: StatusCode,
+    detail: String,
+    members: Vec<(&'static str, Value)>,
+    headers: Vec<(HeaderName, &'static str)>,
+}
+
+impl Problem {
+    /// `detail` names the remedy.
+    pub fn new(status: StatusCode, detail: impl ToString) -> Problem {
+        Problem { status, detail: detail.to_string(), members: Vec::new(), headers: Vec::new() }
+    }
+
+    /// The request makes no sense.
+    pub fn bad(detail: impl ToString) -> Problem {
+        Problem::new(StatusCode::BAD_REQUEST, detail)
+    }
+
+    pub fn detail(&self) -> &str {
+        &self.detail
+    }
+
+    /// Says first what the problem is a part of.
+    pub fn within(mut self, context: &str) -> Problem {
+        self.detail = format!("{context}: {}", self.detail);
+        self
+    }
+
+    /// Adds a member to the document, for programs.
+    pub fn with_member(mut self, name: &'static str, value: impl Serialize) -> Problem {
+        self.members.push((name, json!(value)));
+        self
+    }
+
+    /// Adds a header to the answer.
+    pub fn with_header(mut self, name: HeaderName, value: &'static str) -> Problem {
+        self.headers.push((name, value));
+        self
+    }
+}
+
+/// What axum takes from the address, with our answer if that fails.
+#[derive(FromRequestParts)]
+#[from_request(via(axum::extract::Path), rejection(Problem))]
+pub struct Path<T>(pub T);
+
+/// The same for the query.
+#[derive(FromRequestParts)]
+#[from_request(via(axum::extract::Query), rejection(Problem))]
+pub struct Query<T>(pub T);
+
+impl From<PathRejection> for Problem {
+    fn from(rejection: PathRejection) -> Problem {
+        Problem::new(rejection.status(), rejection.body_text())
+    }
+}
+
+impl From<QueryRejection> for Problem {
+    fn from(rejection: QueryRejection) -> Problem {
+        Problem::new(rejection.status(), rejection.body_text())
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let title = self.status.canonical_reason().unwrap_or("error");
+        let mut body = json!({ "title": title, "status": self.status.as_u16(), "detail": self.detail });
+        for (name, value) in self.members {
+            body[name] = value;
+        }
+        let mut response = (self.status, body.to_string()).into_response();
+        let headers = response.headers_mut();
+        headers.extend(self.headers.into_iter().map(|(name, value)| (name, HeaderValue::from_static(value))));
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+        if self.status == StatusCode::SERVICE_UNAVAILABLE {
+            headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        if self.status == StatusCode::UNAUTHORIZED {
+            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        response
+    }
+}
+
+impl From<ClientError> for Problem {
+    fn from(error: ClientError) -> Problem {
+        let status = match &error {
+            ClientError::Refused { refusal, .. } | ClientError::Session(SessionFailure::Refused { refusal, .. }) => {
+                status_of(*refusal)
+            }
+            ClientError::Session(SessionFailure::SessionUnknown { .. }) => StatusCode::SERVICE_UNAVAILABLE,
+            ClientError::NameInvalid { .. } => StatusCode::BAD_REQUEST,
+            ClientError::TimedOut { troubles, .. } => status_of_troubles(troubles),
+            ClientError::Connection { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Problem::new(status, error)
+    }
+}
+
+impl From<SendError> for Problem {
+    fn from(error: SendError) -> Problem {
+        match error {
+            SendError::Refused { refusal, .. } => Problem::new(status_of(refusal), error),
+            // It may still become accepted.
+            SendError::Unconfirmed { begun: true, .. } => Problem::new(
+                StatusCode::GATEWAY_TIMEOUT,
+                format!("{error}. Send it again with the same Idempotency-Key: it cannot arrive twice then"),
+            ),
+            SendError::Unconfirmed { begun: false, .. } => Problem::new(StatusCode::SERVICE_UNAVAILABLE, error),
+            SendError::Client(error) => error.into(),
+            SendError::KeyChanged { .. } | SendError::KeyNotPinned { .. } | SendError::MixedSeals { .. } => {
+                Problem::new(StatusCode::CONFLICT, error)
+            }
+            SendError::Source { .. } | SendError::SourceChanged { .. } => {
+                Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error)
+            }
+        }
+    }
+}
+
+/// No answer came in time; the last refusal says more.
+fn status_of_troubles(troubles: &Troubles) -> StatusCode {
+    match troubles.cause().map(status_of) {
+        Some(status) if status.is_client_error() => status,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}
+
+fn status_of(refusal: Refusal) -> StatusCode {
+    match refusal {
+        Refusal::UnknownReceiver | Refusal::NotWaiting => StatusCode::NOT_FOUND,
+        Refusal::Damaged | Refusal::Withdrawn => StatusCode::GONE,
+        Refusal::ImageTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        Refusal::ImageEmpty | Refusal::NameInvalid | Refusal::BadRequest => StatusCode::BAD_REQUEST,
+        Refusal::DifferentBytes => StatusCode::UNPROCESSABLE_ENTITY,
+        Refusal::WrongSeal => StatusCode::CONFLICT,
+        Refusal::Repeated => StatusCode::ALREADY_REPORTED,
+        Refusal::NotPermitted => StatusCode::FORBIDDEN,
+        Refusal::NoSpace => StatusCode::INSUFFICIENT_STORAGE,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}

@@ -1,0 +1,163 @@
+//! Fetches the bytes of one image from the cluster, piece by piece, as fast as the client takes them.
+//!
+//! Pieces are asked for by name and place, and a name may get another inbox meanwhile. So a whole image ends only if its checksum is right,
+//! and each piece must be of the same inbox. A node of the first release does not say that, so a look at the inbox follows each piece
+//! of a range.
+
+use std::ops::Bound;
+
+use axum::body::Bytes;
+use axum::http::{HeaderMap, StatusCode};
+use futures_lite::{Stream, stream};
+use headers::{ETag, HeaderMapExt, IfRange, Range};
+use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
+use proto::ids::InboxSeq;
+use proto::inboxes::{PlacedImage, WaitingImage};
+use proto::limits::CHUNK_BYTES_MAX;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::shared::kinds;
+use crate::shared::limits::PATIENCE;
+use crate::shared::problem::Problem;
+use crate::shared::spool::InMemory;
+use crate::shared::viewer::Viewer;
+
+/// Chunks that this process fetches at the same time. No permit is held while a client is waited for.
+const FETCHES_MAX: usize = 32;
+/// While the memory for images is used up, a reader keeps only so much of a chunk, and fetches it again for the rest.
+const SCARCE_BYTES: usize = 32 << 10;
+
+static FETCHES: Semaphore = Semaphore::const_new(FETCHES_MAX);
+
+/// Reads a range of one image.
+pub struct Reader {
+    viewer: Viewer, // has found the image
+    image: WaitingImage,
+    at: u64, // the first byte that was not returned yet
+    end: u64,
+    checksum: Option<u64>, // of the bytes up to `at`, if the range is the whole image
+}
+
+/// The image was received or lost while it was read.
+#[derive(Debug, thiserror::Error)]
+#[error("the image cannot be read any more")]
+pub struct StreamEnd;
+
+/// The image at a place with its first chunk, by one question. `None` if `Viewer::find` must tell what is there.
+pub async fn open(viewer: &mut Viewer, place: u64) -> Result<Option<(WaitingImage, Vec<u8>)>, Problem> {
+    if place == 0 {
+        return Ok(None);
+    }
+    match peek(viewer, InboxSeq(place), 0).await {
+        Ok((chunk, image)) => Ok(image.map(|image| (image, chunk))),
+        Err(problem) if problem.status.is_server_error() => Err(problem),
+        Err(_) => Ok(None),
+    }
+}
+
+/// The chunk that begins at `offset`, and its image if the node tells it.
+async fn peek(viewer: &mut Viewer, seq: InboxSeq, offset: u64) -> Result<(Vec<u8>, Option<WaitingImage>), Problem> {
+    let permits = async { (viewer.caller.fetches.acquire().await, FETCHES.acquire().await) };
+    let Ok(_permits) = timeout(PATIENCE, permits).await else {
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many images are being read here; try again"));
+    };
+    let mut client = viewer.caller.client()?;
+    let (chunk, placed) = client.peek_placed(&viewer.name, seq, offset).await?;
+    let Some(PlacedImage { inbox, image }) = placed else { return Ok((chunk, None)) };
+    viewer.meant.inbox = Some(viewer.meant.check(client.cluster(), &viewer.name, inbox)?);
+    Ok((chunk, Some(image)))
+}
+
+impl Reader {
+    /// Of the bytes from `start` to `end`.
+    pub fn new(viewer: Viewer, image: WaitingImage, (start, end): (u64, u64)) -> Reader {
+        let checksum = (end - start == image.fingerprint.length).then_some(CRC64_EMPTY);
+        Reader { viewer, image, at: start, end, checksum }
+    }
+
+    /// The media type of the image, if it is a picture, and the bytes. The first of them are fetched already. `chunk` is the image's
+    /// first one, if the caller has it.
+    pub async fn begin(
+        mut self,
+        chunk: Option<Vec<u8>>,
+    ) -> Result<(Option<&'static str>, impl Stream<Item = Result<Bytes, StreamEnd>>), Problem> {
+        let mut chunk = match chunk {
+            Some(chunk) => chunk,
+            None => self.fetch(0).await?,
+        };
+        let kind = kinds::picture(&chunk);
+        if self.at >= CHUNK_BYTES_MAX as u64 {
+            drop(chunk);
+            chunk = self.fetch(self.at).await?;
+        }
+        let first = self.take(chunk)?;
+        let pieces = stream::try_unfold((self, Some(first)), |(mut reader, first)| async move {
+            let piece = match first {
+                Some(first) => Ok(Some(first)),
+                None => reader.next().await,
+            };
+            // After an error the connection breaks, so the other end knows that bytes are missing.
+            piece.map(|piece| Some((piece?, (reader, None)))).map_err(|_| StreamEnd)
+        });
+        Ok((kind, pieces))
+    }
+
+    /// The next bytes; `None` after the last ones.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
+        if self.at == self.end {
+            return Ok(None);
+        }
+        let chunk = self.fetch(self.at).await?;
+        self.take(chunk).map(Some)
+    }
+
+    /// The chunk that has the byte `at`.
+    async fn fetch(&mut self, at: u64) -> Result<Vec<u8>, Problem> {
+        let (chunk, image) = peek(&mut self.viewer, self.image.seq, at - at % CHUNK_BYTES_MAX as u64).await?;
+        if image.is_none() && self.checksum.is_none() {
+            self.viewer.page(InboxSeq(u64::MAX), false).await?;
+        }
+        Ok(chunk)
+    }
+
+    /// The next bytes, from the chunk that has them.
+    fn take(&mut self, chunk: Vec<u8>) -> Result<Bytes, Problem> {
+        let replaced =
+            || Problem::new(StatusCode::CONFLICT, "another image is at this place now: list the inbox again");
+        let offset = self.at - self.at % CHUNK_BYTES_MAX as u64;
+        if chunk.len() as u64 != (self.image.fingerprint.length - offset).min(CHUNK_BYTES_MAX as u64) {
+            return Err(replaced());
+        }
+        let (start, end) = ((self.at - offset) as usize, (self.end - offset).min(chunk.len() as u64) as usize);
+        let piece = match InMemory::of(chunk) {
+            Ok(chunk) => Bytes::from_owner(chunk).slice(start..end),
+            Err(chunk) => Bytes::copy_from_slice(&chunk[start..end.min(start + SCARCE_BYTES)]),
+        };
+        self.at += piece.len() as u64;
+        self.checksum = self.checksum.map(|checksum| crc64_combine(checksum, crc64(&piece), piece.len() as u64));
+        let is_wrong = self.checksum.is_some_and(|checksum| checksum != self.image.fingerprint.checksum);
+        if self.at == self.end && is_wrong { Err(replaced()) } else { Ok(piece) }
+    }
+}
+
+/// The start and the end of the bytes that a request asks for; if there are no such bytes, the start is not before the end. `None` for the
+/// whole image, which is also the answer to several ranges.
+pub fn range_of(asked: &HeaderMap, tag: &ETag, length: u64) -> Option<(u64, u64)> {
+    // A range of another image would not fit. Neither may one under a condition that cannot be read.
+    if asked.typed_try_get::<IfRange>().ok()?.is_some_and(|known| known.is_modified(Some(tag), None)) {
+        return None;
+    }
+    let range = asked.typed_get::<Range>()?;
+    if range.satisfiable_ranges(u64::MAX).count() != 1 {
+        return None;
+    }
+    let first = range.satisfiable_ranges(length).next();
+    match first {
+        // `headers` leaves out a suffix that is longer than the image.
+        None => Some((0, length)),
+        Some((Bound::Included(start), Bound::Included(last))) => Some((start, last.saturating_add(1).min(length))),
+        Some((Bound::Included(start), _)) => Some((start, length)),
+        Some(_) => None,
+    }
+}

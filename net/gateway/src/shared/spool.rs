@@ -1,0 +1,261 @@
+//! The body of a request on its way to the cluster. A sender must know the checksum of the whole image before it begins, so the bytes wait
+//! here: in memory while they are few and memory is left, otherwise in a file without a name.
+//!
+//! Both are charged for bytes that have arrived, not for those that were announced, and nobody waits for either. So a client that stalls
+//! keeps nobody else from sending. The bounds hold for the whole process.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use axum::body::Bytes;
+use axum::http::StatusCode;
+use client::{FileSource, ImageSource};
+use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
+use proto::ids::Fingerprint;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::shared::limits::{DISK_RESERVE_BYTES, MEMORY_BYTES_MAX, WRITE_BYTES};
+use crate::shared::offload::offload;
+use crate::shared::problem::Problem;
+
+/// Bytes of images that all requests together keep in memory.
+const MEMORY_TOTAL_BYTES_MAX: usize = 32 << 20;
+/// A buffer grows to so many times the bytes that it has.
+const GROWTH: usize = 4;
+/// Writes that run at the same time. They share one disk, and each takes a thread, which keeps memory of its own.
+const WRITES_MAX: usize = 4;
+
+const NOTHING: Fingerprint = Fingerprint { length: 0, checksum: CRC64_EMPTY };
+
+/// A permit for each byte.
+static MEMORY: Semaphore = Semaphore::const_new(MEMORY_TOTAL_BYTES_MAX);
+static WRITES: Semaphore = Semaphore::const_new(WRITES_MAX);
+/// Bytes in all `OnDisk`.
+static DISK_BYTES: AtomicU64 = AtomicU64::new(0);
+
+/// An image that waits.
+#[derive(Clone)]
+pub struct Spooled {
+    /// Its length and checksum.
+    pub fingerprint: Fingerprint,
+    /// Its bytes.
+    pub source: Arc<dyn ImageSource>,
+}
+
+impl Spooled {
+    /// An image that is whole in a file.
+    pub fn of_file(file: File, fingerprint: Fingerprint) -> Result<Spooled, Problem> {
+        Ok(Spooled { fingerprint, source: Arc::new(FileSource::of(file).map_err(no_room)?) })
+    }
+
+    /// Whether its first bytes are these.
+    pub async fn begins_with(&self, mark: &'static [u8]) -> Result<bool, Problem> {
+        if let Some(bytes) = self.source.in_memory() {
+            return Ok(bytes.starts_with(mark));
+        }
+        let (source, mut start) = (self.source.clone(), vec![0; mark.len().min(self.fingerprint.length as usize)]);
+        offload(move || source.read_at(0, &mut start).map(|()| start == mark)).await?.map_err(no_room)
+    }
+}
+
+/// Takes the images of one request, one after the other.
+pub struct Spool {
+    folder: PathBuf,
+    expected: u64,            // bytes that are probably coming; 0 if that is not known
+    disk: Option<OnDisk>,     // the first bytes
+    memory: InMemory,         // those after them
+    images: Vec<Fingerprint>, // those that have ended
+    image: Fingerprint,       // of the bytes since then
+}
+
+impl Spool {
+    /// `expected` bytes are probably coming.
+    pub fn new(folder: &Path, expected: u64) -> Spool {
+        let (folder, memory) = (folder.to_owned(), InMemory::default());
+        Spool { folder, expected, disk: None, memory, images: Vec::new(), image: NOTHING }
+    }
+
+    /// Adds bytes to the present image, which may have `bytes_max`.
+    pub async fn push(&mut self, piece: Bytes, bytes_max: u64) -> Result<(), Problem> {
+        let length = piece.len() as u64;
+        if self.image.length + length > bytes_max {
+            return Err(too_large(bytes_max));
+        }
+        self.image.length += length;
+        self.image.checksum = crc64_combine(self.image.checksum, crc64(&piece), length);
+        let capacity_max = match self.expected {
+            expected if self.disk.is_some() || expected > MEMORY_BYTES_MAX as u64 => WRITE_BYTES,
+            0 => MEMORY_BYTES_MAX,
+            expected => expected as usize,
+        };
+        if self.memory.add(&piece, capacity_max) { Ok(()) } else { self.write(piece).await }
+    }
+
+    /// Ends the present image, and tells whether it has any bytes. One without is not kept.
+    pub fn end_image(&mut self) -> bool {
+        let image = std::mem::replace(&mut self.image, NOTHING);
+        self.images.extend((image.length > 0).then_some(image));
+        image.length > 0
+    }
+
+    /// The images that have ended. Their room is free again when the last of them is dropped.
+    pub async fn finish(mut self) -> Result<Vec<Spooled>, Problem> {
+        if self.disk.is_some() && !self.memory.bytes.is_empty() {
+            self.write(Bytes::new()).await?;
+        }
+        let store = Arc::new(self.disk.map_or(Store::Memory(self.memory), Store::Disk));
+        let mut end = 0;
+        let spooled = |fingerprint: Fingerprint| {
+            let slice = Slice { store: store.clone(), start: end, length: fingerprint.length };
+            end += fingerprint.length;
+            Spooled { fingerprint, source: Arc::new(slice) }
+        };
+        Ok(self.images.into_iter().map(spooled).collect())
+    }
+
+    /// Moves what is in memory, and then `piece`, into the file.
+    async fn write(&mut self, piece: Bytes) -> Result<(), Problem> {
+        let _turn = WRITES.acquire().await;
+        let (memory, disk) = (std::mem::take(&mut self.memory), self.disk.take());
+        let (folder, expected) = (self.folder.clone(), self.expected);
+        let written = offload(move || {
+            let mut disk = match disk {
+                Some(disk) => disk,
+                None => OnDisk { file: file(&folder, expected)?, length: 0 },
+            };
+            disk.append([memory.as_ref(), &piece]).map(|()| disk)
+        });
+        self.disk = Some(written.await?.map_err(no_room)?);
+        Ok(())
+    }
+}
+
+/// Bytes that count towards `MEMORY_TOTAL_BYTES_MAX`.
+#[derive(Default)]
+pub struct InMemory {
+    bytes: Vec<u8>,
+    permits: Vec<SemaphorePermit<'static>>, // together as many as `bytes` has capacity
+}
+
+impl InMemory {
+    /// Gives the bytes back if there is no memory left for them.
+    pub fn of(bytes: Vec<u8>) -> Result<InMemory, Vec<u8>> {
+        match MEMORY.try_acquire_many(bytes.capacity() as u32) {
+            Ok(permit) => Ok(InMemory { bytes, permits: vec![permit] }),
+            Err(_) => Err(bytes),
+        }
+    }
+
+    /// Returns false if there is no room for the piece.
+    fn add(&mut self, piece: &[u8], capacity_max: usize) -> bool {
+        let needed = self.bytes.len() + piece.len();
+        if needed > capacity_max {
+            return false;
+        }
+        if needed > self.bytes.capacity() {
+            let capacity = (needed * GROWTH).min(capacity_max);
+            let Ok(permit) = MEMORY.try_acquire_many((capacity - self.bytes.capacity()) as u32) else { return false };
+            self.permits.push(permit);
+            self.bytes.reserve_exact(capacity - self.bytes.len());
+        }
+        self.bytes.extend_from_slice(piece);
+        true
+    }
+}
+
+impl AsRef<[u8]> for InMemory {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// A file that counts towards `DISK_BYTES`.
+struct OnDisk {
+    file: File,
+    length: u64,
+}
+
+impl OnDisk {
+    /// The other spools may never take more than is left free: the node beside this gateway needs as much again to store them.
+    fn append(&mut self, pieces: [&[u8]; 2]) -> io::Result<()> {
+        let length: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+        let others = DISK_BYTES.fetch_add(length, Ordering::Relaxed) - self.length;
+        self.length += length;
+        check_room(&self.file, length + others.saturating_sub(DISK_RESERVE_BYTES))?;
+        pieces.into_iter().try_for_each(|piece| self.file.write_all(piece))
+    }
+}
+
+impl Drop for OnDisk {
+    fn drop(&mut self) {
+        DISK_BYTES.fetch_sub(self.length, Ordering::Relaxed);
+    }
+}
+
+enum Store {
+    Memory(InMemory),
+    Disk(OnDisk),
+}
+
+/// One image of a spool.
+struct Slice {
+    store: Arc<Store>,
+    start: u64,
+    length: u64,
+}
+
+impl ImageSource for Slice {
+    fn length(&self) -> u64 {
+        self.length
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        if offset + buffer.len() as u64 > self.length {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        match &*self.store {
+            Store::Memory(memory) => {
+                buffer.copy_from_slice(&memory.bytes[(self.start + offset) as usize..][..buffer.len()]);
+                Ok(())
+            }
+            Store::Disk(disk) => disk.file.read_exact_at(buffer, self.start + offset),
+        }
+    }
+
+    fn in_memory(&self) -> Option<&[u8]> {
+        match &*self.store {
+            Store::Memory(memory) => Some(&memory.bytes[self.start as usize..][..self.length as usize]),
+            Store::Disk(_) => None,
+        }
+    }
+}
+
+/// A file without a name, if the disk has room for so many bytes. May block.
+pub fn file(folder: &Path, bytes: u64) -> io::Result<File> {
+    let file = tempfile::tempfile_in(folder)?;
+    check_room(&file, bytes).map(|()| file)
+}
+
+/// Whether the disk of that file keeps its reserve with so many more bytes. May block.
+pub fn check_room(file: &File, bytes: u64) -> io::Result<()> {
+    let disk = rustix::fs::fstatvfs(file)?;
+    if disk.f_bavail.saturating_mul(disk.f_frsize) < bytes.saturating_add(DISK_RESERVE_BYTES) {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    Ok(())
+}
+
+/// There is no room for the image now.
+pub fn no_room(error: io::Error) -> Problem {
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("this gateway has no room for the image now: {error}"))
+}
+
+/// The image is larger than the cluster accepts.
+pub fn too_large(bytes_max: u64) -> Problem {
+    let text = format!("the image has more than {bytes_max} bytes, the most that this cluster accepts");
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+}

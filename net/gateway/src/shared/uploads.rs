@@ -1,0 +1,56 @@
+//! The table of the uploads that take several requests. They live at one gateway, and end with its process.
+//!
+//! Each API says what an upload is, and who gives way when there are too many: a client of tus begins again, and one of S3 does not.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use axum::http::StatusCode;
+use proto::ids::NodeId;
+
+use crate::shared::problem::Problem;
+
+/// What the table must know of an upload.
+pub trait Expiring {
+    /// Whether it was unused for too long.
+    fn has_expired(&mut self) -> bool;
+}
+
+/// See the top of this file.
+pub struct Table<T> {
+    pub node: u64, // 0 for a gateway without one
+    by_id: Mutex<BTreeMap<String, T>>,
+}
+
+impl<T: Expiring> Table<T> {
+    pub fn new(node: u64) -> Table<T> {
+        Table { node, by_id: Mutex::default() }
+    }
+
+    /// An id that no upload has: the node, `infix`, and 32 hex digits.
+    pub fn new_id(&self, infix: &str) -> Result<String, Problem> {
+        let random = || getrandom::u64().map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error));
+        Ok(format!("{}{infix}{:016x}{:016x}", self.node, random()?, random()?))
+    }
+
+    /// The node whose gateway has the upload, unless it is this one.
+    pub fn other_node_of(&self, id: &str) -> Option<NodeId> {
+        id.split_once(['-', '.'])?.0.parse().ok().filter(|node| ![0, self.node].contains(node)).map(NodeId)
+    }
+
+    /// Its files are closed outside the lock.
+    pub fn remove(&self, id: &str) {
+        let removed = self.lock().remove(id);
+        drop(removed);
+    }
+
+    /// The same for all that have expired.
+    pub fn sweep(&self) {
+        let expired: Vec<_> = self.lock().extract_if(.., |_, upload| upload.has_expired()).collect();
+        drop(expired);
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, BTreeMap<String, T>> {
+        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,86 @@
+//! The budget for receivers and workers that wait. They cost little, so they do not count against the connections that are served.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use axum::http::StatusCode;
+
+use crate::shared::problem::Problem;
+
+/// A key gets no more once it has so many times what is free. So the first takes three quarters at most, and the next finds room.
+const SHARE: usize = 3;
+
+/// See the top of this file. It counts descriptors.
+pub struct Waiting {
+    pub descriptors_max: usize,
+    counts: Mutex<Counts>,
+}
+
+#[derive(Default)]
+struct Counts {
+    clients: usize,
+    descriptors: usize,
+    by_owner: BTreeMap<String, usize>,
+}
+
+/// The right of one client to wait.
+pub struct Permit {
+    waiting: Arc<Waiting>,
+    owner: String,
+    descriptors: usize,
+}
+
+impl Waiting {
+    pub fn new(descriptors_max: usize) -> Arc<Waiting> {
+        Arc::new(Waiting { descriptors_max, counts: Mutex::default() })
+    }
+
+    /// `owner` is a token. Without keys, each inbox has a share instead.
+    pub fn permit(self: &Arc<Waiting>, owner: String, descriptors: usize) -> Result<Permit, Problem> {
+        let mut counts = self.counts();
+        let free = self.descriptors_max - counts.descriptors;
+        if free < descriptors || counts.by_owner.get(&owner).is_some_and(|own| *own >= free.saturating_mul(SHARE)) {
+            let text = "too many receivers and workers wait here, or with this key; try again, or another node";
+            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
+        }
+        counts.clients += 1;
+        counts.descriptors += descriptors;
+        *counts.by_owner.entry(owner.clone()).or_default() += descriptors;
+        Ok(Permit { waiting: self.clone(), owner, descriptors })
+    }
+
+    /// How many wait.
+    pub fn clients(&self) -> usize {
+        self.counts().clients
+    }
+
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let mut counts = self.waiting.counts();
+        counts.clients -= 1;
+        counts.descriptors -= self.descriptors;
+        let own = counts.by_owner.get_mut(&self.owner).expect("this permit was counted");
+        *own -= self.descriptors;
+        if *own == 0 {
+            counts.by_owner.remove(&self.owner);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_greedy_key_leaves_a_quarter_of_what_it_found() {
+        let waiting = Waiting::new(64);
+        let all = |owner: &str| Vec::from_iter(std::iter::from_fn(|| waiting.permit(owner.to_owned(), 1).ok()));
+        assert_eq!(["a", "b", "c", "d", "e"].map(all).map(|permits| permits.len()), [48, 12, 3, 1, 0]);
+        assert_eq!((waiting.clients(), all("e").len()), (0, 48));
+    }
+}

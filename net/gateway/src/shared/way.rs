@@ -1,0 +1,250 @@
+//! Hands an image that is whole at this gateway to the cluster.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use client::{AsyncSender, Image, Receipt, SendError};
+use proto::error::Refusal;
+use proto::ids::ImageId;
+use proto::limits::RECEIVERS_MAX;
+use proto::name::{check_file_name, check_name, check_receiver};
+use proto::pools::PoolPlace;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::shared::callers::Caller;
+use crate::shared::description::Described;
+use crate::shared::limits::{KEY_BYTES_MAX, PATIENCE, UPLOADS_MAX};
+use crate::shared::problem::{Notes, Problem, quoted};
+use crate::shared::spool::{self, Spooled};
+
+/// Images that are sent from a file at the same time, each on a connection of its own, which needs memory for a chunk.
+const BUFFERS_MAX: usize = 48;
+
+/// Why a cluster keeps no details.
+const NOT_UPGRADED: &str = "not all nodes of the cluster are upgraded yet";
+
+/// Images that this process is handing to the cluster. No permit is held while a client is waited for.
+static PERMITS: Semaphore = Semaphore::const_new(UPLOADS_MAX);
+static BUFFERS: Semaphore = Semaphore::const_new(BUFFERS_MAX);
+
+/// Who sends an image to whom, and what it says about it.
+pub struct Sending {
+    pub from: String,
+    /// Names, separated by commas.
+    pub to: String,
+    pub described: Described,
+}
+
+/// The way of one image to the cluster. It has no session until the image is sent.
+#[derive(Clone)]
+pub struct Way {
+    caller: Arc<Caller>,
+    from: String,
+    receivers: Vec<String>,
+    described: Described,
+    key: Option<String>,
+    after: Option<ImageId>,   // the last image under that key
+    input: Option<PoolPlace>, // whose result it is
+    bytes_max: u64,
+}
+
+impl Way {
+    /// Checks the names, and that the cluster admits the caller. With a key, the image is sent once, however often this is repeated.
+    pub async fn open(caller: Arc<Caller>, sending: Sending, key: Option<String>) -> Result<Way, Problem> {
+        key.as_deref().map(check_key).transpose()?;
+        let Sending { from, to, described } = sending;
+        check_name(&from).map_err(|error| Problem::bad(format!("from: {}: {error}", quoted(&from))))?;
+        let receivers = receivers_of(&to)?;
+        let name = described.description.name();
+        check_file_name(name).map_err(|error| Problem::bad(format!("file name {}: {error}", quoted(name))))?;
+        Ok(Way {
+            bytes_max: caller.image_bytes_max().await?,
+            caller,
+            from,
+            receivers,
+            described,
+            key,
+            after: None,
+            input: None,
+        })
+    }
+
+    /// The way of the file with that index in a form. Each file has a key of its own; the first one has that of the request.
+    pub fn of_file(mut self, index: usize) -> Way {
+        // No header can have a line break, so this is no other request's key.
+        self.key = self.key.map(|key| if index == 0 { key } else { format!("{key}\n{index}") });
+        self
+    }
+
+    /// The way of an image that follows another one under its key.
+    pub fn after(self, after: Option<ImageId>) -> Way {
+        Way { after, ..self }
+    }
+
+    /// The way of a result. It has no idempotency key: its input is one.
+    pub fn of_result(self, input: PoolPlace) -> Way {
+        Way { input: Some(input), key: None, ..self }
+    }
+
+    /// Whether the caller's key may send under this name. It takes a session to find out.
+    pub async fn check_sender(&self) -> Result<(), Problem> {
+        self.caller.sender(&self.from).await.map(drop)
+    }
+
+    /// Whether the caller's key knows these receivers. The cluster decides again when the image is sent.
+    pub async fn check_receivers(&self) -> Result<(), Problem> {
+        if self.caller.has_key() {
+            self.caller.client()?.seals(&self.receivers).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses now a path or labels that would be refused once the bytes are here.
+    pub async fn check_details(&self) -> Result<(), Problem> {
+        if !self.described.is_demanded {
+            return Ok(());
+        }
+        self.check_not_sealed().await?;
+        if self.caller.sender(&self.from).await?.keeps_details(&self.receivers).await? {
+            return Ok(());
+        }
+        let text = format!("the image cannot have a path or labels: {NOT_UPGRADED}. See `helio status`");
+        Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
+    }
+
+    /// Ensures that no details lie open beside bytes that their sender has sealed. A gateway never seals, so it cannot put them inside.
+    pub async fn hide_details(&mut self, image: &Spooled, notes: &Notes) -> Result<(), Problem> {
+        if self.described.description.details().is_empty() || !image.begins_with(seal::MAGIC).await? {
+            return Ok(());
+        }
+        if self.described.is_demanded {
+            self.check_not_sealed().await?;
+            notes.add("the bytes are encrypted, but the cluster can read their path, time, content type and labels");
+        } else {
+            self.described.strip("it is sealed, and the cluster could read what is not inside", notes);
+        }
+        Ok(())
+    }
+
+    async fn check_not_sealed(&self) -> Result<(), Problem> {
+        if self.caller.client()?.seals(&self.receivers).await?.iter().all(String::is_empty) {
+            return Ok(());
+        }
+        Err(Problem::bad(
+            "the receivers take only sealed images, and the cluster could read a path or labels in the request: leave them out, \
+             or seal them with the picture, as `helio send` and the console do",
+        ))
+    }
+
+    /// Whether the cluster accepts an image of that length.
+    pub fn check_length(&self, length: u64) -> Result<(), Problem> {
+        if length > self.bytes_max { Err(spool::too_large(self.bytes_max)) } else { Ok(()) }
+    }
+
+    /// Waits for its turn, and then until the image is accepted.
+    pub async fn send(self, image: Spooled, notes: Notes) -> Result<Receipt, Problem> {
+        let buffers = u32::from(self.key.is_some() && image.source.in_memory().is_none());
+        let turn = async { (BUFFERS.acquire_many(buffers).await, PERMITS.acquire().await) };
+        let Ok(permits) = timeout(PATIENCE, turn).await else {
+            let text = "too many images are being sent here; try again";
+            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
+        };
+        // The image goes on if its client leaves, so the permits must outlive the request.
+        let sent = tokio::spawn(async move {
+            let _permits = permits;
+            self.hand_over(image, notes).await
+        });
+        sent.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error))?
+    }
+
+    async fn hand_over(mut self, image: Spooled, notes: Notes) -> Result<Receipt, Problem> {
+        let outcome = if self.key.is_some() {
+            // It has the connection for itself, so it waits for no other image, and a repetition of the request may be under way
+            // beside it.
+            let is_sealed = image.begins_with(seal::MAGIC).await?;
+            let known = self.caller.lend(&self.from).await?;
+            let outcome = self.send_on(&known.sender, image, &notes).await;
+            // A sender remembers its receivers' public keys, which may have changed by the next request.
+            if outcome.is_ok() && !is_sealed {
+                self.caller.give_back(known);
+            }
+            outcome
+        } else {
+            let sender = self.caller.sender(&self.from).await?;
+            let outcome = self.send_on(&sender, image, &notes).await;
+            if let Err(SendError::Client(_)) = outcome {
+                self.caller.forget(&sender);
+            }
+            outcome
+        };
+        if outcome.is_ok() {
+            self.caller.on_admitted();
+        }
+        outcome.map_err(if self.after.is_some() { problem_of_follower } else { Problem::from })
+    }
+
+    /// Leaves out details that nobody demanded, if the cluster cannot keep them.
+    async fn send_on(&mut self, sender: &AsyncSender, spooled: Spooled, notes: &Notes) -> Result<Receipt, SendError> {
+        let is_optional = !self.described.is_demanded && !self.described.description.details().is_empty();
+        if is_optional && !sender.keeps_details(&self.receivers).await? {
+            self.described.strip(NOT_UPGRADED, notes);
+        }
+        let mut image = Image::new(spooled.source)
+            .fingerprint(spooled.fingerprint)
+            .to(&self.receivers)
+            .description(self.described.description.clone());
+        if let Some(key) = &self.key {
+            image = image.idempotency_key(key);
+        }
+        if let Some(previous) = self.after {
+            image = image.after(previous);
+        }
+        if let Some(input) = self.input.take() {
+            image = image.result_of(input);
+        }
+        sender.start(image).await?.await
+    }
+}
+
+/// An image that follows another has one id, and the cluster refuses an id for good. So only a new key can help then.
+fn problem_of_follower(error: SendError) -> Problem {
+    match error {
+        SendError::Refused { refusal: Refusal::AlreadyFinished, .. } => Problem::new(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "a later image was sent under this key, so the outcome of this one is forgotten: wait for each receipt",
+        ),
+        // These do not come from a record, so an earlier attempt may have been accepted.
+        SendError::Refused {
+            refusal: Refusal::ImageTooLarge | Refusal::VersionUnsupported | Refusal::BadRequest,
+            ..
+        } => error.into(),
+        SendError::Refused { refusal, .. } if !refusal.is_transient() => {
+            Problem::new(StatusCode::CONFLICT, error).within("the image has not arrived; send it under a new key")
+        }
+        _ => error.into(),
+    }
+}
+
+/// Whether that may be an idempotency key.
+pub fn check_key(key: &str) -> Result<(), Problem> {
+    if key.is_empty() || key.len() > KEY_BYTES_MAX {
+        return Err(Problem::bad(format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} printable characters")));
+    }
+    Ok(())
+}
+
+/// Names of receivers that are separated by commas, each once.
+pub fn receivers_of(text: &str) -> Result<Vec<String>, Problem> {
+    let mut names: Vec<String> = Vec::new();
+    for name in text.split(',').map(str::trim) {
+        check_receiver(name).map_err(|error| Problem::bad(format!("to: {}: {error}", quoted(name))))?;
+        if !names.iter().any(|known| known == name) {
+            names.push(name.to_owned());
+        }
+        if names.len() > RECEIVERS_MAX {
+            return Err(Problem::bad(format!("an image has at most {RECEIVERS_MAX} receivers")));
+        }
+    }
+    Ok(names)
+}

@@ -1,0 +1,180 @@
+//! The uploads of this gateway, and who must make room for a new one.
+//!
+//! Each upload takes a place, and an unfinished one takes its length of the disk. While there is room, one client may have all of it. When
+//! there is none, a finished upload is forgotten. Failing that, the client that holds the most loses the upload that has been idle longest,
+//! and begins it again if it still wants to. A client is a key, or a sender's name in a cluster without keys.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use proto::ids::NodeId;
+
+use super::upload::Upload;
+use crate::shared::limits::{DISK_RESERVE_BYTES, RESUMABLE_IDLE, RESUMABLE_MAX};
+use crate::shared::problem::Problem;
+use crate::shared::uploads::{Expiring, Table};
+
+/// An upload that is idle for so long no longer counts as under way.
+const STALE: Duration = Duration::from_secs(60);
+
+/// The uploads of this gateway.
+pub struct Resumables {
+    port: u16,
+    table: Table<Entry>,
+}
+
+type Open = BTreeMap<String, Entry>;
+
+struct Entry {
+    client: String,
+    upload: Arc<Upload>,
+}
+
+impl Expiring for Entry {
+    fn has_expired(&mut self) -> bool {
+        self.upload.idle() >= RESUMABLE_IDLE
+    }
+}
+
+/// Where an upload lives, by its name: `NODE.PORT.RANDOM`. The port only tells gateways without a node apart, and serves older nodes.
+pub enum Home {
+    Here,
+    Node(NodeId),
+    /// Another gateway that has no node.
+    Lone,
+}
+
+impl Resumables {
+    /// `node` is 0 for a gateway without one.
+    pub fn new(node: u64, port: u16) -> Resumables {
+        Resumables { port, table: Table::new(node) }
+    }
+
+    /// A name that no upload has.
+    pub(super) fn new_name(&self) -> Result<String, Problem> {
+        self.table.new_id(&format!(".{}.", self.port))
+    }
+
+    /// `None` if no gateway makes such names.
+    pub(super) fn home_of(&self, name: &str) -> Option<Home> {
+        let mut parts = name.splitn(3, '.');
+        let (node, port) = (parts.next()?.parse::<u64>().ok()?, parts.next()?.parse::<u16>().ok()?);
+        Some(match node {
+            0 if self.table.node != 0 || port != self.port => Home::Lone,
+            _ => self.table.other_node_of(name).map_or(Home::Here, Home::Node),
+        })
+    }
+
+    pub(super) fn find(&self, name: &str) -> Option<Arc<Upload>> {
+        self.lock().get(name).map(|entry| entry.upload.clone())
+    }
+
+    pub(super) fn remove(&self, name: &str) {
+        self.table.remove(name);
+    }
+
+    /// Adds an upload of `client`. The disk has `free_bytes` now.
+    pub(super) fn add(&self, name: &str, client: String, upload: Arc<Upload>, free_bytes: u64) -> Result<(), Problem> {
+        let new = Entry { client, upload };
+        let mut open = self.lock();
+        // The other half is for the node, which stores each image again, and for plain requests.
+        let spooled: u64 = unfinished(&open).map(|entry| entry.upload.arrived()).sum();
+        let bytes_max = (free_bytes + spooled).saturating_sub(DISK_RESERVE_BYTES) / 2;
+        let bytes = |entry: &Entry| if entry.upload.is_accepted() { 0 } else { entry.upload.wish.length };
+        while open.values().chain([&new]).map(bytes).sum::<u64>() > bytes_max {
+            if !evict(&mut open, &new, bytes) {
+                // Everybody may have one, if the disk has room for it.
+                if unfinished(&open).all(|entry| entry.client != new.client) {
+                    break;
+                }
+                return Err(full());
+            }
+        }
+        if open.len() >= RESUMABLE_MAX && !evict(&mut open, &new, |_| 1) {
+            return Err(full());
+        }
+        open.insert(name.to_owned(), new);
+        Ok(())
+    }
+
+    /// The uploads that have not expired.
+    fn lock(&self) -> MutexGuard<'_, Open> {
+        self.table.sweep();
+        self.table.lock()
+    }
+}
+
+fn unfinished(open: &Open) -> impl Iterator<Item = &Entry> {
+    open.values().filter(|entry| !entry.upload.is_accepted())
+}
+
+/// Ends one upload to make room for `new`, if that is fair. `cost` says how much of the scarce thing an upload takes.
+fn evict(open: &mut Open, new: &Entry, cost: impl Fn(&Entry) -> u64) -> bool {
+    let mut held: HashMap<&str, u64> = HashMap::new();
+    open.values().for_each(|entry| *held.entry(&entry.client).or_default() += cost(entry));
+    let own = held.get(&*new.client).copied().unwrap_or(0);
+    let may_go = |entry: &Entry| {
+        let (upload, theirs) = (&entry.upload, held[&*entry.client]);
+        let is_unused = upload.idle() >= STALE || upload.arrived() == 0 && entry.client == new.client;
+        let has_more = theirs > cost(entry) && theirs > own + cost(new);
+        cost(entry) > 0 && (upload.is_accepted() || is_unused && theirs >= own || has_more)
+    };
+    let rank = |entry: &Entry| (entry.upload.is_accepted(), held[&*entry.client], entry.upload.idle());
+    let chosen = open.iter().filter(|(_, entry)| may_go(entry)).max_by_key(|(_, entry)| rank(entry));
+    let name = chosen.map(|(name, _)| name.clone());
+    name.and_then(|name| open.remove(&name)).map(|entry| entry.upload.interrupt()).is_some()
+}
+
+fn full() -> Problem {
+    Problem::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "too many uploads are unfinished here; finish or delete some, or try again",
+    )
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use axum::body::Body;
+
+    use super::*;
+    use crate::tus::wish::Wish;
+
+    /// Leaves 1,000 bytes for uploads.
+    const FREE_BYTES: u64 = DISK_RESERVE_BYTES + 2000;
+
+    fn add(table: &Resumables, client: &str, length: u64) -> Result<String, StatusCode> {
+        let upload = Upload::new(None, Wish { length, ..Wish::default() }, tempfile::tempfile().unwrap());
+        let name = table.new_name().unwrap();
+        table.add(&name, client.to_owned(), Arc::new(upload), FREE_BYTES).map_err(|problem| problem.status)?;
+        Ok(name)
+    }
+
+    fn begin(table: &Resumables, name: &str) {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let upload = table.find(name).unwrap();
+        runtime.block_on(async { upload.take_over().await.unwrap().append(Body::from("a"), None).await.unwrap() });
+    }
+
+    #[test]
+    fn client_that_fills_the_disk_makes_room_for_others_and_not_for_itself() {
+        let table = Resumables::new(1, 7480);
+        let modest = add(&table, "modest", 100).unwrap();
+        let greedy = [300; 3].map(|length| add(&table, "greedy", length).unwrap());
+        greedy.iter().for_each(|name| begin(&table, name));
+        assert_eq!(add(&table, "greedy", 300), Err(StatusCode::SERVICE_UNAVAILABLE));
+        add(&table, "third", 200).unwrap();
+        assert_eq!(greedy.map(|name| table.find(&name).is_some()), [false, true, true]);
+        assert!(table.find(&modest).is_some());
+    }
+
+    #[test]
+    fn only_upload_of_a_client_is_neither_refused_nor_ended_for_its_size() {
+        let table = Resumables::new(1, 7480);
+        let large = add(&table, "large", 1500).unwrap();
+        add(&table, "small", 10).unwrap();
+        assert!(table.find(&large).is_some());
+    }
+}

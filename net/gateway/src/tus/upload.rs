@@ -1,0 +1,191 @@
+//! One upload: its bytes so far, and the request that may add to them.
+//!
+//! The last byte counts only once the cluster has accepted the image: to a client, an offset that equals the length means success.
+//!
+//! The newest request always gets its turn. An older one that waits for bytes is ended, since its client has probably lost the connection.
+//! One that waits for the disk or the cluster finishes that first.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use axum::body::{Body, Bytes};
+use axum::http::StatusCode;
+use client::Receipt;
+use futures_lite::future::or;
+use http_body_util::BodyExt;
+use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
+use proto::ids::Fingerprint;
+use tokio::sync::{OwnedMutexGuard, watch};
+use tokio::time::timeout;
+
+use super::checksum::Checksum;
+use super::wish::Wish;
+use crate::shared::body::plain::check_plain_trailers;
+use crate::shared::limits::PATIENCE;
+use crate::shared::offload::offload;
+use crate::shared::problem::Problem;
+use crate::shared::spool::{self, Spooled};
+
+/// An upload that was created here.
+pub struct Upload {
+    /// Only requests with this token see it.
+    pub token: Option<String>,
+    pub wish: Wish,
+    used: Mutex<Instant>,
+    offset: AtomicU64,          // bytes in the file; the length only once the image is accepted
+    newest: watch::Sender<u64>, // the number of the last request
+    progress: Arc<tokio::sync::Mutex<Progress>>,
+}
+
+struct Progress {
+    file: Option<Arc<File>>, // until the image is accepted
+    kept: Fingerprint,       // kept.length < length
+    receipt: Option<Receipt>,
+}
+
+/// The right of one request to change an upload.
+pub struct Turn {
+    upload: Arc<Upload>,
+    number: u64,
+    progress: OwnedMutexGuard<Progress>,
+}
+
+impl Upload {
+    /// Its bytes will wait in `file`.
+    pub fn new(token: Option<String>, wish: Wish, file: File) -> Upload {
+        let kept = Fingerprint { length: 0, checksum: CRC64_EMPTY };
+        let progress = Progress { file: Some(Arc::new(file)), kept, receipt: None };
+        let (used, progress) = (Mutex::new(Instant::now()), Arc::new(tokio::sync::Mutex::new(progress)));
+        Upload { token, wish, used, offset: AtomicU64::new(0), newest: watch::Sender::new(0), progress }
+    }
+
+    /// The time since its last request or byte.
+    pub fn idle(&self) -> Duration {
+        self.used.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
+    }
+
+    /// How many bytes have arrived. Only a turn knows the exact offset.
+    pub fn arrived(&self) -> u64 {
+        self.offset.load(Ordering::Relaxed)
+    }
+
+    /// Whether the cluster has accepted its image.
+    pub fn is_accepted(&self) -> bool {
+        self.arrived() == self.wish.length
+    }
+
+    /// Ends the request that waits for bytes, if there is one. Returns a number that no request had.
+    pub fn interrupt(&self) -> u64 {
+        let mut number = 0;
+        self.newest.send_modify(|newest| {
+            *newest += 1;
+            number = *newest;
+        });
+        number
+    }
+
+    /// Takes the upload over from earlier requests.
+    pub async fn take_over(self: &Arc<Upload>) -> Result<Turn, Problem> {
+        let number = self.interrupt();
+        let Ok(progress) = timeout(PATIENCE, self.progress.clone().lock_owned()).await else {
+            return Err(Problem::new(StatusCode::LOCKED, "this upload is being sent to the cluster; try again"));
+        };
+        self.touch();
+        Ok(Turn { upload: self.clone(), number, progress })
+    }
+
+    /// Notes that it is in use.
+    pub fn touch(&self) {
+        *self.used.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+    }
+}
+
+impl Turn {
+    /// The next byte that the client must send.
+    pub fn offset(&self) -> u64 {
+        if self.progress.file.is_some() { self.progress.kept.length } else { self.upload.wish.length }
+    }
+
+    /// The proof that the image is accepted.
+    pub fn receipt(&self) -> Option<&Receipt> {
+        self.progress.receipt.as_ref()
+    }
+
+    /// Whether no later request waits for its turn.
+    pub fn is_newest(&self) -> bool {
+        *self.upload.newest.borrow() == self.number
+    }
+
+    /// Adds a body, and returns the image if it is whole now.
+    ///
+    /// What arrived of a body that breaks off is kept, unless it has a checksum. Nothing is kept of a body that is refused. The caller
+    /// must not drop the future: a write that is under way could overtake that of the next request.
+    pub async fn append(&mut self, mut body: Body, mut sum: Option<Checksum>) -> Result<Option<Spooled>, Problem> {
+        let length = self.upload.wish.length;
+        let (mut kept, mut whole) = (self.progress.kept, None);
+        let mut room = length - self.offset();
+        let outcome = loop {
+            let frame = match or(self.until_taken_over(), async { Ok(body.frame().await) }).await {
+                Ok(Some(Ok(frame))) => frame,
+                Ok(Some(Err(error))) => break Err(Problem::bad(format!("the rest did not arrive: {error}"))),
+                Ok(None) => break Ok(()),
+                Err(problem) => break Err(problem),
+            };
+            frame.trailers_ref().map_or(Ok(()), check_plain_trailers)?;
+            let Some(piece) = frame.into_data().ok().filter(|piece| !piece.is_empty()) else { continue };
+            room = room.checked_sub(piece.len() as u64).ok_or_else(|| too_long(length))?;
+            if let Err(problem) = self.write(piece.clone(), kept.length).await {
+                break Err(problem);
+            }
+            if let Some(sum) = &mut sum {
+                sum.add(&piece);
+            }
+            let (head, last) = piece.split_at(piece.len() - usize::from(room == 0));
+            kept = extended(kept, head);
+            whole = (room == 0).then(|| extended(kept, last));
+            self.upload.offset.store(kept.length, Ordering::Relaxed);
+            self.upload.touch();
+        };
+        match sum {
+            Some(sum) => outcome.and_then(|()| sum.check()).map(|()| self.progress.kept = kept)?,
+            None => {
+                self.progress.kept = kept;
+                outcome?;
+            }
+        }
+        let image = |(file, whole): (&Arc<File>, _)| Spooled::of_file(file.try_clone().map_err(spool::no_room)?, whole);
+        self.progress.file.as_ref().zip(whole).map(image).transpose()
+    }
+
+    /// The cluster has accepted the image.
+    pub fn on_accepted(&mut self, receipt: Receipt) {
+        (self.progress.file, self.progress.receipt) = (None, Some(receipt));
+        self.upload.offset.store(self.upload.wish.length, Ordering::Relaxed);
+    }
+
+    async fn until_taken_over<T>(&self) -> Result<T, Problem> {
+        // The sender lives as long as the upload.
+        let _ = self.upload.newest.subscribe().wait_for(|newest| *newest != self.number).await;
+        let text = "a later request has taken this upload over, or ended it: ask with HEAD how far it is";
+        Err(Problem::new(StatusCode::CONFLICT, text))
+    }
+
+    async fn write(&self, piece: Bytes, at: u64) -> Result<(), Problem> {
+        let file = self.progress.file.clone().expect("an accepted upload has no room for bytes");
+        let write = move || spool::check_room(&file, piece.len() as u64).and_then(|()| file.write_all_at(&piece, at));
+        offload(write).await?.map_err(spool::no_room)
+    }
+}
+
+/// A body would end past the end of its upload.
+pub fn too_long(length: u64) -> Problem {
+    Problem::bad(format!("the upload has {length} bytes, and more came: nothing of this request was kept"))
+}
+
+fn extended(before: Fingerprint, bytes: &[u8]) -> Fingerprint {
+    let length = bytes.len() as u64;
+    Fingerprint { length: before.length + length, checksum: crc64_combine(before.checksum, crc64(bytes), length) }
+}
