@@ -7,6 +7,7 @@ mod line;
 mod receiving;
 mod sending;
 mod tally;
+pub mod waiting;
 
 use std::path::PathBuf;
 
@@ -28,7 +29,12 @@ const CAMERAS: (usize, usize) = (8, 500);
 #[derive(Args, Debug)]
 pub struct HttpArguments {
     /// What to measure.
-    #[arg(long, value_delimiter = ',', default_value = "send,receive,events,python,cameras", value_name = "ROUTE,...")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "send,receive,events,python,cameras,waiting",
+        value_name = "ROUTE,..."
+    )]
     routes: Vec<Route>,
     /// Size of each image.
     #[arg(long, default_value_t = 256 << 10, value_name = "SIZE", value_parser = units::size::<usize>)]
@@ -39,6 +45,9 @@ pub struct HttpArguments {
     /// Cameras, each with a key and a connection [default: 8 for each image in flight, at most 500]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=2000))]
     cameras: Option<u16>,
+    /// Receivers and workers that wait [default: 160 for each image in flight, at most 10,000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=20_000))]
+    waiting: Option<u32>,
     /// A Python that can import the module `heliograph`. Without one, that route is not measured.
     #[arg(long, default_value = "python3", value_name = "PROGRAM")]
     python: PathBuf,
@@ -68,9 +77,11 @@ enum Route {
     Python,
     /// Many senders with a key each, to a cluster with keys
     Cameras,
+    /// Threads and memory of a gateway at which many receivers and workers wait
+    Waiting,
 }
 
-/// What a route must reach, compared with its yardstick.
+/// What a route must reach, compared with its yardstick. Only the JSON has that.
 #[derive(Clone, Copy)]
 enum Bar {
     /// So much of its images a second.
@@ -93,10 +104,26 @@ struct Row {
 /// Measures and prints.
 pub fn run(arguments: &HttpArguments) -> Result<(), String> {
     let (mut rows, mut omitted) = (Vec::new(), Vec::new());
+    let clients = arguments.waiting.unwrap_or(arguments.in_flight.saturating_mul(160).clamp(1, 10_000) as u32);
+    let mut waited = None;
     for &route in &arguments.routes {
-        match (route == Route::Python).then(|| sending::check_python(&arguments.python)) {
-            Some(Err(why)) => omitted.push(why),
-            _ => rows.push(measure(arguments, route)?),
+        let is_possible = match route {
+            Route::Python => sending::check_python(&arguments.python),
+            Route::Waiting => waiting::check(clients),
+            _ => Ok(()),
+        };
+        if let Err(why) = is_possible {
+            omitted.push(why);
+            continue;
+        }
+        let ground = Ground::start(
+            &arguments.dir,
+            route == Route::Cameras,
+            (arguments.size, arguments.in_flight, arguments.seconds),
+        )?;
+        match route {
+            Route::Waiting => waited = Some(waiting::measure(&ground, clients)?),
+            _ => rows.push(measure(arguments, route, &ground)?),
         }
     }
     if arguments.json {
@@ -105,6 +132,7 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
         let routes: Vec<Value> = rows.iter().map(Row::json).collect();
         let all = json!({
             "image_bytes": arguments.size, "client": own, "http": http, "bar": BAR, "routes": routes, "not_run": omitted,
+            "waiting": waited.map(|waited| waited.json()),
         });
         println!("{all:#}");
     } else {
@@ -113,10 +141,8 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
             arguments.size, arguments.in_flight, arguments.rounds
         );
         let cells: Vec<Vec<String>> = rows.iter().map(Row::cells).collect();
-        println!(
-            "{}",
-            table(&["", "found", "beside", "", "result", "bar", "lost", "duplicates", "out of order"], &cells)
-        );
+        println!("{}", table(&["", "found", "beside", "", "result", "lost", "duplicates", "out of order"], &cells));
+        waited.iter().for_each(|waited| println!("{}", waited.text()));
         omitted.iter().for_each(|why| println!("not run: {why}"));
     }
     match rows.iter().find(|row| !row.audit.is_good()) {
@@ -125,12 +151,7 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
     }
 }
 
-fn measure(arguments: &HttpArguments, route: Route) -> Result<Row, String> {
-    let ground = Ground::start(
-        &arguments.dir,
-        route == Route::Cameras,
-        (arguments.size, arguments.in_flight, arguments.seconds),
-    )?;
+fn measure(arguments: &HttpArguments, route: Route, ground: &Ground) -> Result<Row, String> {
     // `turns` gives that of the yardstick first.
     let compare = |what: String, bar, yardstick, turns: &dyn Fn() -> Result<[Turn; 2], String>| {
         let (mut figures, mut audit) = ([Vec::new(), Vec::new()], Audit::default());
@@ -148,22 +169,23 @@ fn measure(arguments: &HttpArguments, route: Route) -> Result<Row, String> {
         compare(what, Bar::Share(share), "bench images", &|| Ok([ground.stream_rate()?, turn()?]))
     };
     match route {
+        Route::Waiting => unreachable!("it is compared with nothing"),
         Route::Send => {
-            let turns = || Ok([sending::by_client(&ground)?, sending::by_http(&ground)?]);
+            let turns = || Ok([sending::by_client(ground)?, sending::by_http(ground)?]);
             compare("sending".into(), Bar::Share(BAR), "our client", &turns)
         }
-        Route::Receive => beside_images("receiving".into(), 0.6, &|| receiving::backlog(&ground)),
+        Route::Receive => beside_images("receiving".into(), 0.6, &|| receiving::backlog(ground)),
         Route::Events => {
-            compare("events, p99".into(), Bar::Within(10.0), "delivery", &|| receiving::delivery_and_event_ms(&ground))
+            compare("events, p99".into(), Bar::Within(10.0), "delivery", &|| receiving::delivery_and_event_ms(ground))
         }
         Route::Python => {
             let what = format!("Python, {} threads", sending::PYTHON_THREADS);
-            beside_images(what, 0.6, &|| sending::by_python(&ground, &arguments.python))
+            beside_images(what, 0.6, &|| sending::by_python(ground, &arguments.python))
         }
         Route::Cameras => {
             let usual = arguments.in_flight.saturating_mul(CAMERAS.0).clamp(1, CAMERAS.1);
             let tokens = ground.grant_cameras(arguments.cameras.map_or(usual, usize::from))?;
-            beside_images(format!("{} cameras with keys", tokens.len()), 0.7, &|| sending::by_cameras(&ground, &tokens))
+            beside_images(format!("{} cameras with keys", tokens.len()), 0.7, &|| sending::by_cameras(ground, &tokens))
         }
     }
 }
@@ -178,23 +200,16 @@ impl Row {
 
     fn cells(&self) -> Vec<String> {
         let Row { found, beside, audit, .. } = *self;
-        let verdict = if self.is_met() { "met" } else { "NOT met" };
-        let [found, beside, result, bar] = match self.bar {
-            Bar::Share(share) => [
-                format!("{found:.0}/s"),
-                format!("{beside:.0}/s"),
-                format!("{:.0} %", found / beside * 100.0),
-                format!("{:.0} %: {verdict}", share * 100.0),
-            ],
-            Bar::Within(ms) => [
-                format!("{found:.1} ms"),
-                format!("{beside:.1} ms"),
-                format!("{:+.1} ms", found - beside),
-                format!("{ms:+.0} ms: {verdict}"),
-            ],
+        let [found, beside, result] = match self.bar {
+            Bar::Share(_) => {
+                [format!("{found:.0}/s"), format!("{beside:.0}/s"), format!("{:.0} %", found / beside * 100.0)]
+            }
+            Bar::Within(_) => {
+                [format!("{found:.1} ms"), format!("{beside:.1} ms"), format!("{:+.1} ms", found - beside)]
+            }
         };
         let faults = [audit.lost, audit.duplicates, audit.out_of_order].map(|count| count.to_string());
-        [self.what.clone(), found, self.yardstick.to_owned(), beside, result, bar].into_iter().chain(faults).collect()
+        [self.what.clone(), found, self.yardstick.to_owned(), beside, result].into_iter().chain(faults).collect()
     }
 
     fn json(&self) -> Value {

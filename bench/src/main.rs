@@ -96,6 +96,9 @@ enum Command {
     /// Run one node of a cluster that this program has started
     #[command(hide = true)]
     Node(node::NodeArguments),
+    /// Run a gateway that this program measures
+    #[command(hide = true)]
+    Gateway { nodes: Vec<String> },
     /// Write the manual pages.
     #[command(hide = true)]
     Manual {
@@ -123,6 +126,7 @@ fn main() -> ExitCode {
         Command::Watch(arguments) => watch::run(&arguments),
         Command::Crowd(arguments) => crowd::run(&arguments),
         Command::Node(arguments) => node::run(&arguments),
+        Command::Gateway { nodes } => http::waiting::serve(nodes),
         Command::Manual { out } => manual(&out),
     };
     match outcome {

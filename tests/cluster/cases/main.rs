@@ -44,6 +44,7 @@ mod stalls;
 mod storage;
 mod target_site;
 mod targets;
+mod tasks;
 mod tightening;
 mod trees;
 mod typed;
