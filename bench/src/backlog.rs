@@ -27,15 +27,6 @@ const WINDOW: usize = 512;
 const LOOK: Duration = Duration::from_millis(20);
 /// Requests in flight while commits are measured.
 const IN_FLIGHT: usize = 64;
-/// Bars are the results that a measurement must reach. This one: p99 of commits during a snapshot may be this many
-/// times the p99 without one.
-const BAR_FACTOR: f64 = 2.0;
-/// Bar: seconds from the start of a node until it answers.
-const BAR_START: f64 = 3.0;
-/// Bar: seconds until a node that missed as many records as there are images has caught up.
-const BAR_LEVEL: f64 = 60.0;
-/// Bar: segments of the log that are left when all images were received.
-const BAR_SEGMENTS: u64 = 4;
 
 /// `bench backlog`. Starts three nodes on loopback.
 #[derive(Args, Debug)]
@@ -87,8 +78,7 @@ pub fn run(arguments: &BacklogArguments) -> Result<(), String> {
             }
             drain(&cluster, arguments, &names)?;
             let segments = describe(&mut cluster)?;
-            let is_met = if segments <= BAR_SEGMENTS { "met" } else { "NOT met" };
-            println!("bar: {segments} segments of the log <= {BAR_SEGMENTS}: {is_met}");
+            println!("segments of the log that are left: {segments}");
         }
     } else {
         commits(&mut cluster, arguments)?;
@@ -322,12 +312,11 @@ fn commits(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), St
     let head = ["", "commits", "p50", "p99", "p99.9", "max"];
     println!("{}", table(&head, &[row("no snapshot", &quiet), row("during snapshots", &busy)]));
     if quiet.is_empty() || busy.is_empty() {
-        println!("bar: nothing to compare: no commit with a snapshot, or none without; try more --seconds");
+        println!("nothing to compare: no commit with a snapshot, or none without; try more --seconds");
         return Ok(());
     }
     let (with, without) = (at_us(&busy, 99.0), at_us(&quiet, 99.0));
-    let is_met = if with <= BAR_FACTOR * without { "met" } else { "NOT met" };
-    println!("bar: p99 during a snapshot {with:.0} us <= {BAR_FACTOR} x {without:.0} us: {is_met}");
+    println!("p99 during a snapshot is {:.2} times that without one", with / without);
     Ok(())
 }
 
@@ -375,9 +364,8 @@ fn away(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), Strin
     over.store(true, Ordering::Relaxed);
     let committed = under_load.join().map_err(|_| "the load panicked".to_owned())??;
     let machine = before.until(Snapshot::now(&processes(cluster)));
-    let is_met = if level <= BAR_LEVEL { "met" } else { "NOT met" };
     println!(
-        "bar: node {victim} missed {} records and caught up in {level:.1} s <= {BAR_LEVEL:.0} s, at {:.0} commits/s: {is_met} \
+        "node {victim} missed {} records and caught up in {level:.1} s, at {:.0} commits/s \
          (own CPU {}%, others {})",
         arguments.images,
         committed as f64 / level,
@@ -407,7 +395,6 @@ fn starts(cluster: &mut Cluster) -> Result<(), String> {
         slowest = slowest.max(seconds);
     }
     cluster.wait_ready(PATIENCE).map_err(text)?;
-    let is_met = if slowest <= BAR_START { "met" } else { "NOT met" };
-    println!("bar: the slowest start took {slowest:.2} s <= {BAR_START:.0} s: {is_met}");
+    println!("the slowest start took {slowest:.2} s");
     Ok(())
 }

@@ -27,7 +27,7 @@ const FLOOR_COUNT: usize = 1000;
 const ROUND_TRIP_TIME: Duration = Duration::from_millis(700);
 /// Time limit for a request to the cluster.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Bars are the results that a measurement must reach. This one: with 1 request in flight, p50 may be this many times
+/// Bars are thresholds that only the JSON output has. This one: with 1 request in flight, p50 may be this many times
 /// the physical costs.
 const BAR_FACTOR: f64 = 2.0;
 /// Bar: commits per second with `BAR_RATE_IN_FLIGHT` requests in flight.
@@ -335,9 +335,9 @@ impl Report<'_> {
             "baseline before and after: flush p50 {:.0} and {:.0} us (4 KiB append + fdatasync), {:.0} and {:.0} us (4 KiB pwritev2, O_DIRECT, RWF_DSYNC), loopback round trip {:.0} and {:.0} us",
             before.flush, after.flush, before.direct, after.direct, before.round_trip, after.round_trip
         );
-        for bar in self.bars() {
-            println!("bar: {}: {}", bar.text, if bar.is_met { "met" } else { "NOT met" });
-        }
+        let least = self.baseline.least(|costs| costs.flush) + 2.0 * self.baseline.least(|costs| costs.round_trip);
+        let tail = self.baseline.least(|costs| costs.direct_tail);
+        println!("one flush and two round trips take {least:.0} us; p99.9 of bare durable writes is {tail:.0} us");
         if self.steps.iter().any(|step| step.load.others > 0.2) {
             println!("other processes used more than 20% of the CPUs: measure again on a quiet machine");
         }

@@ -259,7 +259,6 @@ impl Report {
             });
             return println!("{report:#}");
         }
-        let word = |is_met| if is_met { "met" } else { "NOT met" };
         println!("a sender of {} bytes, alone and beside the copying; latencies in microseconds", arguments.size);
         let row = |(in_flight, alone, beside): &(usize, Sending, Sending)| {
             let numbers = [
@@ -278,15 +277,13 @@ impl Report {
             "baseline: the disk writes {write:.0} MB/s durably; reading each byte first, it copies {limit:.0} MB/s"
         );
         println!(
-            "bar: without load {idle:.0} MB/s, {:.0}% of that ({:.0}% of writing alone) >= {:.0}%: {}",
+            "without load {idle:.0} MB/s, {:.0}% of that ({:.0}% of writing alone)",
             idle / limit * 100.0,
-            idle / write * 100.0,
-            BAR_SHARE * 100.0,
-            word(idle >= BAR_SHARE * limit)
+            idle / write * 100.0
         );
         for (in_flight, alone, beside) in &self.steps {
             let factor = factor(alone, beside);
-            println!("bar: {in_flight} in flight: p99 x {factor:.2} <= {BAR_FACTOR}: {}", word(factor <= BAR_FACTOR));
+            println!("{in_flight} in flight: p99 beside the copying is {factor:.2} times that alone");
         }
         println!("audit of every image: {audit}");
     }

@@ -141,7 +141,6 @@ fn print(arguments: &CoresArguments, all: &[Series; 3]) {
     });
     println!("{}", table(&["node", "commit p50", "p99", "image p50", "p99", "audit"], &rows));
     for (what, found) in bars {
-        let is_met = if found <= BAR { "met" } else { "NOT met" };
-        println!("bar: polling lowers p50 of one {what} by {:.0}% >= 33%: {is_met}", (1.0 - found) * 100.0);
+        println!("polling lowers p50 of one {what} by {:.0}%", (1.0 - found) * 100.0);
     }
 }

@@ -85,8 +85,7 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
         vec![format!("one sender with {IN_FLIGHT} in flight"), format!("{single:.0}")],
     ];
     println!("{}", table(&["", "images/s"], &rows));
-    let verdict = if many >= BAR * single { "met" } else { "NOT met" };
-    println!("share {:.0} %, bar {:.0} %: {verdict}", many / single * 100.0, BAR * 100.0);
+    println!("the crowd reaches {:.0} % of one sender's rate", many / single * 100.0);
     println!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
     Ok(())
 }

@@ -146,15 +146,7 @@ fn print(arguments: &FailoverArguments, series: &[Series], audit: Audit) {
     println!("longest time without an accepted image, at {} in flight, in milliseconds", arguments.in_flight);
     for series in series {
         let (found, most) = (median(series), series.gaps[series.gaps.len() - 1]);
-        let is_met = if found <= series.bar { "met" } else { "NOT met" };
-        println!(
-            "killed {}: median {}, maximum {} of {} kills; bar: median <= {}: {is_met}",
-            series.name,
-            ms(found),
-            ms(most),
-            series.gaps.len(),
-            ms(series.bar)
-        );
+        println!("killed {}: median {}, maximum {} of {} kills", series.name, ms(found), ms(most), series.gaps.len());
     }
     println!("audit of every image: {audit}");
 }

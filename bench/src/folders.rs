@@ -97,14 +97,13 @@ fn print(arguments: &FoldersArguments, rates: [[f64; 2]; ROUTES.len()]) {
     let (mut objects, mut rows) = (Vec::new(), Vec::new());
     for ((route, beside, bar), [own, limit]) in ROUTES.into_iter().zip(rates) {
         objects.push(json!({ "route": route, "per_s": own, "beside": beside, "beside_per_s": limit, "bar": bar }));
-        let verdict = format!("{:.0} %: {}", bar * 100.0, if own >= bar * limit { "met" } else { "NOT met" });
         let share = format!("{:.0} %", own / limit * 100.0);
-        rows.push(vec![route.into(), format!("{own:.0}"), beside.into(), format!("{limit:.0}"), share, verdict]);
+        rows.push(vec![route.into(), format!("{own:.0}"), beside.into(), format!("{limit:.0}"), share]);
     }
     if arguments.json {
         return println!("{:#}", json!({ "routes": objects }));
     }
-    println!("{}", table(&["", "files/s", "beside", "files/s", "share", "bar"], &rows));
+    println!("{}", table(&["", "files/s", "beside", "files/s", "share"], &rows));
     println!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
 }
 

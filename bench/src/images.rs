@@ -30,8 +30,6 @@ const FLOOR_COUNT: usize = 300;
 const ROUND_TRIP_TIME: Duration = Duration::from_millis(500);
 /// Hops between processes that a small image waits for: sender, ingest, holder, leader, follower, leader, ingest, sender.
 const HOPS: f64 = 7.0;
-/// Bar: with 1 in flight, p50 may be this many times the physical costs.
-const BAR_FACTOR: f64 = 2.0;
 /// Durable writes of 1 MiB that are under way while the disk's limit is measured, and for how long.
 const LIMIT_WRITERS: usize = 8;
 const LIMIT_TIME: Duration = Duration::from_millis(400);
@@ -389,11 +387,9 @@ impl Report<'_> {
         let shares: Vec<String> = self.steps.iter().map(share).collect();
         println!("the disk writes {disk_mb_per_second:.0} MB/s durably; {COPIES} copies take {}", shares.join(", "));
         for step in self.steps.iter().filter(|step| step.in_flight <= 1) {
-            let (limit, found) = (BAR_FACTOR * self.least_us(), at_us(&step.outcome.accepted, 50.0));
-            let is_met = if found <= limit { "met" } else { "NOT met" };
-            println!(
-                "bar: 1 in flight: p50 {found:.0} us <= {BAR_FACTOR} x (image write + log write + {HOPS} hops) = {limit:.0} us: {is_met}"
-            );
+            let least = self.least_us();
+            let found = at_us(&step.outcome.accepted, 50.0);
+            println!("1 in flight: p50 {found:.0} us; image write + log write + {HOPS} hops take {least:.0} us");
         }
     }
 

@@ -156,15 +156,12 @@ fn report(arguments: &LinksArguments, steps: &[Step]) {
     }
     println!("images of {} bytes; a second ends when all are delivered", arguments.size);
     let rows = steps.iter().map(|step| {
-        let bar = step.bar.map_or("-".to_owned(), |bar| {
-            format!("{:.0} %: {}", bar * 100.0, if local(step) >= bar { "met" } else { "NOT met" })
-        });
         let mb = rate(step) * arguments.size as f64 / 1e6;
         let audit = if step.outcome.audit.is_good() { "good".to_owned() } else { step.outcome.audit.to_string() };
         let (senders, share) = (step.senders.to_string(), format!("{:.0} %", local(step) * 100.0));
-        vec![step.what.clone(), senders, format!("{:.0}", rate(step)), format!("{mb:.0}"), share, bar, audit]
+        vec![step.what.clone(), senders, format!("{:.0}", rate(step)), format!("{mb:.0}"), share, audit]
     });
-    let head = ["", "senders", "images/s", "MB/s", "of local", "bar", "audit"];
+    let head = ["", "senders", "images/s", "MB/s", "of local", "audit"];
     println!("{}", table(&head, &rows.collect::<Vec<_>>()));
 }
 

@@ -59,10 +59,9 @@ pub fn compare(
     let row = |who: String, [rate, ms]: [f64; 2]| vec![who, format!("{rate:.0}"), format!("{ms:.2}")];
     let rows = [row("one ordered receiver".to_owned(), ordered), row(format!("{workers} workers"), pool)];
     println!("{}", table(&["", "images/s", "p50 ms until an idle one has it"], &rows));
-    let (share, times, verdict) =
-        (pool[0] / ordered[0], pool[1] / ordered[1], |is_met| if is_met { "met" } else { "NOT met" });
-    println!("bar: {:.0} % of the rate >= {:.0} %: {}", share * 100.0, BARS[0] * 100.0, verdict(share >= BARS[0]));
-    println!("bar: {times:.2} times the wait <= {}: {}", BARS[1], verdict(times <= BARS[1]));
+    let percent = pool[0] / ordered[0] * 100.0;
+    let times = pool[1] / ordered[1];
+    println!("the workers reach {percent:.0} % of the rate, and wait {times:.2} times as long");
     println!("medians of {ROUNDS} rounds; lost 0, duplicates 0, wrong bytes 0");
     Ok(())
 }

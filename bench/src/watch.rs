@@ -88,14 +88,14 @@ pub fn run(arguments: &WatchArguments) -> Result<(), String> {
     println!(
         "{}",
         table(
-            &["backlog", "files/s", "share; bar 80 %"],
+            &["backlog", "files/s", "share"],
             &[row("helio send", plain), row("--watch", watched), row("--watch --remove", removed)]
         )
     );
     let mut delays = ground.delays()?;
     let longest = delays.iter().copied().fold(0.0, f64::max);
     println!(
-        "{NEW_FILES} new files were accepted {:.0} ms after the settling time, at most {longest:.0} ms; bar 100 ms\n",
+        "{NEW_FILES} new files were accepted {:.0} ms after the settling time, at most {longest:.0} ms\n",
         median(&mut delays)
     );
     let mut staying = arguments.staying.clone();
@@ -105,10 +105,7 @@ pub fn run(arguments: &WatchArguments) -> Result<(), String> {
         .zip(staying)
         .map(|(had, count)| ground.stay(had..count, arguments.scans))
         .collect::<Result<Vec<_>, _>>()?;
-    println!(
-        "{}",
-        table(&["files that stay", "memory, MiB", "bytes each", "scan, s", "µs each", "idle CPU; bar 2 %"], &rows)
-    );
+    println!("{}", table(&["files that stay", "memory, MiB", "bytes each", "scan, s", "µs each", "idle CPU"], &rows));
     println!("lost 0, duplicates 0");
     Ok(())
 }

@@ -244,11 +244,9 @@ fn print(arguments: &Arguments, series: &[Series], audit: Audit) {
             cells.extend([healthy / 1e3, slowed / 1e3, slowed / healthy].map(|value| format!("{:.1}", round(value))));
         }
         cells.push(if series.is_marked { "yes" } else { "NO" }.to_owned());
-        cells.push(if series.is_met() { "met" } else { "NOT met" }.to_owned());
         cells
     };
-    let bar = format!("bar: {BAR} times");
-    let head = ["slowed", "accepted", "slowed", "times", "delivered", "slowed", "times", "in status", &bar];
+    let head = ["slowed", "accepted", "slowed", "times", "delivered", "slowed", "times", "in status"];
     println!("{}", table(&head, &series.iter().map(row).collect::<Vec<_>>()));
     println!("audit of every image: {audit}");
 }
