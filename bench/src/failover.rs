@@ -22,6 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const BEFORE: Duration = Duration::from_millis(700);
 /// And in all.
 const ALL: Duration = Duration::from_millis(3000);
+/// The same with `--silent`, where the others have to wait for their timeouts.
+const ALL_SILENT: Duration = Duration::from_secs(8);
 /// Names among which there is one for each home.
 const NAMES: u64 = 16;
 
@@ -31,6 +33,9 @@ pub struct FailoverArguments {
     /// Kills of leaders, and then as many of homes.
     #[arg(long, default_value_t = 20, value_name = "N")]
     kills: usize,
+    /// Freeze each node instead, like a machine that loses power: its connections stay open, and nothing answers.
+    #[arg(long, conflicts_with = "slow")]
+    silent: bool,
     /// Instead of killing nodes, slow a follower and then the leader, and compare latencies with the healthy ones.
     #[arg(long, value_name = "WAYS", value_delimiter = ',', num_args = 0..=1, default_missing_value = "pauses,disk", conflicts_with = "kills")]
     slow: Vec<slow::Way>,
@@ -97,7 +102,7 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
     if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
 }
 
-/// Kills a node while images flow, and returns the longest time in which none was accepted.
+/// Kills or freezes a node while images flow, and returns the longest time in which none was accepted.
 fn kill(cluster: &mut Cluster, arguments: &FailoverArguments, victim: Victim) -> Result<(Duration, Audit), String> {
     let text = |problem: cluster::Problem| problem.to_string();
     let leader = cluster.wait_ready(PATIENCE).map_err(text)?.0;
@@ -114,7 +119,7 @@ fn kill(cluster: &mut Cluster, arguments: &FailoverArguments, victim: Victim) ->
         receivers: vec![receiver],
         in_flight: arguments.in_flight.max(1),
         rate: None,
-        duration: ALL,
+        duration: if arguments.silent { ALL_SILENT } else { ALL },
         keys: None,
         there: None,
     };
@@ -122,9 +127,16 @@ fn kill(cluster: &mut Cluster, arguments: &FailoverArguments, victim: Victim) ->
     let stream = thread::spawn(move || stream::run(&options, &plan));
     let begin = Instant::now();
     thread::sleep(BEFORE);
-    cluster.kill(number).map_err(text)?;
+    if arguments.silent {
+        cluster.process(number).pause().map_err(|error| format!("cannot freeze node {number}: {error}"))?;
+    } else {
+        cluster.kill(number).map_err(text)?;
+    }
     let killed = begin.elapsed();
     let outcome = stream.join().map_err(|_| "the stream panicked".to_owned())??;
+    if arguments.silent {
+        cluster.kill(number).map_err(text)?;
+    }
     cluster.start_node(number).map_err(text)?;
     let around = outcome.times.windows(2).filter(|pair| pair[1] >= killed);
     let gap = around.map(|pair| pair[1] - pair[0]).max().ok_or("no image was accepted after the kill")?;
@@ -146,7 +158,14 @@ fn print(arguments: &FailoverArguments, series: &[Series], audit: Audit) {
     println!("longest time without an accepted image, at {} in flight, in milliseconds", arguments.in_flight);
     for series in series {
         let (found, most) = (median(series), series.gaps[series.gaps.len() - 1]);
-        println!("killed {}: median {}, maximum {} of {} kills", series.name, ms(found), ms(most), series.gaps.len());
+        println!(
+            "{} {}: median {}, maximum {} of {} failures",
+            if arguments.silent { "silent" } else { "killed" },
+            series.name,
+            ms(found),
+            ms(most),
+            series.gaps.len()
+        );
     }
     println!("audit of every image: {audit}");
 }

@@ -41,6 +41,7 @@ Examples:
   bench images --pictures tools/images --html curves.html
   bench images --pool --size 256K             16 workers of a pool, beside one ordered receiver
   bench failover                              how long no image is accepted after a node was killed
+  bench failover --silent                     the same after a node stopped answering
   bench cores                                 latency of one node that polls on a CPU of its own, beside its defaults
   bench copies                                how fast the images of a lost node are copied, alone and beside a sender
   bench links                                 images a second over a link, with a round trip of 0 and of 40 ms
