@@ -135,7 +135,7 @@ fn parse_timeout(text: &str) -> Result<u64, String> {
 }
 
 /// The key file that the user named, or has where it belongs. An empty name means none.
-fn key_file(nodes: &Nodes) -> Option<PathBuf> {
+pub fn key_file(nodes: &Nodes) -> Option<PathBuf> {
     if let Some(path) = &nodes.key {
         return (!path.as_os_str().is_empty()).then(|| path.clone());
     }

@@ -148,6 +148,8 @@ impl fmt::Display for Failure {
     }
 }
 
+impl std::error::Error for Failure {}
+
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Failure {
         failure(&error)
@@ -167,6 +169,22 @@ pub fn send_failure(error: &SendError) -> Failure {
         SendError::Source { .. } | SendError::SourceChanged { .. } => Cause::File,
         SendError::KeyChanged { .. } | SendError::KeyNotPinned { .. } | SendError::MixedSeals { .. } => Cause::Refused,
         SendError::Client(error) => cause_of(error),
+    };
+    Failure::new(cause, error)
+}
+
+/// The failure for a watcher that ends, or has to wait.
+pub fn watch_failure(error: &watch::Error) -> Failure {
+    use watch::{Error, JournalError};
+    let cause = match error {
+        Error::Setting(..) | Error::SameFolder(_) => Cause::Usage,
+        Error::Folder(..) | Error::Output(..) | Error::MoveTo(_) | Error::Journal(JournalError::Io(..)) => Cause::File,
+        Error::FolderInUse(_) | Error::Journal(_) => Cause::Data,
+        Error::Client(error) => cause_of(error),
+        Error::Send(error) => send_failure(error).cause,
+        Error::Founding => Cause::Unreachable,
+        Error::Diagnosed(finding) => finding.downcast_ref::<Failure>().map_or(Cause::Failed, |found| found.cause),
+        _ => Cause::Failed,
     };
     Failure::new(cause, error)
 }

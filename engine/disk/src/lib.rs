@@ -43,7 +43,6 @@ pub mod small_files;
 pub mod snapshot_files;
 #[cfg(test)]
 mod test_dir;
-pub mod writers;
 
 pub use budget::{Budget, Permit};
 pub use buffers::{BufferPool, ChunkBuffer, blocks_of};

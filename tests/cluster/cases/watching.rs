@@ -1,6 +1,7 @@
 //! `helio send --watch`. Real writers, FUSE and power cuts are among the process faults.
 
 mod evidence;
+mod library;
 
 use std::fs::{self, File};
 use std::io::Write;

@@ -20,15 +20,16 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("client", &["proto", "seal", "client-macros"]),
     ("node", &["proto", "logic", "disk", "link", "client", "executor"]),
     ("gateway", &["client", "proto", "seal"]),
+    ("watch", &["client", "proto"]),
     ("cluster", &["client", "proto"]),
     ("sim", &["logic", "client", "proto"]),
     ("tidy", &[]),
-    ("tools", &["node", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster"]),
+    ("tools", &["node", "watch", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster"]),
     ("bench", &["node", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster"]),
 ];
 
 /// Crates that must not depend on the runtime, not even indirectly: they decide, simulate, or are linked into other programs.
-const WITHOUT_GLOMMIO: &[&str] = &["proto", "logic", "client", "sim", "cluster", "gateway"];
+const WITHOUT_GLOMMIO: &[&str] = &["proto", "logic", "client", "sim", "cluster", "gateway", "watch"];
 
 /// Cargo's metadata of the workspace, for this platform only: a fresh machine has not downloaded the crates of other
 /// platforms.

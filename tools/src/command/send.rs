@@ -1,14 +1,12 @@
 //! `helio send`: sends images with their paths, times and labels, many at once, and perhaps each under its idempotency key.
 
 mod arguments;
-mod filesystem;
 mod image;
 mod keyed;
-mod patterns;
 mod receipts;
 mod selection;
 mod tally;
-mod watch;
+mod watching;
 mod writing;
 
 use std::cell::Cell;
@@ -43,9 +41,9 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         let invalid = |error| Failure::new(Cause::Usage, format!("--content-type {text}: {error}"));
         given = given.with_content_type(text).map_err(invalid)?;
     }
-    connect::options(&arguments.nodes)?;
+    let options = connect::options(&arguments.nodes)?;
     if arguments.watching.watch {
-        return watch::run(arguments, given);
+        return watching::run(arguments, given);
     }
     let mut tally = Tally::new(arguments);
     // Files that cannot be read are reported before anything is sent. The others are sent all the same.
@@ -62,7 +60,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         let bar = tally.bar.clone();
         let watch = Watch::start(&arguments.nodes, move |text| bar.suspend(|| note!("{text}")))?;
         let (writers, keeps_details) = (Writers::default(), Cell::new(None));
-        let sender = match arguments.connect() {
+        let sender = match arguments.connect(options).map_err(Failure::from) {
             Ok(sender) => sender,
             // With a key, each image has a result of its own, whatever happens.
             Err(failure) if arguments.idempotency_key.is_some() => {

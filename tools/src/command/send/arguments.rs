@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use client::Sender;
 use client::limits::RATE_MIN;
+use client::{ClientError, Options, Sender};
 use node::units;
+use watch::Settings;
 
-use crate::connect::{self, Nodes};
-use crate::exit::Failure;
+use crate::connect::Nodes;
 
 /// What `helio send` waits for.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,8 +143,7 @@ pub struct WatchArguments {
 
 impl SendArguments {
     /// The sender that they describe.
-    pub fn connect(&self) -> Result<Sender, Failure> {
-        let mut options = connect::options(&self.nodes)?;
+    pub fn connect(&self, mut options: Options) -> Result<Sender, ClientError> {
         options.seals.pinned.clone_from(&self.receiver_key);
         let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
         let name = self.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
@@ -165,13 +164,13 @@ fn parse_rate(text: &str) -> Result<u64, String> {
 
 fn parse_pause(text: &str) -> Result<Duration, String> {
     let time = units::duration(text, units::SECONDS)?;
-    let is_fit = (50 * units::MILLISECONDS..=units::DAYS).contains(&time);
+    let is_fit = Settings::PAUSES.contains(&time);
     if is_fit { Ok(time) } else { Err("it must be between 50ms and 1d".to_owned()) }
 }
 
 fn parse_wait(text: &str) -> Result<Duration, String> {
     let time = units::duration(text, units::SECONDS)?;
-    if time <= 365 * units::DAYS { Ok(time) } else { Err("it must be at most 365d".to_owned()) }
+    if Settings::WAITS.contains(&time) { Ok(time) } else { Err("it must be at most 365d".to_owned()) }
 }
 
 /// The key may come from a file that was saved on Windows, as with `$(cat FILE)`.

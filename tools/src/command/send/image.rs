@@ -8,7 +8,6 @@ use client::file_name::{printable, printable_path};
 use client::{Description, Details, FileSource, ImageSource, MemorySource, SendError};
 use serde_json::Value;
 
-use super::filesystem;
 use super::writing::{Stamp, Writers, Written};
 use crate::exit::{Cause, Failure, send_failure};
 
@@ -98,7 +97,7 @@ impl Image {
                 return Err(send_failure(&SendError::SourceChanged { name: self.subject.name.clone() }));
             }
         };
-        if filesystem::may_hide_growth(path) {
+        if watch::may_hide_growth(path) {
             warn(&self.subject, "it is new, and this mount may hide that it still grows; it is sent as it looks now");
         }
         Ok(Arc::new(FileSource::open(path).map_err(failed)?))
@@ -111,23 +110,12 @@ impl Image {
 
     /// Its name and path, its time and content type, and what the user has `given` for all images.
     pub fn description(&self, given: &Details, warn: impl Fn(&Subject, &str)) -> Result<Description, Failure> {
-        let invalid = |error| Failure::new(Cause::Usage, error);
-        let mut details = given.clone();
-        if let Some(path) = &self.relative_path {
-            match details.clone().with_path(path) {
-                Ok(with_path) => details = with_path,
-                Err(error) => warn(&self.subject, &format!("sent without its folders: {error}")),
-            }
-        }
-        if let Origin::File(_, stamp) = &self.origin {
-            match details.clone().with_modified(stamp.modified) {
-                Ok(with_time) => details = with_time,
-                Err(error) => warn(&self.subject, &format!("sent without its modification time: {error}")),
-            }
-        }
-        if let (None, Some(kind)) = (given.content_type(), mime_guess::from_path(&self.subject.name).first_raw()) {
-            details = details.with_content_type(kind).map_err(invalid)?;
-        }
-        Description::new(&self.subject.name, details).map_err(invalid)
+        let modified = match &self.origin {
+            Origin::File(_, stamp) => Some(stamp.modified),
+            Origin::Memory(_) => None,
+        };
+        let warn = |text: &str| warn(&self.subject, text);
+        watch::describe(&self.subject.name, self.relative_path.as_deref(), modified, given, warn)
+            .map_err(|error| Failure::new(Cause::Usage, error))
     }
 }

@@ -12,12 +12,12 @@ use std::sync::Arc;
 
 use client::file_name::{file_hint, name_as_text, printable, printable_path, safe_name};
 use proto::limits::IMAGE_BYTES_MAX;
+use watch::Patterns;
 
 use super::arguments::SendArguments;
 use super::image::{Image, Origin, Subject};
-use super::patterns::Patterns;
 use super::writing::Stamp;
-use crate::exit::{Cause, Failure};
+use crate::exit::{Cause, Failure, watch_failure};
 use crate::table::counted;
 
 /// The argument that means standard input, as everywhere.
@@ -29,7 +29,9 @@ pub type Choice = Result<Image, (Subject, Failure)>;
 
 /// Selects all images that the arguments name, in their order. Reports what is left out of directories, and names that change.
 pub fn choose(arguments: &SendArguments) -> Result<Vec<Choice>, Failure> {
-    let patterns_for = |directory| Patterns::of(&arguments.include, &arguments.exclude, directory);
+    let patterns_for = |directory| {
+        Patterns::of(&arguments.include, &arguments.exclude, directory).map_err(|error| watch_failure(&error))
+    };
     let mut unmatched = patterns_for(Path::new(""))?.unmatched();
     let mut chosen = Vec::new();
     for path in &arguments.files {

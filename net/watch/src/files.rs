@@ -9,19 +9,21 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::backlog::Backlog;
-use super::destination::Destination;
-use super::inboxes::Proof;
-use super::journal::{Entries, Entry};
-use super::stamp::{Name, Stamp};
-use crate::command::send::arguments::WatchArguments;
-use crate::command::send::filesystem::Filesystem;
+use crate::backlog::Backlog;
+use crate::destination::Destination;
+use crate::event::Events;
+use crate::filesystem::Filesystem;
+use crate::inboxes::Proof;
+use crate::journal::{Entries, Entry};
+use crate::settings::Settings;
+use crate::stamp::{Name, Stamp};
 
 /// The kernel's time stamps lag behind the clock by up to one tick.
 pub const TICK: Duration = Duration::from_millis(10);
 
 /// See the top of this file.
-pub struct Shared {
+pub struct Shared<'a> {
+    pub events: Events<'a>,
     pub root: PathBuf,
     files: Mutex<Files>,
 }
@@ -79,8 +81,8 @@ impl Place {
     }
 }
 
-impl Shared {
-    pub fn new(root: PathBuf, options: &WatchArguments, entries: Entries) -> Shared {
+impl<'a> Shared<'a> {
+    pub fn new(root: PathBuf, settings: &Settings, entries: Entries, events: Events<'a>) -> Shared<'a> {
         let files = Files {
             entries,
             leaving: Entries::new(),
@@ -96,11 +98,11 @@ impl Shared {
             removal_failures: 0,
             success_s: 0,
             is_held_up: false,
-            settle: options.settle,
-            removes: options.remove || options.move_to.is_some(),
-            resends_unproven: options.resend_unproven,
+            settle: settings.settle,
+            removes: settings.removes(),
+            resends_unproven: settings.resend_unproven,
         };
-        Shared { root, files: Mutex::new(files) }
+        Shared { events, root, files: Mutex::new(files) }
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Files> {

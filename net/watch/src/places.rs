@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use client::file_name::printable_path;
 use client::folder::{Folder, KnownFolders, Replaced};
 
+use crate::event::Events;
+
 /// The watched folder.
 pub struct Source {
     /// As the user named it, but absolute.
@@ -41,7 +43,7 @@ impl Source {
     }
 
     /// Remembers the folder that is there now. Returns whether another was there before.
-    pub fn remember(&self) -> bool {
+    pub fn remember(&self, events: Events<'_>) -> bool {
         let known = KnownFolders::at(self.notes.join("sources"));
         let accept = |checked: io::Result<()>| Some(Replaced::of(&checked.err()?)?.accept());
         let outcome = accept(known.check(&self.named));
@@ -49,7 +51,7 @@ impl Source {
         let target = self.inner_target.clone().filter(|_| is_replaced).map(|path| self.target(path));
         let of_target = target.and_then(|target| accept(target.known.check(&target.path)));
         for error in [outcome, of_target].into_iter().flatten().filter_map(Result::err) {
-            note!("helio: {}: cannot be written: {error}", printable_path(&self.notes));
+            events.note_on(&self.notes, &format!("cannot be written: {error}"));
         }
         // Scans report a folder that cannot be opened.
         let _ = known.open(&self.named);

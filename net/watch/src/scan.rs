@@ -5,11 +5,9 @@ use std::fs::{self, DirEntry, ReadDir};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use client::file_name::printable_path;
-
-use super::files::Shared;
-use super::removal;
-use crate::command::send::patterns::Patterns;
+use crate::files::Shared;
+use crate::patterns::Patterns;
+use crate::removal;
 
 /// Entries that one step looks at.
 const STEP_ENTRIES: usize = 256;
@@ -70,7 +68,7 @@ impl Walk {
         self.open.is_none() && self.folders.is_empty()
     }
 
-    pub fn step(&mut self, shared: &Shared, rules: &Rules) {
+    pub fn step(&mut self, shared: &Shared<'_>, rules: &Rules) {
         let mut found = Vec::new();
         for _ in 0..STEP_ENTRIES {
             let Some((path, entry)) = self.next(shared) else { break };
@@ -92,7 +90,7 @@ impl Walk {
         found.iter().for_each(|(path, metadata)| files.see(path.as_os_str(), metadata));
     }
 
-    fn next(&mut self, shared: &Shared) -> Option<(PathBuf, DirEntry)> {
+    fn next(&mut self, shared: &Shared<'_>) -> Option<(PathBuf, DirEntry)> {
         loop {
             let (folder, error) = match self.open.as_mut().and_then(|(folder, entries)| Some((folder, entries.next()?)))
             {
@@ -115,7 +113,7 @@ impl Walk {
         }
     }
 
-    fn on_left_out(&mut self, shared: &Shared, rules: &Rules, path: &Path) {
+    fn on_left_out(&mut self, shared: &Shared<'_>, rules: &Rules, path: &Path) {
         match removal::recover(&shared.root, path) {
             Ok(None) => {}
             Ok(Some((former, restored))) => {
@@ -132,15 +130,15 @@ impl Walk {
         }
     }
 
-    fn on_error(&mut self, shared: &Shared, path: &Path, error: &io::Error) {
+    fn on_error(&mut self, shared: &Shared<'_>, path: &Path, error: &io::Error) {
         if error.kind() != ErrorKind::NotFound {
             self.tell(shared, path, &format!("cannot be looked at: {error}; it is tried again at each scan"));
         }
     }
 
-    fn tell(&mut self, shared: &Shared, path: &Path, text: &str) {
+    fn tell(&mut self, shared: &Shared<'_>, path: &Path, text: &str) {
         if self.told.len() < TOLD_MAX && self.told.insert(path.to_owned()) {
-            note!("helio: {}: {text}", printable_path(&shared.root.join(path)));
+            shared.events.note_on(&shared.root.join(path), text);
         }
     }
 }

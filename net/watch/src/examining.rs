@@ -1,26 +1,24 @@
 //! The last look at a file that has settled: is it complete, is it new, and when may it be removed?
 
 use std::cell::Cell;
-use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use client::ImageSource;
-use client::file_name::name_as_text;
 
-use super::backlog::{Findings, Waiting};
-use super::claims::{Claim, Claims};
-use super::files::{Shared, TICK, unchanged_for};
-use super::inboxes::Proof;
-use super::journal::Entry;
-use super::stamp::{Name, Opened, Verified, Version};
-use crate::command::send::arguments::WatchArguments;
-use crate::command::send::filesystem::{self, Filesystem};
-use crate::command::send::image::{Image, Origin, Subject};
-use crate::command::send::writing;
+use crate::backlog::{Findings, Waiting};
+use crate::claims::{Claim, Claims};
+use crate::files::{Shared, TICK, unchanged_for};
+use crate::filesystem::{self, Filesystem};
+use crate::inboxes::Proof;
+use crate::journal::Entry;
+use crate::opened::{Opened, Verified};
+use crate::settings::Settings;
+use crate::stamp::{Name, Version};
+use crate::writers;
 
 /// If the kernel does not tell who writes, a file that events left open is waited for this long. Its last event may be lost.
 const OPEN_BY_EVENTS: Duration = Duration::from_secs(120);
@@ -37,8 +35,8 @@ const CLAIMED_AGAIN: Duration = Duration::from_secs(1);
 
 /// Examines the files of one folder.
 pub struct Examiner<'a> {
-    shared: &'a Shared,
-    options: &'a WatchArguments,
+    shared: &'a Shared<'a>,
+    settings: &'a Settings,
     claims: Option<Claims>, // if files are removed
     has_told_cache_time: Cell<bool>,
     has_told_removal_wait: Cell<bool>,
@@ -57,7 +55,7 @@ pub struct Examined {
 /// A file that is to be sent.
 pub struct Parcel {
     pub file: Examined,
-    pub image: Image,
+    pub modified: SystemTime,
     pub source: Arc<dyn ImageSource>,
 }
 
@@ -86,10 +84,10 @@ pub fn on_error(error: &io::Error) -> Verdict {
 }
 
 impl<'a> Examiner<'a> {
-    pub fn new(shared: &'a Shared, options: &'a WatchArguments, claims: Option<Claims>) -> Examiner<'a> {
+    pub fn new(shared: &'a Shared<'a>, settings: &'a Settings, claims: Option<Claims>) -> Examiner<'a> {
         Examiner {
             shared,
-            options,
+            settings,
             claims,
             has_told_cache_time: Cell::new(false),
             has_told_removal_wait: Cell::new(false),
@@ -144,14 +142,14 @@ impl<'a> Examiner<'a> {
 
     fn judge(&self, name: &Name, waiting: &mut Waiting, claim: Option<Claim>, bytes_max: u64) -> io::Result<Verdict> {
         let mut opened = Opened::new(&self.shared.path(name))?;
-        if self.options.cache_time.is_some() {
+        if self.settings.cache_time.is_some() {
             opened.filesystem = Filesystem::Share;
         }
         let stamp = opened.stamp();
         if stamp != waiting.stamp {
             return Ok(Verdict::Changed);
         }
-        let has_writer = disk::writers::is_open_for_writing(&opened.file);
+        let has_writer = writers::is_open_for_writing(&opened.file);
         if has_writer.unwrap_or_else(|| waiting.written_at.is_some_and(|at| at.elapsed() < OPEN_BY_EVENTS)) {
             let text = "a program keeps it open for writing; it is sent once that closes it";
             return Ok(Verdict::Open((unchanged_for(&opened.metadata) >= OPEN_REPORTED).then(|| text.to_owned())));
@@ -179,11 +177,11 @@ impl<'a> Examiner<'a> {
         if file.entry.doubt.is_none() && self.shared.lock().proof(&file.entry) != Proof::Unsent {
             return Ok(Verdict::Sent(Box::new(file)));
         }
-        if is_share && let Some(rest) = (self.options.settle + cache_time).checked_sub(steady) {
+        if is_share && let Some(rest) = (self.settings.settle + cache_time).checked_sub(steady) {
             return Ok(Verdict::Wait(rest));
         }
         make_durable(self.shared, &opened);
-        Ok(Verdict::Send(Box::new(parcel_of(self.shared, file, opened)?)))
+        Ok(Verdict::Send(Box::new(parcel_of(file, opened)?)))
     }
 
     /// What remains of a path's entry for these bytes and this cluster.
@@ -197,29 +195,29 @@ impl<'a> Examiner<'a> {
     }
 
     fn cache_time(&self, opened: &Opened) -> Duration {
-        if opened.filesystem != Filesystem::Share || self.options.cache_time.is_some() {
-            return self.options.cache_time.unwrap_or_default();
+        if opened.filesystem != Filesystem::Share || self.settings.cache_time.is_some() {
+            return self.settings.cache_time.unwrap_or_default();
         }
         let time = filesystem::cache_time(&opened.metadata);
         if !time.is_zero() && !self.has_told_cache_time.replace(true) {
-            note!(
-                "helio: this mount may hide for {} s that a file grows, so files wait that long; see --cache-time",
+            self.shared.events.note(&format!(
+                "this mount may hide for {} s that a file grows, so files wait that long; see --cache-time",
                 time.as_secs()
-            );
+            ));
         }
         time
     }
 
     fn removal_wait(&self, are_writers_hidden: bool) -> Duration {
-        if !are_writers_hidden || self.claims.is_none() || self.options.remove_after.is_some() {
-            return self.options.remove_after.unwrap_or_default();
+        if !are_writers_hidden || self.claims.is_none() || self.settings.remove_after.is_some() {
+            return self.settings.remove_after.unwrap_or_default();
         }
-        let wait = REMOVE_AFTER.max(REMOVE_AFTER_SETTLES * self.options.settle);
+        let wait = REMOVE_AFTER.max(REMOVE_AFTER_SETTLES * self.settings.settle);
         if !self.has_told_removal_wait.replace(true) {
-            note!(
-                "helio: writers cannot be seen here, so files are removed after {} minutes without a change; see --remove-after",
+            self.shared.events.note(&format!(
+                "writers cannot be seen here, so files are removed after {} minutes without a change; see --remove-after",
                 wait.as_secs() / 60
-            );
+            ));
         }
         wait
     }
@@ -233,25 +231,17 @@ fn steady_for(findings: &mut Findings, opened: &Opened, version: Version) -> Dur
     if opened.filesystem == Filesystem::Exact { observed.max(unchanged_for(&opened.metadata)) } else { observed }
 }
 
-fn parcel_of(shared: &Shared, file: Examined, opened: Opened) -> io::Result<Parcel> {
-    let subject = subject_of(shared, &file.name);
-    let path = Path::new(&file.name).iter().map(name_as_text).collect::<Vec<_>>().join("/");
-    let image = Image {
-        origin: Origin::File(shared.path(&file.name), writing::Stamp::of(&opened.metadata)?),
-        former_name: subject.name.clone(),
-        relative_path: Some(path.clone()),
-        inner_path: path,
-        subject,
-    };
+fn parcel_of(file: Examined, opened: Opened) -> io::Result<Parcel> {
+    let modified = opened.metadata.modified()?;
     let source: Arc<dyn ImageSource> = match opened.filesystem {
         Filesystem::Exact => Arc::new(opened),
         Filesystem::Local | Filesystem::Share => Arc::new(Verified::new(opened, file.entry.version)),
     };
-    Ok(Parcel { file, image, source })
+    Ok(Parcel { file, modified, source })
 }
 
 /// A power cut could otherwise leave a part of the file, which would look like a new one. Not every filesystem can sync.
-fn make_durable(shared: &Shared, opened: &Opened) {
+fn make_durable(shared: &Shared<'_>, opened: &Opened) {
     let mut files = shared.lock();
     let (quiet, has_own_clock) = (unchanged_for(&opened.metadata), files.has_own_clock(&opened.metadata));
     if quiet >= MAYBE_UNSYNCED || has_own_clock && files.synced_at.is_some_and(|at| at.elapsed() + TICK < quiet) {
@@ -261,12 +251,6 @@ fn make_durable(shared: &Shared, opened: &Opened) {
     files.synced_at = is_for_all.then(Instant::now).or(files.synced_at);
     drop(files);
     let _ = if is_for_all { rustix::fs::syncfs(&opened.file) } else { rustix::fs::fsync(&opened.file) };
-}
-
-/// How messages name a file.
-pub fn subject_of(shared: &Shared, name: &OsStr) -> Subject {
-    let own = name_as_text(Path::new(name).file_name().unwrap_or_default());
-    Subject { name: own, path: Some(shared.path(name)), is_name_clear: false }
 }
 
 #[cfg(test)]

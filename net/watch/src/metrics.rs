@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use client::file_name::printable_path;
-use sd_notify::NotifyState;
 
-use super::files::Shared;
-use super::folder::Standing;
-use crate::exit::{Cause, Failure};
-use crate::table::counted;
+use crate::error::Error;
+use crate::event::Event;
+use crate::files::Shared;
+use crate::folder::Standing;
 
 const LOOK: Duration = Duration::from_millis(500);
 /// It is written this often without a change, too: its time shows that the watcher lives.
@@ -32,8 +31,8 @@ pub struct Metrics {
 
 impl Metrics {
     /// Fails unless the file can be written, and holds nothing but metrics.
-    pub fn create(path: PathBuf, root: &Path) -> Result<Metrics, Failure> {
-        let unusable = |error| Failure::new(Cause::File, format!("--metrics-file {}: {error}", printable_path(&path)));
+    pub fn create(path: PathBuf, root: &Path) -> Result<Metrics, Error> {
+        let unusable = |error| Error::Output("--metrics-file", path.clone(), error);
         let path = check_own(&path)
             .and_then(|()| check_own(&partial(&path)))
             .and_then(|()| replace(&path, ""))
@@ -48,13 +47,13 @@ impl Metrics {
     }
 
     /// As `write`, unless that was a moment ago.
-    pub fn update(&mut self, shared: &Shared, standing: Standing) {
+    pub fn update(&mut self, shared: &Shared<'_>, standing: Standing) {
         if self.looked_at.elapsed() >= LOOK {
             self.write(shared, standing);
         }
     }
 
-    pub fn write(&mut self, shared: &Shared, standing: Standing) {
+    pub fn write(&mut self, shared: &Shared<'_>, standing: Standing) {
         let (now, mut files) = (Instant::now(), shared.lock());
         files.backlog.advance(now);
         let (counts, is_held_up) = (files.backlog.counts(), files.is_held_up);
@@ -90,15 +89,10 @@ impl Metrics {
         }
         let written = replace(&self.path, &text);
         if let (Err(error), false) = (&written, self.has_failed) {
-            note!("helio: {}: cannot be written: {error}", printable_path(&self.path));
+            shared.events.note_on(&self.path, &format!("cannot be written: {error}"));
         }
         (self.text, self.written_at, self.has_failed) = (text, now, written.is_err());
-        let why = if is_held_up { "; the cluster takes none" } else { "" };
-        // Fails only if a service manager has gone.
-        let _ = sd_notify::notify(&[NotifyState::Status(&format!(
-            "{} to send{why}",
-            counted(counts.files as u64, "file")
-        ))]);
+        shared.events.emit(Event::Backlog { files: counts.files, is_held_up });
     }
 }
 

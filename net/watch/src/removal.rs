@@ -15,10 +15,12 @@ use proto::checksum::crc64;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
-use super::claims::Claim;
-use super::places::{Target, is_same_folder, make_folder};
-use super::stamp::{Opened, Stamp, Version};
-use crate::command::send::filesystem::Filesystem;
+use crate::claims::Claim;
+use crate::filesystem::Filesystem;
+use crate::opened::Opened;
+use crate::places::{Target, is_same_folder, make_folder};
+use crate::stamp::{Stamp, Version};
+use crate::writers;
 
 const ASIDE: &str = ".heliograph-leaving-";
 const TAG_BYTES: usize = 17;
@@ -91,7 +93,7 @@ impl Move {
 
 fn finish(aside: &Path, tag: &str, version: Version, moving: Option<Move>) -> io::Result<bool> {
     let opened = Opened::new(aside)?;
-    let has_writer = || disk::writers::is_open_for_writing(&opened.file) == Some(true);
+    let has_writer = || writers::is_open_for_writing(&opened.file) == Some(true);
     if !is_version(&opened, tag, version)? || has_writer() {
         return Ok(false);
     }

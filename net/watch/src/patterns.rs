@@ -9,7 +9,7 @@ use globset::GlobBuilder;
 use regex_automata::meta::Regex;
 use unicode_normalization::UnicodeNormalization;
 
-use crate::exit::{Cause, Failure};
+use crate::error::Error;
 
 const INCLUDE: &str = "--include";
 const EXCLUDE: &str = "--exclude";
@@ -28,7 +28,8 @@ struct Pattern {
 }
 
 impl Patterns {
-    pub fn of(include: &[String], exclude: &[String], directory: &Path) -> Result<Patterns, Failure> {
+    /// Fails if a pattern is invalid.
+    pub fn of(include: &[String], exclude: &[String], directory: &Path) -> Result<Patterns, Error> {
         let directory = directory.canonicalize().unwrap_or_default();
         Ok(Patterns { include: parse(INCLUDE, include, &directory)?, exclude: parse(EXCLUDE, exclude, &directory)? })
     }
@@ -60,10 +61,10 @@ fn match_all(patterns: &[Pattern], path: &str) -> bool {
     is_match
 }
 
-fn parse(flag: &str, values: &[String], directory: &Path) -> Result<Vec<Pattern>, Failure> {
+fn parse(flag: &'static str, values: &[String], directory: &Path) -> Result<Vec<Pattern>, Error> {
     let mut patterns = Vec::new();
     for value in values {
-        let wrong = |error: String| Failure::new(Cause::Usage, format!("{flag}: {error}"));
+        let wrong = |error: String| Error::Setting(flag, error);
         let whole = readings_of(value, directory).map_err(wrong)?;
         for item in items_of(flag, value) {
             let own = readings_of(item, directory).map_err(wrong)?;
@@ -162,7 +163,7 @@ fn fold(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn patterns(include: &[&str], exclude: &[&str], directory: &Path) -> Result<Patterns, Failure> {
+    fn patterns(include: &[&str], exclude: &[&str], directory: &Path) -> Result<Patterns, Error> {
         let texts = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect::<Vec<_>>();
         Patterns::of(&texts(include), &texts(exclude), directory)
     }
@@ -184,7 +185,7 @@ mod tests {
             &["a.jpg", "DCIM/100/A.JPG", "b.cr3", "raw/x.bin", "DCIM/", "a/top.jpg", "a\nb/c.jpg"],
             &["a.png", "raw/deep/x.bin", "a/raw/x.bin", "a/Thumbs/", "top.jpg"],
         );
-        assert!(patterns(&["[a"], &[], Path::new("")).is_err_and(|failure| failure.text.contains("--include")));
+        assert!(patterns(&["[a"], &[], Path::new("")).is_err_and(|error| error.to_string().contains("--include")));
     }
 
     #[test]

@@ -13,10 +13,10 @@ use notify::event::{AccessKind, ModifyKind};
 use notify::{Config, Event, EventKind, EventKindMask, RecommendedWatcher, RecursiveMode, Watcher};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::files::{Place, Shared};
-use super::places::{Source, Target};
-use super::scan::{Rules, Walk};
-use super::stamp::Name;
+use crate::files::{Place, Shared};
+use crate::places::{Source, Target};
+use crate::scan::{Rules, Walk};
+use crate::stamp::Name;
 
 /// More events than this are dropped, and a scan follows.
 const EVENTS_MAX: usize = 16_384;
@@ -45,7 +45,7 @@ pub struct Standing {
 
 /// See the top of this file.
 pub struct Folder<'a> {
-    shared: &'a Shared,
+    shared: &'a Shared<'a>,
     source: Source,
     target: Option<Target>,
     has_moved: bool,
@@ -71,7 +71,7 @@ struct Scan {
 impl<'a> Folder<'a> {
     /// The folder was replaced `changes` times so far.
     pub fn new(
-        shared: &'a Shared,
+        shared: &'a Shared<'a>,
         source: Source,
         target: Option<Target>,
         rules: Rules,
@@ -190,7 +190,9 @@ impl<'a> Folder<'a> {
         self.standing.unmatched_patterns = unmatched.len();
         if self.standing.scans == 0 {
             for pattern in unmatched {
-                note!("helio: {pattern} matches nothing in {} so far", printable_path(&self.shared.root));
+                self.shared
+                    .events
+                    .note(&format!("{pattern} matches nothing in {} so far", printable_path(&self.shared.root)));
             }
         }
         let (now, mut files) = (Instant::now(), self.shared.lock());
@@ -212,9 +214,9 @@ impl<'a> Folder<'a> {
         }
         let checked = target.check();
         match (std::mem::replace(&mut self.standing.is_target_missing, checked.is_err()), checked) {
-            (false, Err(error)) => note!("helio: files stay where they are: {error}"),
+            (false, Err(error)) => self.shared.events.note(&format!("files stay where they are: {error}")),
             (true, Ok(())) => {
-                note!("helio: {}: is there again", printable_path(&target.path));
+                self.shared.events.note_on(&target.path, "is there again");
                 self.shared.lock().backlog.reconsider();
             }
             _ => {}
@@ -232,9 +234,9 @@ impl<'a> Folder<'a> {
             (None, Some(_)) => "is there again",
             (Some(_), Some(_)) => "was unmounted, mounted or replaced; watching what is there now",
         };
-        note!("helio: {}: {text}", printable_path(&self.shared.root));
+        self.shared.events.note_on(&self.shared.root, text);
         self.standing.changes += u64::from(known.is_some());
-        self.source.remember();
+        self.source.remember(self.shared.events);
         self.attach(place);
     }
 
@@ -247,8 +249,10 @@ impl<'a> Folder<'a> {
         drop(files);
         (self.watcher, self.scan, self.scan_at) = (None, None, Instant::now());
         if let Some(Err(error)) = place.map(|_| self.listen()) {
-            let root = printable_path(&self.shared.root);
-            note!("helio: {root}: not all changes can be noticed at once: {error}; scans will find them");
+            self.shared.events.note_on(
+                &self.shared.root,
+                &format!("not all changes can be noticed at once: {error}; scans will find them"),
+            );
         }
     }
 

@@ -9,10 +9,8 @@ use proto::error::Refusal;
 use proto::ids::ClusterId;
 use proto::inboxes::InboxStatus;
 
-use super::inboxes::{Inbox, Inboxes};
-use crate::command::send::arguments::SendArguments;
-use crate::connect;
-use crate::exit::{Cause, Failure};
+use crate::error::Error;
+use crate::inboxes::{Inbox, Inboxes};
 
 /// An answer counts for this long, and a little longer for each receiver, since each takes a query.
 const FRESH: Duration = Duration::from_secs(1);
@@ -43,12 +41,12 @@ impl Destination {
 }
 
 impl<'a> Lookup<'a> {
-    pub fn new(arguments: &'a SendArguments, cluster: ClusterId) -> Result<Lookup<'a>, Failure> {
+    pub fn new(options: Options, receivers: &'a [String], cluster: ClusterId) -> Result<Lookup<'a>, Error> {
         if cluster == ClusterId::UNKNOWN {
-            return Err(Failure::new(Cause::Unreachable, "the cluster is still being founded"));
+            return Err(Error::Founding);
         }
-        let client = Client::new(Options { cluster, ..connect::options(&arguments.nodes)? })?;
-        Ok(Lookup { client, receivers: &arguments.to, hidden: BTreeSet::new(), answered_at: None })
+        let client = Client::new(Options { cluster, ..options })?;
+        Ok(Lookup { client, receivers, hidden: BTreeSet::new(), answered_at: None })
     }
 
     /// Whether the last answer still counts.
@@ -56,7 +54,7 @@ impl<'a> Lookup<'a> {
         self.answered_at.is_some_and(|at| at.elapsed() < FRESH + FRESH_PER_RECEIVER * self.receivers.len() as u32)
     }
 
-    pub fn ask(&mut self) -> Result<Destination, Failure> {
+    pub fn ask(&mut self) -> Result<Destination, Error> {
         // Every key may ask this, so the cluster has answered even if all inboxes are hidden.
         self.client.seals(self.receivers)?;
         let mut inboxes = BTreeSet::new();

@@ -7,13 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::Scope;
 use std::time::{Duration, Instant};
 
-use super::examining::{Examined, subject_of};
-use super::files::Shared;
-use super::removal::Removal;
-use super::stamp::{Name, Stamp};
-use crate::command::send::arguments::SendArguments;
-use crate::command::send::tally::Tally;
-use crate::exit::{Cause, Failure};
+use crate::event::Event;
+use crate::examining::Examined;
+use crate::files::Shared;
+use crate::removal::Removal;
+use crate::stamp::{Name, Stamp};
 
 /// A file that is passed over is tried again after this long, or when it changes.
 pub const UNFIT_AGAIN: Duration = Duration::from_secs(300);
@@ -25,26 +23,20 @@ const QUEUE_FILES: usize = 64;
 pub type Removers = SyncSender<Examined>;
 
 /// The threads end when the result is dropped.
-pub fn start_removers<'s>(
-    scope: &'s Scope<'s, '_>,
-    arguments: &'s SendArguments,
-    shared: &'s Shared,
-    removal: &'s Removal,
-) -> Removers {
+pub fn start_removers<'s>(scope: &'s Scope<'s, '_>, shared: &'s Shared<'s>, removal: &'s Removal) -> Removers {
     let (removers, queue) = sync_channel(QUEUE_FILES);
     let queue: Arc<Mutex<Receiver<Examined>>> = Arc::new(Mutex::new(queue));
     for queue in std::iter::repeat_n(queue, REMOVERS) {
         scope.spawn(move || {
-            let tally = Tally::new(arguments);
             for file in std::iter::from_fn(|| queue.lock().unwrap_or_else(PoisonError::into_inner).recv().ok()) {
-                remove(shared, &tally, removal, &file);
+                remove(shared, removal, &file);
             }
         });
     }
     removers
 }
 
-fn remove(shared: &Shared, tally: &Tally<'_>, removal: &Removal, Examined { name, entry, .. }: &Examined) {
+fn remove(shared: &Shared<'_>, removal: &Removal, Examined { name, entry, .. }: &Examined) {
     match removal.remove(&shared.root, Path::new(name), entry.version) {
         Ok(true) => {
             let mut files = shared.lock();
@@ -59,13 +51,13 @@ fn remove(shared: &Shared, tally: &Tally<'_>, removal: &Removal, Examined { name
             if let Ok(metadata) = shared.path(name).symlink_metadata() {
                 shared.lock().backlog.restamp(name, Stamp::of(&metadata));
             }
-            put_back(shared, tally, name, UNFIT_AGAIN, Some(format!("was sent, but cannot be removed: {error}")));
+            put_back(shared, name, UNFIT_AGAIN, Some(format!("was sent, but cannot be removed: {error}")));
         }
     }
 }
 
 /// Whatever is under that name now is judged anew. It stays claimed, since it may have been sent.
-pub fn look_again(shared: &Shared, name: &Name) {
+pub fn look_again(shared: &Shared<'_>, name: &Name) {
     let found = shared.path(name).symlink_metadata().ok().filter(Metadata::is_file);
     let mut files = shared.lock();
     let claim = files.backlog.remove(name).and_then(|(_, known)| known.findings.claim);
@@ -80,9 +72,9 @@ pub fn look_again(shared: &Shared, name: &Name) {
 }
 
 /// The file waits again. A fault is told once.
-pub fn put_back(shared: &Shared, tally: &Tally<'_>, name: &Name, pause: Duration, fault: Option<String>) {
+pub fn put_back(shared: &Shared<'_>, name: &Name, pause: Duration, fault: Option<String>) {
     let told = shared.lock().backlog.put_back(name, Instant::now() + pause, fault.clone());
     if let Some(fault) = fault.filter(|fault| Some(fault) != told.as_ref()) {
-        tally.passed_over(&subject_of(shared, name), &Failure::new(Cause::File, fault));
+        shared.events.emit(Event::PassedOver { path: &shared.path(name), reason: &fault });
     }
 }

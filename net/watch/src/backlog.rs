@@ -5,8 +5,8 @@ use std::ffi::OsStr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::claims::Claim;
-use super::stamp::{Name, Stamp, Version};
+use crate::claims::Claim;
+use crate::stamp::{Name, Stamp, Version};
 
 /// One of them.
 #[derive(Clone, Debug)]

@@ -28,14 +28,35 @@ use client::file_name::printable_path;
 use proto::checksum::crc32;
 use proto::ids::{ClusterId, ImageId, InboxId, Sequence, SessionId};
 
-use super::inboxes::{Inbox, Inboxes};
-use super::stamp::{Name, Stamp, Version};
-use crate::exit::{Cause, Failure};
+use crate::inboxes::{Inbox, Inboxes};
+use crate::stamp::{Name, Stamp, Version};
 
 const MAGIC: &[u8; 4] = b"HWJ1";
 const HEAD_BYTES: usize = 16;
 /// The journal is written anew when it has this many records more than twice its entries.
 const SPARE_RECORDS: usize = 20_000;
+
+/// Why the journal in a directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum JournalError {
+    /// Another watcher has it.
+    #[error("another process uses the journal in {path}: end it, or give this one its own --journal", path = printable_path(.0))]
+    InUse(PathBuf),
+    /// The file does not begin like a journal.
+    #[error("{path}/journal is damaged, or not a watcher's journal: name another --journal", path = printable_path(.0))]
+    Foreign(PathBuf),
+    /// The frame at this offset is damaged, or of a newer version.
+    #[error(
+        "the journal in {path} is damaged at byte {1}, or of a newer version. If you delete it, all files that are in the \
+         watched directory are sent again",
+        path = printable_path(.0)
+    )]
+    Damaged(PathBuf, u64),
+    /// Reading, writing or syncing failed.
+    #[error("the journal in {path} cannot be kept: {1}; mend that, and start again", path = printable_path(.0))]
+    Io(PathBuf, io::Error),
+}
 
 /// What is known about one path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,17 +109,13 @@ pub struct Journal {
 
 impl Journal {
     /// Reads the journal in `folder`, or begins one.
-    pub fn open(folder: &Path) -> Result<(Journal, Entries), Failure> {
-        let (shown, failed) = (printable_path(folder), |error| unusable(folder, &error));
+    pub fn open(folder: &Path) -> Result<(Journal, Entries), JournalError> {
+        let failed = |error| unusable(folder, error);
         let lock = File::open(folder).map_err(failed)?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::Error(error)) => return Err(failed(error)),
-            Err(TryLockError::WouldBlock) => {
-                let text =
-                    format!("another process uses the journal in {shown}: end it, or give this one its own --journal");
-                return Err(Failure::new(Cause::Data, text));
-            }
+            Err(TryLockError::WouldBlock) => return Err(JournalError::InUse(folder.to_owned())),
         }
         let (mut file, mut bytes) = (create(&folder.join("journal"), false).map_err(failed)?, Vec::new());
         file.read_to_end(&mut bytes).map_err(failed)?;
@@ -106,8 +123,7 @@ impl Journal {
         if bytes.iter().zip(&MAGIC[..3]).any(|(found, magic)| found != magic)
             && bytes.iter().take(HEAD_BYTES).any(|&byte| byte != 0)
         {
-            let text = format!("{shown}/journal is damaged, or not a watcher's journal: name another --journal");
-            return Err(Failure::new(Cause::Data, text));
+            return Err(JournalError::Foreign(folder.to_owned()));
         }
         let (folder, tracks) = (folder.to_owned(), BTreeMap::new());
         let mut journal = Journal {
@@ -125,12 +141,7 @@ impl Journal {
         };
         let mut entries = Entries::new();
         if journal.replay(&bytes, &mut entries).is_none() {
-            let text = format!(
-                "the journal in {shown} is damaged at byte {}, or of a newer version. If you delete it, all files that are in the \
-                 watched directory are sent again",
-                journal.end
-            );
-            return Err(Failure::new(Cause::Data, text));
+            return Err(JournalError::Damaged(journal.folder.clone(), journal.end));
         }
         // A process that was killed may have written its last frame without syncing it.
         journal
@@ -183,7 +194,7 @@ impl Journal {
     }
 
     /// After a failure the process must end.
-    pub fn commit(&mut self) -> Result<(), Failure> {
+    pub fn commit(&mut self) -> Result<(), JournalError> {
         if self.frame.is_empty() {
             return Ok(());
         }
@@ -191,7 +202,7 @@ impl Journal {
         let written = self.file.write_all_at(&bytes, self.end).and_then(|()| self.file.sync_data());
         self.end += bytes.len() as u64;
         self.frame.clear();
-        written.map_err(|error| unusable(&self.folder, &error))
+        written.map_err(|error| unusable(&self.folder, error))
     }
 
     /// Whether most of its records are outdated.
@@ -213,7 +224,7 @@ impl Journal {
     }
 
     /// See `restate`. After a failure the process must end.
-    pub fn replace(&mut self) -> Result<(), Failure> {
+    pub fn replace(&mut self) -> Result<(), JournalError> {
         let (frame, new) = (std::mem::take(&mut self.frame), self.folder.join("journal.new"));
         let mut replace = || {
             self.file = create(&new, true)?;
@@ -225,7 +236,7 @@ impl Journal {
         };
         let replaced = replace();
         self.end = (frame.len() + 2 * HEAD_BYTES) as u64;
-        replaced.map_err(|error| unusable(&self.folder, &error))
+        replaced.map_err(|error| unusable(&self.folder, error))
     }
 
     /// `None` if it is damaged.
@@ -273,6 +284,13 @@ impl Journal {
             Record::Output(folder) => _ = self.outputs.insert(folder.into()),
             Record::Sent(..) | Record::Forgotten(_) => {}
         }
+    }
+}
+
+impl Drop for Journal {
+    fn drop(&mut self) {
+        // Closing is not enough while another thread of the program starts a process, which shares the descriptor for a moment.
+        let _ = self._lock.unlock();
     }
 }
 
@@ -374,9 +392,8 @@ fn create(path: &Path, is_emptied: bool) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).create(true).truncate(is_emptied).mode(0o600).open(path)
 }
 
-fn unusable(folder: &Path, error: &io::Error) -> Failure {
-    let text = format!("the journal in {} cannot be kept: {error}; mend that, and start again", printable_path(folder));
-    Failure::new(Cause::File, text)
+fn unusable(folder: &Path, error: io::Error) -> JournalError {
+    JournalError::Io(folder.to_owned(), error)
 }
 
 #[cfg(test)]
@@ -401,9 +418,11 @@ mod tests {
         (fs::read(folder.join("journal")).unwrap(), last)
     }
 
-    fn read(folder: &Path, bytes: &[u8]) -> Result<Vec<Entry>, Cause> {
+    fn read(folder: &Path, bytes: &[u8]) -> Result<Vec<Entry>, ()> {
         fs::write(folder.join("journal"), bytes).unwrap();
-        Journal::open(folder).map(|(_, entries)| entries.into_values().collect()).map_err(|failure| failure.cause)
+        Journal::open(folder)
+            .map(|(_, entries)| entries.into_values().collect())
+            .map_err(|error| assert!(matches!(error, JournalError::Foreign(_) | JournalError::Damaged(..)), "{error}"))
     }
 
     #[test]
@@ -418,7 +437,7 @@ mod tests {
         for at in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[at] ^= 0x40;
-            let expected = if at < last { Err(Cause::Data) } else { entry(Some(TRACK)) };
+            let expected = if at < last { Err(()) } else { entry(Some(TRACK)) };
             assert_eq!(read(folder.path(), &flipped), expected, "byte {at}");
             assert_eq!(read(folder.path(), &bytes[..at]), if at < last { Ok(vec![]) } else { expected }, "cut at {at}");
         }
@@ -438,7 +457,7 @@ mod tests {
         journal.add(Record::Output("sent".as_ref()));
         journal.commit().unwrap();
         entries.insert(OsStr::new("c").into(), entry);
-        assert!(Journal::open(folder.path()).is_err_and(|failure| failure.text.contains("another process")));
+        assert!(Journal::open(folder.path()).is_err_and(|error| error.to_string().contains("another process")));
         journal.restate(&entries);
         journal.replace().unwrap();
         journal.add(Record::Success(11));

@@ -16,25 +16,25 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use client::file_name::printable_path;
-use client::{Description, Details, PendingImage, Receipt, SendError, Sender, Track};
+use client::file_name::name_as_text;
+use client::{Description, PendingImage, Receipt, SendError, Sender, Track};
 use proto::error::Refusal;
 
-use super::claims::Claims;
-use super::destination::Lookup;
-use super::examining::{self, Examined, Examiner, Parcel, Verdict};
-use super::files::Shared;
-use super::inboxes::{Inboxes, Proof};
-use super::journal::{Doubt, Journal, Record};
-use super::removal::Removal;
-use super::returning::{Removers, UNFIT_AGAIN, look_again, put_back, start_removers};
-use super::stamp::Name;
-use super::tracks::{Tracks, Way};
-use crate::command::send::arguments::SendArguments;
-use crate::command::send::image::Image;
-use crate::command::send::tally::Tally;
-use crate::exit::{Cause, Failure, send_failure};
-use crate::{connect, survey};
+use crate::claims::Claims;
+use crate::connector::Connector;
+use crate::description::describe;
+use crate::destination::Lookup;
+use crate::error::Error;
+use crate::event::Event;
+use crate::examining::{self, Examined, Examiner, Parcel, Verdict};
+use crate::files::Shared;
+use crate::inboxes::{Inboxes, Proof};
+use crate::journal::{Doubt, Journal, Record};
+use crate::removal::Removal;
+use crate::returning::{Removers, UNFIT_AGAIN, look_again, put_back, start_removers};
+use crate::settings::Settings;
+use crate::stamp::Name;
+use crate::tracks::{Tracks, Way};
 
 /// Each holds an open file, its folder and a track.
 const IN_FLIGHT_MAX: usize = 256;
@@ -45,7 +45,6 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The maximum while there is no connection: such a try sends no bytes.
 const CONNECT_PAUSE_MAX: Duration = Duration::from_secs(1);
-const WARN_AGAIN: Duration = Duration::from_secs(60);
 /// The cluster is looked at after this long without progress.
 const QUIET: Duration = Duration::from_secs(3);
 const OPEN_AGAIN: Duration = Duration::from_millis(250);
@@ -56,13 +55,12 @@ const AWAY_MAX: usize = 1_000_000;
 
 /// See the top of this file.
 pub struct Courier<'a> {
-    arguments: &'a SendArguments,
-    given: Details,
-    shared: &'a Shared,
+    settings: &'a Settings,
+    connector: &'a dyn Connector,
+    shared: &'a Shared<'a>,
     journal: Journal,
     examiner: Examiner<'a>,
     removers: Option<Removers>,
-    tally: Tally<'a>,
     tracks: Tracks,
     flying: VecDeque<Flight>,
     done: Vec<Done>,
@@ -84,13 +82,11 @@ struct Flight {
 /// A file that was sent, until the journal says so.
 struct Done {
     file: Examined,
-    news: Option<(Image, Description, Receipt)>,
+    news: Option<(Description, Receipt)>,
 }
 
 /// The cluster takes no images. One at a time is tried, the oldest first.
 struct Hold {
-    told: Vec<Cause>,
-    told_at: Instant,
     pause: Duration,
     until: Instant,
 }
@@ -105,20 +101,19 @@ impl Wake for Unpark {
 
 impl<'a> Courier<'a> {
     pub fn new(
-        arguments: &'a SendArguments,
-        given: Details,
-        shared: &'a Shared,
+        settings: &'a Settings,
+        connector: &'a dyn Connector,
+        shared: &'a Shared<'a>,
         journal: Journal,
         claims: Option<Claims>,
     ) -> Courier<'a> {
         Courier {
-            arguments,
-            given,
+            settings,
+            connector,
             shared,
             journal,
-            examiner: Examiner::new(shared, &arguments.watching, claims),
+            examiner: Examiner::new(shared, settings, claims),
             removers: None,
-            tally: Tally::new(arguments),
             tracks: Tracks::default(),
             flying: VecDeque::new(),
             done: Vec::new(),
@@ -131,24 +126,19 @@ impl<'a> Courier<'a> {
     }
 
     /// Works until `stop` is set. Whoever sets it, or adds to the backlog, unparks this thread.
-    pub fn run(
-        mut self,
-        removal: Option<&Removal>,
-        stop: &AtomicBool,
-        was_admitted: &AtomicBool,
-    ) -> Result<(), Failure> {
+    pub fn run(mut self, removal: Option<&Removal>, stop: &AtomicBool, was_admitted: &AtomicBool) -> Result<(), Error> {
         thread::scope(|scope| {
-            self.removers = removal.map(|removal| start_removers(scope, self.arguments, self.shared, removal));
+            self.removers = removal.map(|removal| start_removers(scope, self.shared, removal));
             // Also after a panic, or the scope would wait for them for ever.
             let outcome = catch_unwind(AssertUnwindSafe(|| self.keep_connected(stop, was_admitted)));
             self.removers = None;
             outcome.unwrap_or_else(|panic| resume_unwind(panic))
         })?;
         self.forget();
-        self.journal.commit()
+        Ok(self.journal.commit()?)
     }
 
-    fn keep_connected(&mut self, stop: &AtomicBool, was_admitted: &AtomicBool) -> Result<(), Failure> {
+    fn keep_connected(&mut self, stop: &AtomicBool, was_admitted: &AtomicBool) -> Result<(), Error> {
         while !stop.load(Ordering::Relaxed) {
             if let Some(pause) = self.hold.as_ref().and_then(|hold| hold.until.checked_duration_since(Instant::now())) {
                 thread::park_timeout(pause);
@@ -160,8 +150,8 @@ impl<'a> Courier<'a> {
                     was_admitted.store(true, Ordering::Relaxed);
                     self.work(&sender, lookup, stop)?;
                 }
-                // Once the command line has worked, only the key file can be wrong, and that may be replaced.
-                Err(failure) if failure.cause == Cause::Usage && !was_admitted.load(Ordering::Relaxed) => {
+                // Once the settings have worked, only the key file can be wrong, and that may be replaced.
+                Err(failure) if failure.is_misconfiguration() && !was_admitted.load(Ordering::Relaxed) => {
                     return Err(failure);
                 }
                 Err(failure) => {
@@ -175,15 +165,15 @@ impl<'a> Courier<'a> {
         Ok(())
     }
 
-    fn connect(&mut self) -> Result<(Sender, Lookup<'a>), Failure> {
-        let sender = self.arguments.connect()?;
-        let mut lookup = Lookup::new(self.arguments, sender.cluster())?;
+    fn connect(&mut self) -> Result<(Sender, Lookup<'a>), Error> {
+        let sender = self.connector.sender()?;
+        let mut lookup = Lookup::new(self.connector.options(), &self.settings.to, sender.cluster())?;
         self.look_up(&mut lookup)?;
         Ok((sender, lookup))
     }
 
     /// Learns the destination. A cluster that does not answer is reported long before the query times out.
-    fn look_up(&mut self, lookup: &mut Lookup<'_>) -> Result<(), Failure> {
+    fn look_up(&mut self, lookup: &mut Lookup<'_>) -> Result<(), Error> {
         let (alive, ended) = channel::<()>();
         let mut destination = thread::scope(|scope| {
             let asking = scope.spawn(move || {
@@ -215,7 +205,7 @@ impl<'a> Courier<'a> {
         !self.is_cut_off
     }
 
-    fn work(&mut self, sender: &Sender, mut lookup: Lookup<'_>, stop: &AtomicBool) -> Result<(), Failure> {
+    fn work(&mut self, sender: &Sender, mut lookup: Lookup<'_>, stop: &AtomicBool) -> Result<(), Error> {
         let (waker, mut has_moved) = (Waker::from(Arc::new(Unpark(thread::current()))), sender.watch_line());
         (self.is_cut_off, self.moved_at) = (false, Instant::now());
         loop {
@@ -263,7 +253,7 @@ impl<'a> Courier<'a> {
                 self.flying.pop_front().expect("it was just polled");
             match outcome {
                 Ok(receipt) => self.on_accepted(parcel, track, &inboxes, Some((description, receipt))),
-                Err(error) => self.on_failed(&parcel.file.name, &error),
+                Err(error) => self.on_failed(&[&parcel.file.name], error),
             }
         }
         if !self.done.is_empty() {
@@ -300,7 +290,7 @@ impl<'a> Courier<'a> {
         let window = match &self.hold {
             _ if self.shared.lock().opens_at.is_none_or(|at| now < at) => 0,
             Some(hold) => usize::from(now >= hold.until),
-            None => self.arguments.in_flight.clamp(1, IN_FLIGHT_MAX),
+            None => self.settings.in_flight.clamp(1, IN_FLIGHT_MAX),
         };
         window.saturating_sub(self.flying.len())
     }
@@ -319,19 +309,19 @@ impl<'a> Courier<'a> {
         match verdict {
             Verdict::Send(_) => unreachable!("the caller sends it"),
             Verdict::Sent(file) => self.on_sent(Done { file: *file, news: None }),
-            Verdict::Wait(pause) => put_back(self.shared, &self.tally, name, pause, None),
+            Verdict::Wait(pause) => put_back(self.shared, name, pause, None),
             Verdict::Received(folder) => {
-                let shown = printable_path(&self.shared.root.join(&folder));
+                let path = self.shared.root.join(&folder);
                 if self.shared.lock().receiving.insert(folder) {
-                    note!("helio: {shown}: left out: images are received there, and could be sent in circles");
+                    self.shared
+                        .events
+                        .note_on(&path, "left out: images are received there, and could be sent in circles");
                 }
                 look_again(self.shared, name);
             }
             Verdict::Changed => look_again(self.shared, name),
-            Verdict::Open(fault) => put_back(self.shared, &self.tally, name, OPEN_AGAIN, fault),
-            Verdict::Unfit(fault) => {
-                put_back(self.shared, &self.tally, name, UNFIT_AGAIN, Some(format!("passed over: {fault}")))
-            }
+            Verdict::Open(fault) => put_back(self.shared, name, OPEN_AGAIN, fault),
+            Verdict::Unfit(fault) => put_back(self.shared, name, UNFIT_AGAIN, Some(format!("passed over: {fault}"))),
         }
     }
 
@@ -342,7 +332,8 @@ impl<'a> Courier<'a> {
         let ways = match self.tracks.find(sender, &mut self.journal, &doubts) {
             Ok(ways) => ways,
             Err(error) => {
-                parcels.iter().for_each(|parcel| self.on_failed(&parcel.file.name, &error));
+                let names: Vec<_> = parcels.iter().map(|parcel| &parcel.file.name).collect();
+                self.on_failed(&names, error);
                 return Vec::new();
             }
         };
@@ -351,13 +342,14 @@ impl<'a> Courier<'a> {
             let earlier = parcel.file.entry.doubt.take();
             let track = match way {
                 Way::Accepted(track) => {
-                    self.tally.accepted_earlier(&parcel.image.subject, track.image);
+                    let path = &self.shared.path(&parcel.file.name);
+                    self.shared.events.emit(Event::AcceptedEarlier { path, image: track.image });
                     self.on_accepted(parcel, track, &earlier.expect("it was asked about").inboxes, None);
                     continue;
                 }
                 Way::SendPerhapsAgain(track) => {
                     let text = "may arrive twice: it was under way earlier, and this cluster knows nothing about that";
-                    self.tally.warn(&parcel.image.subject, text);
+                    self.shared.events.note_on(&self.shared.path(&parcel.file.name), text);
                     track
                 }
                 Way::Send(track) => track,
@@ -374,25 +366,27 @@ impl<'a> Courier<'a> {
     }
 
     fn submit(&mut self, sender: &Sender, parcel: Parcel, track: Track) {
-        let Parcel { file: Examined { name, .. }, image, source } = &parcel;
-        let warn = |subject: &_, text: &_| self.tally.warn(subject, text);
+        let Parcel { file: Examined { name, .. }, modified, source } = &parcel;
+        let warn = |text: &str| self.shared.events.note_on(&self.shared.path(name), text);
         let inboxes = self.shared.lock().destination.inboxes.clone();
-        if name.to_str() != Some(&image.inner_path) {
-            warn(&image.subject, &format!("the path is not UTF-8, so it is sent as {}", image.inner_path));
+        let path = Path::new(name).iter().map(name_as_text).collect::<Vec<_>>().join("/");
+        if name.to_str() != Some(&path) {
+            warn(&format!("the path is not UTF-8, so it is sent as {path}"));
         }
-        let description = match image.description(&self.given, warn) {
+        let own = name_as_text(Path::new(name).file_name().unwrap_or_default());
+        let description = match describe(&own, Some(&path), Some(*modified), &self.settings.details, warn) {
             Ok(description) => description,
-            Err(failure) => return self.on_verdict(name, Verdict::Unfit(failure.text)),
+            Err(failure) => return self.on_verdict(name, Verdict::Unfit(failure.to_string())),
         };
-        match sender.submit_on(track, source.clone(), &description, &self.arguments.to) {
+        match sender.submit_on(track, source.clone(), &description, &self.settings.to) {
             Ok(pending) => self.flying.push_back(Flight { parcel, track, inboxes, description, pending }),
-            Err(error) => self.on_failed(name, &error),
+            Err(error) => self.on_failed(&[name], error),
         }
     }
 
     fn on_accepted(
         &mut self,
-        Parcel { mut file, image, .. }: Parcel,
+        Parcel { mut file, .. }: Parcel,
         track: Track,
         inboxes: &Inboxes,
         news: Option<(Description, Receipt)>,
@@ -403,7 +397,7 @@ impl<'a> Courier<'a> {
         let all = file.entry.sent.map_or(inboxes.clone(), |former| former.union(inboxes));
         file.entry.sent = Some(self.journal.share(&all));
         file.entry.doubt = None;
-        self.on_sent(Done { file, news: news.map(|(description, receipt)| (image, description, receipt)) });
+        self.on_sent(Done { file, news });
     }
 
     fn on_sent(&mut self, done: Done) {
@@ -430,32 +424,40 @@ impl<'a> Courier<'a> {
         }
     }
 
-    /// The file keeps its id: nobody knows for sure what became of it.
-    fn on_failed(&mut self, name: &Name, error: &SendError) {
-        let verdict = match error {
-            SendError::Source { error, .. } => examining::on_error(error),
-            SendError::SourceChanged { .. } => Verdict::Changed,
-            SendError::Refused {
-                refusal: Refusal::ImageTooLarge | Refusal::ImageEmpty | Refusal::NameInvalid, ..
-            } => Verdict::Unfit(error.to_string()),
-            _ => {
-                self.is_cut_off |= matches!(
-                    error,
-                    SendError::Client(_)
-                        | SendError::Unconfirmed { .. }
-                        | SendError::Refused { refusal: Refusal::SessionUnknown, .. }
-                );
-                self.hold_up(&send_failure(error));
-                return put_back(self.shared, &self.tally, name, Duration::ZERO, None);
-            }
-        };
-        self.on_verdict(name, verdict);
+    /// Each file keeps its id: nobody knows for sure what became of it.
+    fn on_failed(&mut self, names: &[&Name], error: SendError) {
+        let mut is_held_up = false;
+        for name in names {
+            let verdict = match &error {
+                SendError::Source { error, .. } => examining::on_error(error),
+                SendError::SourceChanged { .. } => Verdict::Changed,
+                SendError::Refused {
+                    refusal: Refusal::ImageTooLarge | Refusal::ImageEmpty | Refusal::NameInvalid,
+                    ..
+                } => Verdict::Unfit(error.to_string()),
+                _ => {
+                    is_held_up = true;
+                    Verdict::Wait(Duration::ZERO)
+                }
+            };
+            self.on_verdict(name, verdict);
+        }
+        if is_held_up {
+            self.is_cut_off |= matches!(
+                error,
+                SendError::Client(_)
+                    | SendError::Unconfirmed { .. }
+                    | SendError::Refused { refusal: Refusal::SessionUnknown, .. }
+            );
+            self.hold_up(&error.into());
+        }
     }
 
     /// The journal has the file as sent. This is the only way to its removal.
     fn finish(&mut self, Done { file, news }: Done) {
-        if let Some((image, description, receipt)) = news {
-            self.tally.accepted(&image.subject, description.details(), receipt);
+        if let Some((description, receipt)) = news {
+            let path = &self.shared.path(&file.name);
+            self.shared.events.emit(Event::Accepted { path, description: &description, receipt });
         }
         let Some(removers) = &self.removers else { return look_again(self.shared, &file.name) };
         let proof = self.shared.lock().proof(&file.entry);
@@ -468,7 +470,7 @@ impl<'a> Courier<'a> {
                 let fault =
                     format!("is not removed: {why}; add --resend-unproven to send it again, and then remove it");
                 self.shared.lock().backlog.findings(&file.name).into_iter().for_each(|findings| findings.claim = None);
-                put_back(self.shared, &self.tally, &file.name, UNFIT_AGAIN, Some(fault));
+                put_back(self.shared, &file.name, UNFIT_AGAIN, Some(fault));
             }
             Proof::Unsent => look_again(self.shared, &file.name),
         }
@@ -491,7 +493,7 @@ impl<'a> Courier<'a> {
     }
 
     /// Closes tracks that nobody needs, and keeps the journal small. All records must be committed.
-    fn tidy(&mut self, sender: &Sender) -> Result<(), Failure> {
+    fn tidy(&mut self, sender: &Sender) -> Result<(), Error> {
         let mut files = self.shared.lock();
         if files.opens_at.is_some() && self.journal.is_bloated(files.entries.len()) {
             let mut excess =
@@ -502,7 +504,7 @@ impl<'a> Courier<'a> {
             self.journal.restate(files.in_journal());
             drop(files);
             self.has_idle_tracks = true;
-            return self.journal.replace();
+            return Ok(self.journal.replace()?);
         }
         if !self.is_cut_off && std::mem::take(&mut self.has_idle_tracks) {
             let held = files.in_journal().filter_map(|(_, entry)| Some(entry.doubt.as_ref()?.track.name)).collect();
@@ -514,24 +516,15 @@ impl<'a> Courier<'a> {
 
     /// Finds a cause sooner than a time-out would.
     fn look_at_cluster(&mut self) {
-        if let Some(failure) =
-            connect::options(&self.arguments.nodes).ok().and_then(|options| survey::trouble(&options))
-        {
-            self.hold_up(&failure);
+        if let Some(finding) = self.connector.diagnose() {
+            self.hold_up(&Error::Diagnosed(finding));
         }
     }
 
-    fn hold_up(&mut self, failure: &Failure) {
+    fn hold_up(&mut self, failure: &Error) {
         let now = Instant::now();
-        let hold = self.hold.get_or_insert(Hold { told: Vec::new(), told_at: now, pause: PAUSE_MIN, until: now });
-        if now >= hold.told_at + WARN_AGAIN {
-            hold.told.clear();
-        }
-        if !hold.told.contains(&failure.cause) {
-            hold.told_at = now;
-            hold.told.push(failure.cause);
-            note!("helio: waiting, and the files stay where they are: {failure}");
-        }
+        let hold = self.hold.get_or_insert(Hold { pause: PAUSE_MIN, until: now });
+        self.shared.events.emit(Event::HeldUp(failure));
         if now >= hold.until {
             (hold.until, hold.pause) = (now + hold.pause, PAUSE_MAX.min(2 * hold.pause));
         }
@@ -540,7 +533,7 @@ impl<'a> Courier<'a> {
 
     fn go_on(&mut self) {
         if self.hold.take().is_some() {
-            note!("helio: the cluster takes images again");
+            self.shared.events.emit(Event::Resumed);
             self.shared.lock().is_held_up = false;
         }
     }

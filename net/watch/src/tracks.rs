@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use client::{ClientError, SendError, Sender, Track};
 
-use super::journal::{Journal, Record};
+use crate::journal::{Journal, Record};
 
 /// What an image is to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,68 @@
+//! Why a watcher ends, or has to wait.
+
+use std::io;
+use std::path::PathBuf;
+
+use client::file_name::printable_path;
+use client::session::SessionFailure;
+use client::{ClientError, SendError};
+use proto::error::Refusal;
+
+use crate::journal::JournalError;
+
+/// Why a watcher ends, or has to wait. `Display` is for people, with the remedy.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The setting with this flag is invalid, for this reason.
+    #[error("{0}: {1}")]
+    Setting(&'static str, String),
+    /// The setting with this flag must name another directory than the watched one.
+    #[error("{0} names the watched directory: choose another")]
+    SameFolder(&'static str),
+    /// The watched directory cannot be read.
+    #[error("{path}: cannot be watched: {1}", path = printable_path(.0))]
+    Folder(PathBuf, io::Error),
+    /// Another watcher removes the same files from this directory.
+    #[error("another process already empties {path}: end it first; one --to can name several receivers", path = printable_path(.0))]
+    FolderInUse(PathBuf),
+    /// The setting with this flag names a path that cannot be written.
+    #[error("{0} {path}: {2}", path = printable_path(.1))]
+    Output(&'static str, PathBuf, io::Error),
+    /// The directory for sent files cannot be made, or was replaced.
+    #[error(transparent)]
+    MoveTo(io::Error),
+    /// The journal cannot be used.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// Connecting or a query failed.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// An image was not accepted.
+    #[error(transparent)]
+    Send(#[from] SendError),
+    /// The cluster has no id yet.
+    #[error("the cluster is still being founded")]
+    Founding,
+    /// What [`Connector::diagnose`](crate::Connector::diagnose) found.
+    #[error("{0}")]
+    Diagnosed(Box<dyn std::error::Error + Send + Sync>),
+}
+
+impl Error {
+    /// Whether connecting failed because of an invalid address, name or key file.
+    pub(crate) fn is_misconfiguration(&self) -> bool {
+        matches!(
+            self,
+            Error::Client(
+                ClientError::NoNodes
+                    | ClientError::AddressInvalid { .. }
+                    | ClientError::NameInvalid { .. }
+                    | ClientError::KeyUnusable { .. }
+                    | ClientError::SealKeyUnusable { .. }
+                    | ClientError::Refused { refusal: Refusal::NameInvalid, .. }
+                    | ClientError::Session(SessionFailure::Refused { refusal: Refusal::NameInvalid, .. })
+            )
+        )
+    }
+}

@@ -1,0 +1,62 @@
+//! The watched folder: sends each file of a directory exactly once, now and as files appear. `helio send --watch` is built on it.
+//!
+//! ```no_run
+//! use std::sync::atomic::AtomicBool;
+//!
+//! use watch::{AfterSending, Event, JournalPlace, Settings};
+//!
+//! let cluster = client::Options::new(["127.0.0.1:7400"]);
+//! let journal = JournalPlace::In("/var/lib/camera".into());
+//! let mut settings = Settings::new("/srv/camera", ["archive"], journal);
+//! settings.include = vec!["*.jpg".to_owned()];
+//! settings.after_sending = AfterSending::Delete;
+//!
+//! let stop = AtomicBool::new(false); // Another thread sets it.
+//! watch::run(&cluster, &settings, &stop, |event| match event {
+//!     Event::Accepted { path, receipt, .. } => println!("{} is {}", path.display(), receipt.image),
+//!     other => eprintln!("{other:?}"),
+//! })?;
+//! # Ok::<(), watch::Error>(())
+//! ```
+//!
+//! The library prints nothing and installs no signal handler. The kernel may send `SIGURG`, which is ignored by default, while the
+//! watcher checks a file for writers. Messages name each setting by its flag in `helio send`. See docs/design/watching.md.
+//!
+//! [`Patterns`], [`describe`] and [`may_hide_growth`] let a program that sends files once treat them as the watcher does.
+
+mod backlog;
+mod claims;
+mod connector;
+mod courier;
+mod description;
+mod destination;
+mod error;
+mod event;
+mod examining;
+mod files;
+mod filesystem;
+mod folder;
+mod inboxes;
+mod journal;
+mod metrics;
+mod opened;
+mod patterns;
+mod places;
+mod removal;
+mod returning;
+mod scan;
+mod settings;
+mod stamp;
+mod tracks;
+mod watcher;
+mod writers;
+
+pub use connector::Connector;
+pub use description::describe;
+pub use error::Error;
+pub use event::Event;
+pub use filesystem::may_hide_growth;
+pub use journal::JournalError;
+pub use patterns::Patterns;
+pub use settings::{AfterSending, JournalPlace, Settings};
+pub use watcher::run;

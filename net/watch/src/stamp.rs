@@ -1,0 +1,45 @@
+//! What tells one file from the next under the same name.
+
+use std::ffi::OsStr;
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+
+/// A path below the watched folder.
+pub type Name = Arc<OsStr>;
+
+/// On `Filesystem::Exact` a file stays the same while this does. The reverse does not hold: `chmod` changes `mark`, and so may
+/// mounting again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    pub bytes: u64,
+    pub modified_ns: i64,
+    /// Stands for the inode and the time of its last change.
+    pub mark: u64,
+}
+
+impl Stamp {
+    pub fn of(metadata: &Metadata) -> Stamp {
+        let changed_ns = metadata.ctime().wrapping_mul(1_000_000_000).wrapping_add(metadata.ctime_nsec());
+        Stamp {
+            bytes: metadata.len(),
+            modified_ns: metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec()),
+            mark: metadata.ino().wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ changed_ns.cast_unsigned(),
+        }
+    }
+}
+
+/// A file as it was sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Version {
+    pub stamp: Stamp,
+    pub checksum: u64,
+}
+
+impl Version {
+    /// Whether both are the same image: they have the same time and bytes.
+    pub fn is(&self, other: &Version) -> bool {
+        let parts = |version: &Version| (version.stamp.bytes, version.stamp.modified_ns, version.checksum);
+        parts(self) == parts(other)
+    }
+}
