@@ -58,6 +58,13 @@ impl<'a> Script<'a> {
         number.min(max)
     }
 
+    /// Splits `body` into pieces of 1 to 256 bytes, whose lengths repeat.
+    pub fn split<'b>(&mut self, mut body: &'b [u8]) -> Vec<&'b [u8]> {
+        let lengths = self.word().to_le_bytes().into_iter().cycle();
+        let piece = |length| body.split_off(..body.len().min(1 + usize::from(length)));
+        lengths.map_while(piece).take_while(|piece| !piece.is_empty()).collect()
+    }
+
     /// At most `max` bytes; their number is the first byte.
     pub fn bytes(&mut self, max: usize) -> &'a [u8] {
         let count = usize::from(self.byte()).min(max).min(self.rest.len());
