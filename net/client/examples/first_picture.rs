@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
-use client::{Client, DirectoryInbox, Options, Sender};
+use client::{Client, DirectoryInbox, Image, Options, Sender};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let options = Options::new(["127.0.0.1:7400"]);
     Client::new(options.clone())?.register("gallery")?;
 
     let sender = Sender::connect(options.clone(), "camera")?;
-    let receipt = sender.send_file(Path::new("photo.jpg"), &["gallery".to_owned()], |_, _| {})?;
+    let receipt = sender.send(Image::open("photo.jpg")?.to(["gallery"]))?;
     println!("accepted: image {}", receipt.image);
 
     let mut inbox = DirectoryInbox::open(options, "gallery", Path::new("received"))?;

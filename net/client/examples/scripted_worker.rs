@@ -74,7 +74,7 @@ fn handle(job: &Job, bytes: Vec<u8>) -> Result<Option<Vec<u8>>, Fault> {
             "crash" => signal_hook::low_level::raise(SIGKILL)?,
             "empty" => return Ok(Some(Vec::new())),
             "huge" => return Ok(Some(vec![0; 2 << 20])),
-            _ => {}
+            _only_a_name => {}
         }
     }
     Ok(Some([b"seen ".as_slice(), &bytes].concat()))

@@ -16,7 +16,7 @@ use crate::session::Key;
 use crate::shell::options::Options;
 use crate::shell::requests::{Reply, Requests};
 use crate::shell::runtime::Runtime;
-use crate::shell::wire::Commander;
+use crate::shell::wire::{Commander, Told};
 
 /// The handle of that task. Dropping it closes the connection.
 #[derive(Debug)]
@@ -74,7 +74,16 @@ async fn drive(mut requests: Requests<Command>, known: Arc<Mutex<Known>>) {
     loop {
         // Like a client between its calls, an idle one neither pings nor connects.
         let mut told = match waiting.is_empty() {
-            true => Some(requests.wire.idle().await),
+            true => {
+                let told = requests.wire.idle().await;
+                // What happened to the connection meanwhile comes first.
+                while matches!(told, Told::Command(_))
+                    && let Some(earlier) = requests.wire.read_now()
+                {
+                    requests.on_told(Some(earlier));
+                }
+                Some(told)
+            }
             false => requests.wire.listen(requests.session.wake_at(), None).await,
         };
         // All that has arrived is handled before anything is sent, so that requests leave together.
@@ -102,7 +111,9 @@ async fn drive(mut requests: Requests<Command>, known: Arc<Mutex<Known>>) {
                 has_failed: requests.failure.is_some(),
             };
             // It fails only if the call was cancelled.
-            let _ = waiting.remove(&key).map(|tell| tell.send(reply));
+            if let Some(tell) = waiting.remove(&key) {
+                let _ = tell.send(reply);
+            }
         }
         if waiting.extract_if(.., |_, tell| tell.is_canceled()).count() > 0 {
             requests.session.forget(|key| !waiting.contains_key(&key));

@@ -169,6 +169,11 @@ impl<C: Send + 'static> Wire<C> {
                 return Some(told);
             }
         }
+        self.read_now()
+    }
+
+    /// The same, but only of the open connection.
+    pub(crate) fn read_now(&mut self) -> Option<Told<C>> {
         if self.open.as_ref().is_some_and(|(_, connection)| connection.has_backlog()) {
             self.flush();
         }

@@ -1,6 +1,6 @@
 //! A gateway that has as many connections or keys as it may have.
 
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
 use super::site::{Site, bytes_until_closed, connect, exchange, until};
@@ -47,4 +47,31 @@ fn unknown_tokens_do_not_end_the_session_of_a_valid_one() {
         assert_eq!(exchange(&mut connect(site.doors[0]), request).status, 403);
     }
     assert_eq!(session(), first);
+}
+
+#[test]
+fn listeners_of_one_key_leave_room_for_other_keys_and_for_senders() {
+    let site = Site::start(1, |_| Vec::new());
+    let running = gateway(&site, |settings| {
+        settings.connections_max = 8;
+        settings.waiting_max = 40;
+    });
+    let open = |line: &str, bearer: &str| {
+        let mut stream = connect(running.address());
+        (exchange(&mut stream, format!("{line} HTTP/1.1\r\nHost: localhost\r\n{bearer}\r\n")), stream)
+    };
+    let listen = || open("GET /v1/inboxes/gallery/events", &site.bearer());
+    let listeners: Vec<_> = (0..30).map(|_| listen()).collect();
+    assert!(listeners.iter().all(|(answer, _)| answer.status == 200));
+    listen().0.fails(503, "with this key");
+    let token = client::SignInKey::random();
+    let options = site.cluster.options(client::Routing::Any, crate::setup::PATIENCE);
+    client::Client::new(options).unwrap().sign_in(&token).unwrap();
+    let other = format!("Authorization: Bearer {}\r\n", token.reveal());
+    assert_eq!(open("POST /v1/inboxes/gallery/claim", &other).0.status, 200);
+    assert_eq!(exchange(&mut connect(running.address()), site.post("localhost", 7, "") + "picture").status, 201);
+    for (_, stream) in listeners {
+        assert!(BufReader::new(stream).lines().any(|line| line.unwrap() == "event: image"));
+    }
+    until("those who have left make room", || listen().0.status == 200);
 }

@@ -200,7 +200,8 @@ impl Driver {
             match self.wire.carry_out(action) {
                 None => {}
                 Some(SenderEvent::SendChunk { link, key, image, offset, length }) => {
-                    if !self.send_chunk(link, key, image, offset, length).await {
+                    let is_sent = self.send_chunk(link, key, image, offset, length).await;
+                    if !is_sent {
                         *unread.entry(key).or_default() += u64::from(length);
                     }
                 }
