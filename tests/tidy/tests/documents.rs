@@ -197,6 +197,22 @@ fn changelog_has_at_most_15_words_for_a_change() {
 }
 
 #[test]
+fn program_package_and_modules_have_the_newest_version_of_the_changelog() {
+    let tree = tree();
+    let heading = tree["CHANGELOG.md"].lines().find_map(|line| line.strip_prefix("## ")).expect("a release");
+    let version = heading.split(' ').next().expect("its version");
+    let expected = [
+        ("Cargo.toml", format!("\nversion = \"{version}\"")),
+        ("tools/Cargo.toml", "\nversion.workspace = true".to_owned()),
+        ("net/python/pyproject.toml", format!("\nversion = \"{version}\"")),
+        ("net/typescript/package.json", format!("\"version\": \"{version}\"")),
+        ("docs/install.md", format!("heliograph_{version}-1_")),
+    ];
+    let stale = expected.iter().filter(|(path, text)| !tree[*path].contains(text));
+    complain(stale.map(|(path, _)| format!("{path} has another version: run tools/set-version {version}")).collect());
+}
+
+#[test]
 fn what_is_missing_is_found() {
     let files = [
         (
