@@ -60,6 +60,12 @@ fn image_with_a_key_arrives_once_and_wakes_all_who_wait_on_one_connection() {
     run(async {
         let connection = SharedConnection::new(options.clone()).unwrap();
         connection.client().register("gallery").await.unwrap();
+        let lasts = || async {
+            let began = std::time::Instant::now();
+            connection.client().watch("gallery", InboxSeq(0), Duration::from_millis(500)).await.unwrap();
+            assert!(began.elapsed() >= Duration::from_millis(400), "one watch has ended the other");
+        };
+        tokio::join!(lasts(), lasts());
         let mut watchers = JoinSet::new();
         for _ in 0..10 {
             let mut client = connection.client();

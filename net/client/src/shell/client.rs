@@ -76,7 +76,7 @@ pub struct AsyncClient {
     pub(super) deadline: Option<Duration>,
     cluster: ClusterId,
     pub(super) enabled: Version, // as far as it knows
-    must_poll: bool,             // the last node that it reached does not wait for images
+    node: Version,               // of the last one that it reached
 }
 
 #[derive(Debug)]
@@ -110,7 +110,7 @@ impl SharedConnection {
             deadline: self.deadline,
             cluster: known.cluster,
             enabled: known.enabled,
-            must_poll: known.must_poll,
+            node: known.node.unwrap_or(Version::OWN),
         }
     }
 
@@ -153,7 +153,7 @@ impl AsyncClient {
     pub(super) fn on(runtime: Runtime, options: Options) -> Result<AsyncClient, ClientError> {
         let Options { deadline, cluster, .. } = options;
         let route = Route::Own(Box::new(Requests::new(runtime, options)?));
-        Ok(AsyncClient { route, runtime, deadline, cluster, enabled: Version::FIRST, must_poll: false })
+        Ok(AsyncClient { route, runtime, deadline, cluster, enabled: Version::FIRST, node: Version::OWN })
     }
 
     /// The cluster; unknown until it has answered.
@@ -245,7 +245,8 @@ impl AsyncClient {
     /// most for `timeout` or a few seconds. Call it in a loop: a node of the first release cannot wait, so calls to one begin with
     /// a pause.
     pub async fn watch(&mut self, name: &str, after: InboxSeq, timeout: Duration) -> Result<WaitingPage, ClientError> {
-        if self.must_poll {
+        // Before version 9, each watch ends the one before it on its connection.
+        if self.node <= Version::FIRST || self.node < Version::WORKERS && !matches!(self.route, Route::Own(_)) {
             self.runtime.sleep(POLL_PAUSE.min(timeout)).await;
         }
         let question = Question::Watch(name.to_owned(), after, self.wait_ms(timeout));
@@ -431,7 +432,7 @@ impl AsyncClient {
         };
         self.cluster = reply.cluster;
         self.enabled = self.enabled.max(reply.enabled);
-        self.must_poll = reply.node <= Version::FIRST;
+        self.node = reply.node;
         Ok(reply)
     }
 }

@@ -31,7 +31,7 @@ pub(super) struct Multiplexer {
 pub(super) struct Known {
     pub cluster: ClusterId,
     pub enabled: Version,
-    pub must_poll: bool,
+    pub node: Option<Version>,
     pub has_failed: bool,
     pub answered_at: Option<Instant>,
 }
@@ -103,13 +103,7 @@ async fn drive(mut requests: Requests<Command>, known: Arc<Mutex<Known>>) {
             let Reply { cluster, enabled, node, .. } = reply;
             let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
             let answered_at = reply.is_answer().then(Instant::now).or(known.answered_at);
-            *known = Known {
-                answered_at,
-                cluster,
-                enabled,
-                must_poll: node <= Version::FIRST,
-                has_failed: requests.failure.is_some(),
-            };
+            *known = Known { answered_at, cluster, enabled, node: Some(node), has_failed: requests.failure.is_some() };
             // It fails only if the call was cancelled.
             if let Some(tell) = waiting.remove(&key) {
                 let _ = tell.send(reply);

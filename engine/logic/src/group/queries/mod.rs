@@ -190,7 +190,7 @@ impl Queries {
                     Some(page) if wait_ms == 0 => asker.tell(cx, ClientReply::Waiting { request, page }),
                     Some(page) => {
                         let (name, inbox, until_us) = (name.clone(), page.inbox.inbox, deadline_us(cx, wait_ms));
-                        self.watch(cx, state, Watch { asker, request, name, inbox, after, is_fresh, until_us }, page);
+                        self.watch(cx, Watch { asker, request, name, inbox, after, is_fresh, until_us }, page);
                     }
                     None if is_absence_unsure => self.defer(cx, asker, query),
                     None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(name)),
@@ -238,15 +238,15 @@ impl Queries {
     }
 
     /// Lets a listing wait for a change of its inbox, unless `page` has images.
-    fn watch(&mut self, cx: &mut Context<'_>, state: &State, watch: Watch, page: WaitingPage) {
+    fn watch(&mut self, cx: &mut Context<'_>, watch: Watch, page: WaitingPage) {
         if !page.images.is_empty() {
             let is_news = page.images.len() <= WATCH_FREE_IMAGES_MAX;
             answer_watch(cx, &watch, page, is_news);
-        } else if !self.watches.has_room(watch.asker.conn) {
+        } else if !self.watches.has_room() {
             let text = "too many clients already wait at this node for new images; try again";
             watch.asker.refuse(cx, watch.request, Refusal::Busy, text);
-        } else if let Some(former) = self.watches.add(watch) {
-            end_watch(cx, state, &former, false);
+        } else {
+            self.watches.add(watch);
         }
     }
 

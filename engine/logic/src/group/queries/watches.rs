@@ -1,6 +1,6 @@
 //! Listings that wait until their inbox changes, so that a client need not poll for new images.
 //!
-//! A connection has one watch at a time, so one client gets no more of them than of the node's connections. A snapshot
+//! A watch lasts a few seconds, so the rate of queries that a client may make bounds how many it has. A snapshot
 //! that replaces the state wakes nobody: the next change does, or the deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,10 +14,12 @@ use crate::seam::limits::{WATCHES_MAX, WATCHES_TICK_MAX};
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Watches {
-    by_conn: BTreeMap<ConnId, Watch>,
-    by_inbox: BTreeSet<(InboxId, ConnId)>, // the same
-    by_due: BTreeSet<(u64, ConnId)>,       // the same
+    by_id: BTreeMap<WatchId, Watch>,
+    by_inbox: BTreeSet<(InboxId, WatchId)>, // the same
+    by_due: BTreeSet<(u64, WatchId)>,       // the same
 }
+
+type WatchId = (ConnId, RequestId);
 
 /// Who waits for which images.
 #[derive(Debug)]
@@ -32,40 +34,40 @@ pub(super) struct Watch {
 }
 
 impl Watches {
-    /// Whether this connection may begin a watch.
-    pub fn has_room(&self, conn: ConnId) -> bool {
-        self.by_conn.len() < WATCHES_MAX || self.by_conn.contains_key(&conn)
+    /// Whether another watch may begin.
+    pub fn has_room(&self) -> bool {
+        self.by_id.len() < WATCHES_MAX
     }
 
-    /// Returns the connection's former watch, which ends.
-    pub fn add(&mut self, watch: Watch) -> Option<Watch> {
-        let conn = watch.asker.conn;
-        let former = self.remove(conn);
-        self.by_inbox.insert((watch.inbox, conn));
-        self.by_due.insert((watch.until_us, conn));
-        self.by_conn.insert(conn, watch);
-        former
+    /// It replaces one of the same request.
+    pub fn add(&mut self, watch: Watch) {
+        let id = (watch.asker.conn, watch.request);
+        self.remove(id);
+        self.by_inbox.insert((watch.inbox, id));
+        self.by_due.insert((watch.until_us, id));
+        self.by_id.insert(id, watch);
     }
 
     /// Takes one of the watches of an inbox.
     pub fn take_of(&mut self, inbox: InboxId) -> Option<Watch> {
-        let &(_, conn) = self.by_inbox.range((inbox, ConnId(0))..=(inbox, ConnId(u64::MAX))).next()?;
-        self.remove(conn)
+        let &(_, id) =
+            self.by_inbox.range((inbox, (ConnId(0), RequestId(0)))..).next().filter(|(of, _)| *of == inbox)?;
+        self.remove(id)
     }
 
     /// Takes watches whose deadline has passed, a bounded number at a time.
     pub fn take_due(&mut self, now_us: u64) -> impl Iterator<Item = Watch> {
         let next = move || {
-            let &(_, conn) = self.by_due.first().filter(|(until_us, _)| *until_us <= now_us)?;
-            self.remove(conn)
+            let &(_, id) = self.by_due.first().filter(|(until_us, _)| *until_us <= now_us)?;
+            self.remove(id)
         };
         std::iter::from_fn(next).take(WATCHES_TICK_MAX)
     }
 
-    fn remove(&mut self, conn: ConnId) -> Option<Watch> {
-        let watch = self.by_conn.remove(&conn)?;
-        self.by_inbox.remove(&(watch.inbox, conn));
-        self.by_due.remove(&(watch.until_us, conn));
+    fn remove(&mut self, id: WatchId) -> Option<Watch> {
+        let watch = self.by_id.remove(&id)?;
+        self.by_inbox.remove(&(watch.inbox, id));
+        self.by_due.remove(&(watch.until_us, id));
         Some(watch)
     }
 }
@@ -87,18 +89,18 @@ mod tests {
     }
 
     #[test]
-    fn watch_ends_once_by_its_inbox_its_deadline_or_its_successor() {
+    fn watch_ends_once_by_its_inbox_or_its_deadline_also_beside_another_of_its_connection() {
         let mut watches = Watches::default();
         for (conn, inbox, until_us) in [(1, 7, 30), (2, 7, 10), (3, 8, 20), (4, 9, 10)] {
-            assert!(watches.add(watch(conn, inbox, until_us)).is_none());
+            watches.add(watch(conn, inbox, until_us));
         }
-        assert_eq!(watches.add(watch(4, 8, 40)).map(|former| former.request), Some(RequestId(10)));
-        assert_eq!(conns(watches.take_of(InboxId(9))), []);
+        (0..2).for_each(|_| watches.add(watch(4, 8, 40)));
+        assert_eq!(conns(watches.take_of(InboxId(9))), [4]);
         assert_eq!(conns(std::iter::from_fn(|| watches.take_of(InboxId(7)))), [1, 2]);
         assert_eq!(conns(watches.take_due(19)), []);
         assert_eq!(conns(watches.take_due(39)), [3]);
         assert_eq!(conns(watches.take_due(40)), [4]);
-        assert!(watches.by_conn.is_empty() && watches.by_inbox.is_empty() && watches.by_due.is_empty());
+        assert!(watches.by_id.is_empty() && watches.by_inbox.is_empty() && watches.by_due.is_empty());
     }
 
     #[test]
@@ -107,8 +109,8 @@ mod tests {
         for conn in 0..WATCHES_MAX as u64 {
             watches.add(watch(conn, 1, 1));
         }
-        assert!(watches.has_room(ConnId(0)) && !watches.has_room(ConnId(u64::MAX)));
+        assert!(!watches.has_room());
         assert_eq!(watches.take_due(1).count(), WATCHES_TICK_MAX);
-        assert!(watches.has_room(ConnId(u64::MAX)));
+        assert!(watches.has_room());
     }
 }
