@@ -24,12 +24,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use logic::group::consensus::RoleKind;
 use logic::group::log::vote::Vote;
 use logic::group::state::{Outcome, State};
+use logic::seam::io::ConnId;
 use logic::seam::limits::{
     CONNECTIONS_MAX, FETCHES_MAX, INGEST_UPLOADS_MAX, PENDING_MAX, RECEIVING_MAX, REQUESTS_MAX, UNDECIDED_MAX,
     WAITING_CHUNKS_MAX,
 };
 use logic::shard::Shard;
 use proto::checksum::{crc32, crc64};
+use proto::client::ClientRequest;
 use proto::codec::decode_record;
 use proto::ids::{Address, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, RequestId, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
@@ -39,8 +41,10 @@ use proto::record::{Copies, Ready, RecordBody};
 use proto::ring::Ring;
 use proto::versions::Version;
 
+use crate::census;
 use crate::key_checks::KeyChecks;
 use crate::pool_checks::PoolChecks;
+use crate::query_checks::QueryChecks;
 use crate::setup::CACHE_BYTES;
 use crate::world::Disks;
 
@@ -70,6 +74,7 @@ pub struct Checks {
     /// What is checked about pools.
     pub pools: PoolChecks,
     pub(crate) keys: KeyChecks,
+    pub(crate) queries: QueryChecks,
     leaders: BTreeMap<u64, NodeId>,              // by term
     chosen: Vec<(u64, u32)>,                     // term and checksum of the record, from index 1
     seen: BTreeMap<NodeId, (u64, u64)>,          // process, and the last index checked
@@ -126,6 +131,7 @@ impl Checks {
             lost: 0,
             pools: PoolChecks::default(),
             keys: KeyChecks::default(),
+            queries: QueryChecks::default(),
             leaders: BTreeMap::new(),
             chosen: Vec::new(),
             seen: BTreeMap::new(),
@@ -277,6 +283,11 @@ impl Checks {
         if let (RecordBody::OpenSession { key, .. }, Outcome::SessionOpened(session, ..)) = (&record.body, &outcome) {
             self.secrets.insert(*session, *key);
         }
+        census::note(&record.body);
+        if let RecordBody::ChangeInbox(change, _) = &record.body {
+            census::note(&change.body);
+        }
+        self.queries.after(&record.body, &self.state);
         self.keys.after(&record.body, &outcome, &self.state);
         self.pools.after(&record, &outcome, &self.state);
         assert!(record.body.needs() <= self.state.enabled(), "record {index} needs a version that is not enabled");
@@ -450,9 +461,15 @@ impl Checks {
     /// Checks a request to the leader: the core must not have used its number for another question, in any life.
     pub fn asked(&mut self, core: Address, request: RequestId, body: &LeaderRequest) {
         self.made += 1;
+        census::note(body);
         let sum = crc64(format!("{body:?}").as_bytes());
         let known = self.requests.entry((core, request)).or_insert((sum, answer_to(body))).0;
         assert_eq!(known, sum, "{core} reuses request number {} for another question: {body:?}", request.0);
+    }
+
+    /// A reader begins a query.
+    pub(crate) fn queried(&mut self, conn: ConnId, query: ClientRequest) {
+        self.queries.begin(conn, query, &self.state);
     }
 
     /// Checks an answer of the leader: it must be one to what was asked.

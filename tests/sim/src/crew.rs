@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 
 use client::request::{Answer, Question, RequestEvent, RequestInput, RequestSession};
 use client::session::{Action, Key, Routing};
+use proto::client::ClientRequest;
 use proto::error::Refusal;
-use proto::ids::{InboxId, InboxSeq};
+use proto::ids::{InboxId, InboxSeq, RequestId};
 use proto::inboxes::WaitingImage;
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolPlace, Stage};
@@ -23,6 +24,7 @@ use crate::user::{Links, Outcome, SenderUser, chunk_facts, options};
 use crate::world::{Heard, World};
 
 const POOLS: [&str; 2] = ["detect", "review"];
+const FEEDER: &str = "feeder";
 const WORKERS: usize = 4;
 /// Above the contents of all other images.
 const CONTENT_FIRST: u64 = 1 << 20;
@@ -87,7 +89,7 @@ impl Crew {
         let workers = (0..WORKERS).map(|number| Worker::new(world, number, &mut random)).collect();
         let (pools, finished) = ([InboxId(0); 2], BTreeSet::new());
         let common = Common { random, pools, rules, content: CONTENT_FIRST, finished, is_ending: false };
-        Crew { feeder: SenderUser::new(world, "feeder", Routing::Any), feed_us: 0, workers, common }
+        Crew { feeder: SenderUser::new(world, FEEDER, Routing::Any), feed_us: 0, workers, common }
     }
 
     /// From now on the pools must drain.
@@ -125,6 +127,12 @@ impl Crew {
             worker.go_on(world, common);
         }
     }
+}
+
+/// Asks for the slip of the feeder's uploads.
+pub(crate) fn slip_query(request: RequestId) -> ClientRequest {
+    let path = format!("card/0{CONTENT_FIRST}.img");
+    ClientRequest::Slip { request, sender: FEEDER.to_owned(), name: POOLS[0].to_owned(), path }
 }
 
 impl Common {

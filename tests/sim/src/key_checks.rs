@@ -1,19 +1,29 @@
-//! What must hold for restricted and derived keys after each record, by a memory of its own.
+//! What must hold for granted, revoked, restricted and derived keys after each record, by a memory of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use logic::group::state::{Outcome, State};
+use logic::seam::view::Grants;
 use proto::grants::KeyId;
+use proto::ids::LogIndex;
 use proto::record::RecordBody;
 use proto::terms::{SignIn, SignInStep};
 
 /// See the top of this file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyChecks {
+    table: Arc<Grants>,
     parents: BTreeMap<KeyId, KeyId>,
     restricted: BTreeSet<KeyId>,
     ended: BTreeSet<KeyId>,
-    /// The token of each link that was redeemed.
+    /// Since which record each key that had rights has none.
+    pub void_since: BTreeMap<KeyId, LogIndex>,
+    /// The names for which each key was ever allowed to receive.
+    pub allowed: BTreeMap<KeyId, BTreeSet<String>>,
+    /// The records that granted or revoked a key.
+    pub changes: BTreeMap<LogIndex, KeyId>,
+    /// The link for which each token was given.
     pub tokens: BTreeMap<KeyId, KeyId>,
 }
 
@@ -27,8 +37,17 @@ impl KeyChecks {
             RecordBody::SignIn(sign_in) => self.note(sign_in),
             _ => {}
         }
+        self.follow_table(state);
+        if let RecordBody::Grant(grant) | RecordBody::Restrict(grant) = record {
+            self.changes.insert(state.applied(), grant.key);
+        }
+        for key in self.allowed.keys().filter(|key| state.grants().get(key).is_none_or(|grant| grant.is_revoked())) {
+            self.void_since.entry(*key).or_insert(state.applied());
+        }
         for grant in state.grants().values().filter(|grant| !grant.is_revoked()) {
             let key = &grant.key;
+            self.void_since.remove(key);
+            self.allowed.entry(*key).or_default().extend(grant.receive.iter().cloned());
             let root = self.parents.get(key).unwrap_or(key);
             assert!(!self.ended.contains(key) && !self.ended.contains(root), "{key:?} of {root:?} has not ended");
             let is_restricted = state.terms().get(key).is_some_and(|terms| terms.is_restricted);
@@ -39,6 +58,16 @@ impl KeyChecks {
         }
     }
 
+    /// A full table forgets only revoked tokens. Such a key is a new one if it is granted again.
+    fn follow_table(&mut self, state: &State) {
+        let former = std::mem::replace(&mut self.table, Arc::clone(state.grants()));
+        for (key, grant) in former.iter().filter(|(key, _)| !self.table.contains_key(key)) {
+            assert!(grant.is_revoked_token(), "{key:?} is forgotten, but is no revoked token");
+        }
+        self.ended.retain(|key| self.table.contains_key(key));
+        self.restricted.retain(|key| self.table.contains_key(key));
+    }
+
     fn note(&mut self, &SignIn { step, key, by, .. }: &SignIn) {
         match step {
             SignInStep::Link | SignInStep::Token => {
@@ -47,13 +76,17 @@ impl KeyChecks {
             }
             SignInStep::Redeem => {
                 assert!(self.ended.insert(by), "the link {by:?} was redeemed after its end");
-                self.tokens.insert(by, key);
+                self.tokens.insert(key, by);
                 self.parents.insert(key, self.parents[&by]);
             }
             SignInStep::End => {
-                let token = self.tokens.get(&key).copied();
-                assert!(by == key || by == self.parents[&key] || Some(by) == token, "{by:?} ended the foreign {key:?}");
-                self.ended.extend(token.into_iter().chain([key]));
+                let tokens: Vec<KeyId> =
+                    self.tokens.keys().copied().filter(|token| self.tokens[token] == key).collect();
+                assert!(
+                    by == key || by == self.parents[&key] || tokens.contains(&by),
+                    "{by:?} ended the foreign {key:?}"
+                );
+                self.ended.extend(tokens.into_iter().chain([key]));
             }
         }
     }

@@ -1,43 +1,60 @@
 //! People who make, restrict and revoke keys, and sign in with them. Each link is redeemed twice at the same moment.
 //!
-//! Nobody repeats a request or waits for another, so the records come in any order. `key_checks` judges them.
+//! Nobody repeats a request or waits for another, so the records come in any order. `key_checks` judges them. Here: a confirmed
+//! change took effect, a key gets no more than its grant, and a node that knows of a revocation does not serve that key.
 
 use std::collections::BTreeMap;
 
 use logic::seam::io::ConnId;
-use proto::client::{ClientReply, ClientRequest, Target};
-use proto::grants::Grant;
-use proto::ids::{Address, CoreId, RequestId};
+use proto::client::{ClientReply, ClientRequest};
+use proto::grants::{Grant, KeyId};
+use proto::ids::{LogIndex, NodeId, RequestId};
 use proto::members::ClusterChange;
 use proto::terms::{Secret, SignInStep};
 
 use crate::random::Random;
-use crate::user::hello;
+use crate::user::connect_anywhere;
 use crate::world::{Heard, World};
 
 const REQUEST: RequestId = RequestId(1);
 /// Each round has keys of its own.
 const ROUNDS: u8 = 30;
 const STEPS_PER_ROUND: u8 = 8;
+/// Within this time all cores of a node learn what it has applied.
+const LOOK_US: u64 = 50_000;
 
 /// See the top of this file.
 pub(crate) struct Keyholders {
     random: Random,
     steps: u8,
     next_us: u64,
-    open: BTreeMap<ConnId, ClientRequest>,
+    look_us: u64,
+    open: BTreeMap<ConnId, Visit>,
+}
+
+/// A connection. It stays open after its request.
+struct Visit {
+    node: NodeId,
+    token: Option<KeyId>, // none for a certificate
+    request: ClientRequest,
+    void_since: Option<LogIndex>, // the record that ended its token, once the node has applied it
 }
 
 impl Keyholders {
     pub fn new(seed: u64) -> Keyholders {
-        Keyholders { random: Random::new(seed ^ 0x6b65_7973), steps: 0, next_us: 0, open: BTreeMap::new() }
+        Keyholders { random: Random::new(seed ^ 0x6b65_7973), steps: 0, next_us: 0, look_us: 0, open: BTreeMap::new() }
     }
 
     pub fn go_on(&mut self, world: &mut World, heard: &[Heard]) {
         for heard in heard {
-            if let Heard::Reply(conn, reply, _) = heard {
-                self.hear(world, *conn, reply);
+            match heard {
+                Heard::Reply(conn, reply, _) => self.hear(world, *conn, reply),
+                Heard::Closed(conn) => _ = self.open.remove(conn),
             }
+        }
+        if world.now_us >= self.look_us {
+            self.look_us = world.now_us + LOOK_US;
+            self.look(world);
         }
         if world.now_us >= self.next_us && self.steps < ROUNDS * STEPS_PER_ROUND {
             self.next_us = world.now_us + self.random.within(0, 100_000);
@@ -51,12 +68,32 @@ impl Keyholders {
     }
 
     fn hear(&mut self, world: &mut World, conn: ConnId, reply: &ClientReply) {
-        let Some(request) = self.open.get(&conn) else { return };
+        let Some(Visit { node, token, request, void_since }) = self.open.get(&conn) else { return };
+        let keys = &world.checks.keys;
         match (reply, request) {
-            (ClientReply::Welcome { .. }, _) => world.request(conn, request.clone(), None),
-            (ClientReply::ProbeDone { .. }, ClientRequest::SignIn { step: SignInStep::Redeem, secret, .. }) => {
-                assert!(world.checks.keys.tokens.values().any(|token| *token == secret.id()), "{secret:?} did not win");
+            (ClientReply::Welcome { .. }, _) => {
+                assert!(token.is_none_or(|key| keys.allowed.contains_key(&key)), "{node} admits the unknown {token:?}");
+                world.request(conn, request.clone(), None);
             }
+            (ClientReply::Pong, _) => {
+                // It may have been forgotten, and granted again.
+                let since = token.and_then(|key| keys.void_since.get(&key).copied());
+                assert!(since != *void_since, "{node} serves the revoked {token:?}");
+            }
+            (ClientReply::Seals { .. }, ClientRequest::Seals { names, .. }) => {
+                assert!(token.is_none_or(|key| keys.allowed[&key].contains(&names[0])), "{token:?} exceeds its grant");
+            }
+            (ClientReply::ProbeDone { .. }, ClientRequest::SignIn { step: SignInStep::Redeem, secret, .. }) => {
+                assert!(keys.tokens.contains_key(&secret.id()), "{secret:?} did not win");
+            }
+            (
+                ClientReply::ProbeDone { index, .. },
+                ClientRequest::Restrict { grant: Grant { key, .. }, .. }
+                | ClientRequest::ChangeCluster {
+                    change: ClusterChange::Grant(Grant { key, .. }) | ClusterChange::Revoke(key),
+                    ..
+                },
+            ) => assert_eq!(keys.changes.get(index), Some(key), "{request:?} is confirmed, but had no effect"),
             _ => {}
         }
     }
@@ -76,7 +113,7 @@ impl Keyholders {
             0 => self.random.within(0, 2),
             1 => 2,
             2 => 3,
-            _ => self.random.within(0, 8),
+            _ => self.random.within(0, 10),
         };
         match choice {
             0 => self.ask(world, &certificate, change(ClusterChange::Grant(grant))),
@@ -89,18 +126,27 @@ impl Keyholders {
             4 => self.ask(world, &anyone.0, sign_in(SignInStep::Token, spare)),
             5 => self.ask(world, maker, sign_in(SignInStep::End, anyone)),
             6 => self.ask(world, &first.0, sign_in(SignInStep::End, anyone)),
+            7 => self.ask(world, &client.0, ClientRequest::Seals { request: REQUEST, names: grant.receive }),
             _ => self.ask(world, &certificate, change(ClusterChange::Revoke(client.id()))),
         }
     }
 
     fn ask(&mut self, world: &mut World, key: &[u8], request: ClientRequest) {
-        let nodes = world.nodes();
-        let node = nodes[self.random.within(0, nodes.len() as u64) as usize];
-        let core = CoreId(self.random.within(0, world.cores().into()) as u16);
-        let mut first = hello(Target::Any);
-        if let ClientRequest::Hello { credentials, .. } = &mut first {
-            *credentials = key.to_vec();
+        let (node, conn) = connect_anywhere(world, &mut self.random, key);
+        let token = key.try_into().ok().map(|token| Secret(token).id());
+        self.open.insert(conn, Visit { node, token, request, void_since: None });
+    }
+
+    /// Pings on connections whose node had applied the end of their key at the last look.
+    fn look(&mut self, world: &mut World) {
+        for (&conn, visit) in &mut self.open {
+            if visit.void_since.is_some() {
+                world.request(conn, ClientRequest::Ping, None);
+                continue;
+            }
+            let Some(since) = visit.token.and_then(|token| world.checks.keys.void_since.get(&token)) else { continue };
+            let is_applied = world.standing(visit.node).is_some_and(|standing| standing.applied >= *since);
+            visit.void_since = is_applied.then_some(*since);
         }
-        self.open.insert(world.connect(Address { node, core }, first), request);
     }
 }

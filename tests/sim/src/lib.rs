@@ -3,11 +3,12 @@
 //! Each run has one thread and one seed. `world` keeps time and events and carries out effects; `node` has the processes,
 //! `disk` their disks, `drives` how those fail, `network` their connections, with `credit` and slow `lines`. `user` has senders and receivers, `crew` workers of pools, `clerk` an operator. `faults` go
 //! wrong, `checks` must hold after every step, and `scenario` is a whole run. `shrink` reduces a failing run. `mutants`
-//! are wrong decisions that must be caught.
+//! are wrong decisions that must be caught. `census` tells which kinds of records and requests occur.
 
 mod audit;
 mod backup;
 mod book;
+pub mod census;
 mod checks;
 mod clerk;
 mod clock;
@@ -30,8 +31,10 @@ mod network;
 mod node;
 mod pool_checks;
 mod power;
+mod query_checks;
 mod questions;
 mod random;
+mod readers;
 mod rejoin;
 mod repairs;
 mod rollback;
@@ -47,4 +50,5 @@ mod snapshots;
 mod trace;
 mod user;
 mod versions;
+mod watcher;
 pub mod world;

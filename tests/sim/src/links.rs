@@ -16,6 +16,7 @@ use proto::links::{Link, LinkAction, LinkChange, Relay};
 use crate::disk::Facts;
 use crate::faults::{Fault, Phase};
 use crate::random::Random;
+use crate::readers::Readers;
 use crate::scenario::{Done, Limits, PHASES_MAX, Run, plan};
 use crate::user::{InboxUser, Links, Outcome, SenderUser, hello, register_as};
 use crate::world::Heard;
@@ -132,6 +133,7 @@ impl Clusters {
 
     /// Faults in all clusters and between them, then healing and checks.
     pub fn whole(&mut self, seed: u64, limits: Limits) -> Done {
+        self.runs[0].readers = limits.visitors.then(|| Readers::new(seed));
         let drawn = 3 + seed % (PHASES_MAX / 2);
         for _ in 0..drawn.min(limits.phases) {
             self.phase(limits);

@@ -131,6 +131,7 @@ fn run_all(arguments: &Arguments, jobs: usize) -> ExitCode {
     let limits = Limits {
         versions: true,
         pools: mutant == Mutant::None || mutants::is_of_pools(mutant),
+        visitors: mutant == Mutant::None || mutants::is_of_visitors(mutant),
         mask: arguments.faults,
         focus: if arguments.focus == Mask::NONE { mutants::focus(mutant) } else { arguments.focus },
         phases: arguments.phases,
@@ -203,7 +204,7 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
         Fault::ALL.into_iter().map(|fault| format!("{} {}", fault.name(), sum.faults.of(fault))).collect();
     println!("faults: {}", faults.join(", "));
     println!(
-        "{seeds} seeds in {:.0} s: {:.2} simulated hours, {} images, {} deliveries checked, {} answers that no more images wait, {} answers that an image was received, {} images checked while called healthy, {} leases, {} results, {} records committed, {} checks, \
+        "{seeds} seeds in {:.0} s: {:.2} simulated hours, {} images, {} deliveries checked, {} answers that no more images wait, {} answers that an image was received, {} images checked while called healthy, {} leases, {} results, {} queries checked, {} sealed files on tracks, {} records committed, {} checks, \
          {} snapshots, {} installed from another node, {} logs healed, {} nodes rejoined, {} removed, voters changed {} times, {} nodes found slow, {} starts of an older program, {} copies given up, {} images damaged, {} nodes lost; {failures} violations; hash {:016x}",
         took.as_secs_f64(),
         sum.simulated_us as f64 / 3.6e9,
@@ -214,6 +215,8 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
         sum.survivals,
         sum.leases,
         sum.results,
+        sum.answers,
+        sum.files,
         sum.records,
         sum.checks,
         sum.snapshots,

@@ -108,6 +108,23 @@ impl Run {
         assert_eq!(self.world.damaged, 0, "images without bytes arrived");
     }
 
+    /// A node leaves whose images have enough other copies, since fewer are needed now. Everything arrives.
+    pub fn spare_holder_leaves(&mut self) {
+        assert_eq!(self.world.checks.copies(), 3);
+        self.send_away(true);
+        self.submit(6);
+        self.wait_until("all images are accepted", |run| run.book.open() == 0);
+        self.change(ClusterChange::Set(Settings { copies: Some(2), ..Settings::default() }));
+        self.wait_until("two copies are enough", |run| run.world.checks.copies() == 2);
+        let (node, _) = self.world.checks.fullest();
+        self.change(ClusterChange::Leave(node, Leaving::Safely));
+        self.wait_until("it is removed", |run| run.world.is_removed(node));
+        assert!(!self.world.checks.lacks_copies(), "a copy was released that was needed");
+        self.send_away(false);
+        self.settle();
+        assert_eq!(self.world.damaged, 0, "images without bytes arrived");
+    }
+
     /// A cluster of three shrinks to one node. Each time, its leader leaves.
     pub fn leaders_leave(&mut self) {
         for _ in 0..2 {

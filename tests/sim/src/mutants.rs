@@ -92,6 +92,18 @@ pub fn is_of_pools(mutant: Mutant) -> bool {
     )
 }
 
+/// Whether only readers, the watched folder or keyholders notice a mutant.
+pub fn is_of_visitors(mutant: Mutant) -> bool {
+    matches!(
+        mutant,
+        Mutant::TrackTellsRefused
+            | Mutant::AnySealPasses
+            | Mutant::SearchSkips
+            | Mutant::QueryWithoutBarrier
+            | Mutant::RevokedStaysConnected
+    )
+}
+
 /// Runs seeds from `from` on until one catches the mutant, at most `seeds_max`.
 pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
     (from..from + seeds_max).enumerate().find_map(|(count, seed)| {
@@ -100,6 +112,7 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
             focus: focus(mutant),
             links: is_of_links(mutant),
             pools: is_of_pools(mutant),
+            visitors: is_of_visitors(mutant),
             ..Limits::FULL
         };
         // A schedule expects that every node which joins is admitted.
@@ -108,6 +121,7 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
             Mutant::FollowUncompared | Mutant::OneContradicts => {
                 try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(30, 0)).err()?
             }
+            Mutant::TrackExpires => try_with(seed, scheduled, |run| run.track_outlasts_sessions(seed)).err()?,
             Mutant::RepairsUntold => try_with(seed, scheduled, |run| run.audit(Mask::of(&[Fault::ChunkRot]))).err()?,
             Mutant::CopiesStayInZone => {
                 try_with(seed, scheduled, |run| run.zones_are_named_while_images_wait()).err()?

@@ -13,6 +13,7 @@ use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::peer::{Lane, PeerMessage};
 use proto::terms::Secret;
 
+use crate::census;
 use crate::credit::Payer;
 use crate::disk::Facts;
 use crate::faults::Fault;
@@ -301,6 +302,7 @@ impl World {
             return self.after(until_us - self.now_us, Event::Request { conn, request, facts });
         }
         let body = facts.map(|facts| self.new_body(to, facts, self.owe(Payer::Client(conn), facts.length.into())));
+        census::note(&request);
         let input = match request {
             ClientRequest::Hello { ref credentials, .. } => {
                 Input::ClientOpened { conn, caller: caller_of(credentials), hello: request }

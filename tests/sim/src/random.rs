@@ -25,6 +25,11 @@ impl Random {
         low + self.draw() % (high - low)
     }
 
+    /// One of `items`, which must not be empty.
+    pub fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
+        &items[self.within(0, items.len() as u64) as usize]
+    }
+
     /// True in `percent` of 100 cases.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.draw() % 100 < percent

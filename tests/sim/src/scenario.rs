@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use client::session::Routing;
 use logic::seam::io::{ConnId, Input};
+use logic::seam::mutant::with_grants_max;
 use proto::client::{Begin, ClientReply, ClientRequest, Target};
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, ImageId, LogIndex, NodeId, RequestId, Sequence};
-use proto::limits::UPLOAD_CREDIT_BYTES;
+use proto::limits::{GRANTS_MAX, UPLOAD_CREDIT_BYTES};
 use proto::members::{ClusterChange, Leaving, Seat};
 
 use crate::book::{Book, Want};
@@ -18,9 +19,11 @@ use crate::faults::{Counts, Fault, Mask, Phase, Rates};
 use crate::keyholders::Keyholders;
 use crate::mutants::Mutant;
 use crate::random::Random;
+use crate::readers::Readers;
 use crate::rude::Rude;
 use crate::setup::{SEGMENT_BYTES, SESSION_IDLE_MS};
 use crate::user::{InboxUser, SenderUser, ask_once, fingerprint, hello, impostor, register, register_as};
+use crate::watcher::Watcher;
 use crate::world::{Heard, Plan, World};
 
 /// A clock jumps by up to an hour back or forth, and rarely by as much as this.
@@ -34,6 +37,8 @@ const NODES_LEFT_MIN: usize = 3;
 const HEALED_SECONDS: u64 = 120;
 /// Simulated seconds within which nothing may be left over; longer than an incomplete upload is kept.
 const CLEAN_SECONDS: u64 = 300;
+/// A table of keys that is full within a run.
+const FEW_GRANTS: usize = 12;
 /// Maximum phases of a run.
 pub const PHASES_MAX: u64 = 12;
 
@@ -56,6 +61,8 @@ pub struct Limits {
     pub versions: bool,
     /// Workers use pools meanwhile.
     pub pools: bool,
+    /// Readers, a watched folder and keyholders use the cluster meanwhile.
+    pub visitors: bool,
 }
 
 impl Limits {
@@ -69,6 +76,7 @@ impl Limits {
         links: false,
         versions: true,
         pools: false,
+        visitors: false,
     };
 }
 
@@ -87,6 +95,10 @@ pub struct Done {
     pub leases: u64,
     /// Results of workers that were accepted.
     pub results: u64,
+    /// Answers to searches and other queries that were checked.
+    pub answers: u64,
+    /// Sealed files that arrived over a track.
+    pub files: u64,
     /// Deliveries checked.
     pub deliveries: u64,
     /// Records committed.
@@ -132,6 +144,8 @@ impl Done {
         self.survivals += done.survivals;
         self.leases += done.leases;
         self.results += done.results;
+        self.answers += done.answers;
+        self.files += done.files;
         self.deliveries += done.deliveries;
         self.records += done.records;
         self.checks += done.checks;
@@ -159,6 +173,8 @@ pub struct Run {
     senders: Vec<SenderUser>,
     pub(crate) inboxes: Vec<InboxUser>,
     keyholders: Option<Keyholders>,
+    pub(crate) readers: Option<Readers>,
+    watcher: Option<Watcher>,
     pub(crate) clerk: Option<Clerk>,                   // once he has something to do
     pub(crate) accepted: Option<(u64, Vec<LogIndex>)>, // the last image, with its records
     pub(crate) names: Vec<String>,
@@ -220,6 +236,8 @@ impl Run {
             inboxes,
             clerk: None,
             keyholders: None,
+            readers: None,
+            watcher: None,
             accepted: None,
             names,
             book,
@@ -525,7 +543,12 @@ impl Run {
                     continue;
                 }
                 let crew = self.crew.as_ref().map(|crew| crew.progress(&self.world)).unwrap_or_default();
-                panic!("not settled within {HEALED_SECONDS} s: {crew} {}\n{}", self.report(), self.world.describe());
+                let watcher = self.watcher.as_ref().map(Watcher::progress).unwrap_or_default();
+                panic!(
+                    "not settled within {HEALED_SECONDS} s: {crew} {watcher} {}\n{}",
+                    self.report(),
+                    self.world.describe()
+                );
             }
             self.step();
         }
@@ -544,6 +567,8 @@ impl Run {
             survivals: self.survivals,
             leases: self.world.checks.pools.leased,
             results: self.world.checks.pools.results,
+            answers: self.world.checks.queries.answers,
+            files: self.watcher.as_ref().map_or(0, Watcher::files),
             deliveries,
             records: self.world.checks.committed(),
             checks: self.world.checks.made + deliveries,
@@ -580,6 +605,10 @@ impl Run {
     pub(crate) fn heal(&mut self) {
         self.world.rates = Rates::default();
         self.crew.iter_mut().for_each(Crew::end);
+        self.watcher.iter_mut().for_each(Watcher::end);
+        if let Some(readers) = self.readers.take() {
+            readers.leave(&mut self.world);
+        }
         self.world.heal_network();
         self.world.heal_nodes();
         self.world.upgrade(false);
@@ -641,6 +670,7 @@ impl Run {
         let is_all_there = self.book.is_settled(&self.inboxes) && self.inboxes.iter().all(InboxUser::is_settled);
         is_all_there
             && self.clerk.as_ref().is_none_or(Clerk::is_idle)
+            && self.watcher.iter().all(Watcher::is_idle)
             && self.crew.iter().all(|crew| crew.is_idle(&self.world))
     }
 
@@ -669,6 +699,8 @@ impl Run {
         self.go_on_with_clerk(&heard);
         self.keyholders.iter_mut().for_each(|holders| holders.go_on(&mut self.world, &heard));
         self.crew.iter_mut().for_each(|crew| crew.go_on(&mut self.world, &heard));
+        self.readers.iter_mut().for_each(|readers| readers.go_on(&mut self.world, &heard));
+        self.watcher.iter_mut().for_each(|watcher| watcher.go_on(&mut self.world, &heard));
         self.check_questions();
         for want in self.book.take_retries(self.world.now_us) {
             self.send(want);
@@ -682,7 +714,8 @@ impl Run {
     /// Checks that a reply is true at this moment.
     fn check_reply(&self, heard: &Heard) {
         if let Heard::Reply(_, ClientReply::Acked { inbox, upto }, _) = heard {
-            let most = self.book.images() + self.rude.images + self.others;
+            let most =
+                self.book.images() + self.rude.images + self.others + self.watcher.as_ref().map_or(0, Watcher::files);
             assert!(upto.0 <= most, "{inbox:?} counts {} images as acknowledged, but only {most} were sent", upto.0);
         }
     }
@@ -904,13 +937,34 @@ impl Run {
         self.world.checks.keys.tokens.len()
     }
 
+    /// A watched folder is away until other sessions have expired, and goes on with its track.
+    pub fn track_outlasts_sessions(&mut self, seed: u64) -> Done {
+        self.world.plan.session_idle_ms = 20_000;
+        self.go_dark(self.world.now_us); // Nodes read their settings when they start.
+        self.watcher = Some(Watcher::new(seed));
+        self.pass(10_000_000);
+        let sessions: Vec<_> = self.world.checks.secrets.keys().copied().collect();
+        self.watcher.iter_mut().for_each(|watcher| watcher.kill(&mut self.world, 90_000_000));
+        self.pass(95_000_000);
+        let kept = sessions.iter().filter(|&&session| self.world.checks.state().next_of(session).is_some());
+        assert!(kept.count() == 1 && sessions.len() > 1, "of {sessions:?}, only the track must be left");
+        self.settle()
+    }
+
     /// Faults, healing, checks.
     pub(crate) fn whole(&mut self, seed: u64, limits: Limits) -> Done {
         if self.world.nodes().len() == 1 && limits.mask.has(Fault::Join) {
             (0..2).for_each(|_| _ = self.world.join());
         }
         self.crew = limits.pools.then(|| Crew::new(&mut self.world, seed));
-        self.keyholders = (seed % 13 == 5 && limits.mutant == Mutant::None).then(|| Keyholders::new(seed));
+        self.readers = limits.visitors.then(|| Readers::new(seed));
+        self.watcher = limits.visitors.then(|| Watcher::new(seed));
+        self.keyholders = (limits.visitors && seed % 13 < 4).then(|| Keyholders::new(seed));
+        let grants_max = if seed % 13 < 2 { FEW_GRANTS } else { GRANTS_MAX };
+        with_grants_max(grants_max, || self.torment_and_check(seed, limits))
+    }
+
+    fn torment_and_check(&mut self, seed: u64, limits: Limits) -> Done {
         let drawn = 4 + seed % (PHASES_MAX - 3);
         self.torment(limits.mask, limits.focus, drawn.min(limits.phases));
         let done = self.settle();

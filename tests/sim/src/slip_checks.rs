@@ -1,5 +1,6 @@
 //! Uploads with an ETag, as from the S3 API. One is refused as a repetition only if the same bytes were accepted under its path
 //! within the last ten minutes, by log time and by the leader's clock, and were not withdrawn or deleted since.
+//! An accepted one leaves a slip with its place and bytes.
 
 use logic::group::state::{Outcome, State};
 use proto::ids::{Fingerprint, InboxId, InboxSeq};
@@ -42,6 +43,10 @@ impl SlipChecks {
         let wall_ms = record.wall_ms();
         if let Some(&[inbox]) = outcome.accepted() {
             let place = state.last_of(inbox).expect("it has just got an image");
+            let name = state.name_of(inbox).expect("it has just got an image");
+            let sender = state.waiting_at(name, place, 0).expect("the image waits").placed.image.sender;
+            let slip = state.slip(&sender, name, ready.description.shown()).ok().flatten();
+            assert_eq!(slip.map(|slip| (slip.place, slip.fingerprint)), Some((place, ready.fingerprint)), "its slip");
             self.accepted.push(Upload {
                 inbox,
                 place,

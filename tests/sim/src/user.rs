@@ -20,6 +20,7 @@ use proto::versions::Version;
 use crate::disk::Facts;
 use crate::faults::Fault;
 use crate::keyed::Chain;
+use crate::random::Random;
 use crate::world::{Heard, World};
 
 /// The connections of a user, by the link ids of its session.
@@ -637,6 +638,17 @@ pub fn hello(target: Target) -> ClientRequest {
         target,
         credentials: Vec::new(),
     }
+}
+
+/// Connects to any core of any node. `key` is empty, one byte for a certificate, or a token.
+pub(crate) fn connect_anywhere(world: &mut World, random: &mut Random, key: &[u8]) -> (NodeId, ConnId) {
+    let node = *random.pick(&world.nodes());
+    let core = CoreId(random.within(0, world.cores().into()) as u16);
+    let mut first = hello(Target::Any);
+    if let ClientRequest::Hello { credentials, .. } = &mut first {
+        *credentials = key.to_vec();
+    }
+    (node, world.connect(Address { node, core }, first))
 }
 
 /// An image has details if its number is written with a leading zero.

@@ -371,6 +371,7 @@ impl World {
                 self.core(at).is_turn_due = false;
                 let effects = self.step(at, Input::Turn);
                 self.carry_out(at, effects);
+                self.check(at.node);
             }
             Event::Unreachable { at, node, .. } => self.input(at, Input::PeerUnreachable { node }),
             Event::HungUp { conn, to, .. } => self.input(to, Input::ClientClosed { conn }),

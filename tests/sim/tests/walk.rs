@@ -1,6 +1,8 @@
 //! The walk of images through whole worlds.
 
+use sim::census;
 use sim::faults::{Fault, Mask};
+use sim::links::Clusters;
 use sim::scenario::{Done, Limits, Run, plan, run};
 use sim::world::Plan;
 
@@ -53,6 +55,31 @@ fn images_arrive_while_any_one_node_is_cut_off() {
     for seed in 1..=20 {
         healthy(seed, 3).isolate_each();
     }
+}
+
+/// If this fails for a new kind, let a simulated user cause it, and check what it promises.
+#[test]
+fn every_kind_of_record_and_request_occurs() {
+    let limits = Limits { pools: true, visitors: true, ..Limits::FULL };
+    let linked = Limits { links: true, ..limits };
+    let mut met = census::met_in(|| {
+        Clusters::new(1, linked).whole(1, linked);
+        // Drawn faults do not lead to these situations, or only rarely.
+        healthy(1, 3).operator_gives_up(false, false);
+        healthy(1, 5).nodes_are_replaced_while_images_wait();
+        healthy(1, 5).spare_holder_leaves();
+        Run::new(plan(4, Limits::FULL)).one_node_is_slow(Fault::Pauses, false);
+        healthy(1, 3).track_outlasts_sessions(1);
+    });
+    let declared = census::declared();
+    for seed in 1..=100 {
+        met.extend(census::met_in(|| run(seed, limits)));
+        if met.is_superset(&declared) {
+            break;
+        }
+    }
+    assert!(met.is_superset(&declared), "these never occur: {:?}", &declared - &met);
+    assert!(met.is_subset(&declared), "these were not found in the source: {:?}", &met - &declared);
 }
 
 #[test]

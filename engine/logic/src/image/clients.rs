@@ -245,6 +245,7 @@ impl Clients {
             match grant_of(&cx.view.grants, guest.caller, cx.now) {
                 Ok(grant) if grant == guest.grant && terms_of(cx, guest.caller) == guest.terms => {}
                 Ok(_) => cx.dismiss(conn, Refusal::NotReady, "the rights of this key have changed; connect again"),
+                Err(_) if Mutant::RevokedStaysConnected.is_planted() => {}
                 Err(why) => cx.dismiss(conn, Refusal::NotReady, why),
             }
         }

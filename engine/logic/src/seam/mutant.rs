@@ -2,10 +2,12 @@
 //!
 //! A mutant is planted for one thread, and only with the feature `mutants`. Cargo unifies features in a workspace, so
 //! any program may be built with it; but only the simulator and tests plant mutants. Without the feature, every check
-//! is false at compile time.
+//! is false at compile time. In the same way the simulator shrinks the table of keys, which it could not fill otherwise.
 
 #[cfg(feature = "mutants")]
 use std::cell::Cell;
+
+use proto::limits::GRANTS_MAX;
 
 macro_rules! mutants {
     ($($(#[$meta:meta])* $variant:ident = $name:literal,)*) => {
@@ -238,11 +240,24 @@ mutants! {
     SlowLeaderStays = "slow-leader-stays",
     /// A holder gets a rival although the other holders are no faster (P9).
     RivalAmongEquals = "rival-among-equals",
+    /// A track expires like any other session (P2).
+    TrackExpires = "track-expires",
+    /// A track reports a refused image as accepted (P10).
+    TrackTellsRefused = "track-tells-refused",
+    /// An image is accepted for whichever public key it was sealed.
+    AnySealPasses = "any-seal-passes",
+    /// A search goes on past an image that it has not looked at.
+    SearchSkips = "search-skips",
+    /// A query that must be fresh is answered from what the node has applied.
+    QueryWithoutBarrier = "query-without-barrier",
+    /// The connections of a revoked key stay open.
+    RevokedStaysConnected = "revoked-stays-connected",
 }
 
 #[cfg(feature = "mutants")]
 thread_local! {
     static PLANTED: Cell<Mutant> = const { Cell::new(Mutant::None) };
+    static GRANTS: Cell<usize> = const { Cell::new(GRANTS_MAX) };
 }
 
 impl Mutant {
@@ -270,6 +285,27 @@ impl Mutant {
         let _before = Before(PLANTED.replace(self));
         act()
     }
+}
+
+/// How many keys a cluster knows at most.
+pub(crate) fn grants_max() -> usize {
+    #[cfg(feature = "mutants")]
+    return GRANTS.get();
+    #[cfg(not(feature = "mutants"))]
+    GRANTS_MAX
+}
+
+/// Clusters on this thread know at most `count` keys while `act` runs.
+#[cfg(feature = "mutants")]
+pub fn with_grants_max<R>(count: usize, act: impl FnOnce() -> R) -> R {
+    struct Before(usize);
+    impl Drop for Before {
+        fn drop(&mut self) {
+            GRANTS.set(self.0);
+        }
+    }
+    let _before = Before(GRANTS.replace(count));
+    act()
 }
 
 #[cfg(all(test, feature = "mutants"))]

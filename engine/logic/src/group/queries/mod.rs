@@ -27,6 +27,7 @@ use crate::group::state::{Outcome, State};
 use crate::seam::context::Context;
 use crate::seam::io::CoreNote;
 use crate::seam::limits::{QUESTIONS_MAX, WATCH_FREE_IMAGES_MAX};
+use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
 
 /// The queries that wait: for a read barrier, for an image to be received, or for new images.
@@ -158,7 +159,9 @@ impl Queries {
         query: ClientRequest,
         freshness: Freshness,
     ) {
-        if freshness == Freshness::Committed || freshness == Freshness::CommittedIfLed && cx.view.contact {
+        let needs_barrier =
+            freshness == Freshness::Committed || freshness == Freshness::CommittedIfLed && cx.view.contact;
+        if needs_barrier && !Mutant::QueryWithoutBarrier.is_planted() {
             return self.defer(cx, asker, query);
         }
         let is_absence_unsure = freshness == Freshness::CommittedIfAbsent;

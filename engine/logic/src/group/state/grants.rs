@@ -8,6 +8,7 @@ use proto::limits::{GRANTS_MAX, GRANTS_PAGE};
 use proto::terms::Terms;
 
 use super::{Outcome, State};
+use crate::seam::mutant::grants_max;
 use crate::seam::view::{Grants, KeyTerms};
 
 impl State {
@@ -40,7 +41,7 @@ impl State {
 
     /// Whether another grant must go before this key can get one.
     pub fn lacks_room_for(&self, key: KeyId) -> bool {
-        self.grants.len() >= GRANTS_MAX && !self.grants.contains_key(&key)
+        self.grants.len() >= grants_max() && !self.grants.contains_key(&key)
     }
 
     /// Of the tokens that `may_go`, the one that was revoked first.

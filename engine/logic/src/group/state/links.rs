@@ -103,7 +103,10 @@ impl State {
     fn check_seals(&self, receivers: &[String], inboxes: &[InboxId], seals: u64) -> Result<(), (Refusal, String)> {
         let seal = |inbox: &InboxId| self.inboxes[inbox].seal.as_deref().unwrap_or_default();
         let sealed = inboxes.iter().position(|inbox| !seal(inbox).is_empty());
-        if sealed.is_none() && seals == 0 || seals == number_of(inboxes.iter().map(seal)) {
+        if sealed.is_none() && seals == 0
+            || seals == number_of(inboxes.iter().map(seal))
+            || seals != 0 && Mutant::AnySealPasses.is_planted()
+        {
             return Ok(());
         }
         let text = match sealed {

@@ -6,6 +6,7 @@ use proto::search::{Found, Search};
 
 use super::State;
 use crate::seam::limits::{SEARCH_BYTES_MAX, SEARCH_LOOKS_MAX};
+use crate::seam::mutant::Mutant;
 
 /// An image of an inbox: its place, its record, and its stage unless it is fresh.
 type Candidate = (InboxSeq, LogIndex, Option<Stage>);
@@ -27,7 +28,7 @@ impl State {
         let (text, mut bytes, mut last) = (search.text.to_lowercase(), 0, InboxSeq(0));
         for (looks, (place, record, stage)) in candidates.enumerate() {
             if found.images.len() == search.limit as usize || looks == SEARCH_LOOKS_MAX || bytes >= SEARCH_BYTES_MAX {
-                found.next = last;
+                found.next = if Mutant::SearchSkips.is_planted() { place } else { last };
                 break;
             }
             last = place;

@@ -174,7 +174,8 @@ impl State {
                 return Outcome::Ignored;
             }
             let Session { next, images, .. } = &self.sessions[&known];
-            let last = images.iter().rfind(|(_, decided)| is_track(key) && decided.refusal.is_none());
+            let is_accepted = |decided: &Decided| decided.refusal.is_none() || Mutant::TrackTellsRefused.is_planted();
+            let last = images.iter().rfind(|(_, decided)| is_track(key) && is_accepted(decided));
             return Outcome::SessionOpened(known, *next, last.map_or(Sequence(0), |(sequence, _)| *sequence));
         }
         let session = SessionId(self.id_of(index, Mutant::SessionIdTwice));
@@ -325,7 +326,8 @@ impl State {
     /// Tells which sessions expire. An older node would let tracks expire.
     fn expiring(&self) -> impl Fn(&Session) -> bool + use<> {
         let tracks = self.sessions.values().filter(|session| is_track(session.key));
-        let keeps_tracks = self.enabled() >= Version::TRACKS && tracks.count() <= TRACKS_MAX;
+        let keeps_tracks =
+            self.enabled() >= Version::TRACKS && tracks.count() <= TRACKS_MAX && !Mutant::TrackExpires.is_planted();
         move |session| session.expires() && !(keeps_tracks && is_track(session.key))
     }
 

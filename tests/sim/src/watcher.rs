@@ -1,0 +1,245 @@
+//! A watched folder sends numbered files on a track, and is killed at any moment. Its receiver keeps changing its public key.
+//!
+//! - Each file arrives once and in order, although only the track tells what became of the last one.
+//! - A track lasts until it is closed.
+//! - No image arrives that is plain, or sealed for a key whose replacement was confirmed before the image was sent.
+
+use client::sender::{ImageJob, Keyed, SenderEvent, SenderInput, SenderSession};
+use client::session::{Action, Key, Routing};
+use logic::seam::io::ConnId;
+use proto::client::{ChunkHead, ClientReply, ClientRequest};
+use proto::description::Details;
+use proto::ids::{ImageId, RequestId, Sequence, SessionId};
+use proto::seals::number_of;
+use proto::tracks::track_secret;
+use proto::versions::Version;
+
+use crate::random::Random;
+use crate::user::{InboxUser, Links, chunk_facts, connect_anywhere, fingerprint, options};
+use crate::world::{Heard, World};
+
+pub(crate) const RECEIVER: &str = "vault";
+const SENDER: &str = "watcher";
+/// No image has this key.
+const OPENING: Key = Key(0);
+
+/// See the top of this file.
+pub(crate) struct Watcher {
+    random: Random,
+    journal: Journal,
+    process: Option<SenderSession>,
+    links: Links,
+    switch_us: u64,         // when the process starts, or is killed
+    seal: String,           // the public key that it looked up last
+    attempts: Vec<Attempt>, // by content, from 1
+    receiver: Receiver,
+    is_ending: bool, // no new files, kills or keys
+}
+
+/// What outlives a process.
+#[derive(Debug, Default)]
+struct Journal {
+    track: Option<SessionId>,
+    file: usize,              // all before it were accepted
+    unsure: Option<Sequence>, // under which that file was sent
+}
+
+/// Sealing a file again gives other bytes.
+#[derive(Debug)]
+struct Attempt {
+    file: usize,
+    seal: String,
+    retired: usize, // `Receiver::retired` when it was sent
+}
+
+#[derive(Default)]
+struct Receiver {
+    inbox: Option<InboxUser>, // once it is registered
+    checked: usize,
+    registering: Option<(ConnId, String)>,
+    register_us: u64,
+    retired: usize, // so many of its keys are confirmed as replaced
+}
+
+impl Watcher {
+    pub fn new(seed: u64) -> Watcher {
+        Watcher {
+            random: Random::new(seed ^ 0x7472_616b),
+            journal: Journal::default(),
+            process: None,
+            links: Links::default(),
+            switch_us: 0,
+            seal: String::new(),
+            attempts: Vec::new(),
+            receiver: Receiver::default(),
+            is_ending: false,
+        }
+    }
+
+    /// From now on the last file must arrive.
+    pub fn end(&mut self) {
+        self.is_ending = true;
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.journal.unsure.is_none()
+            && self.receiver.checked == self.journal.file
+            && self.receiver.inbox.iter().all(InboxUser::is_settled)
+    }
+
+    /// Files that have arrived.
+    pub fn files(&self) -> u64 {
+        self.receiver.checked as u64
+    }
+
+    /// Where it stands, for reports.
+    pub fn progress(&self) -> String {
+        format!("watcher: {:?}, {} files arrived;", self.journal, self.files())
+    }
+
+    /// Kills the process. The next one starts after `pause_us`.
+    pub fn kill(&mut self, world: &mut World, pause_us: u64) {
+        self.links.close_all(world);
+        self.process = None;
+        self.switch_us = world.now_us + pause_us;
+    }
+
+    pub fn go_on(&mut self, world: &mut World, heard: &[Heard]) {
+        if !self.is_ending && world.now_us >= self.receiver.register_us {
+            self.receiver.change_key(world, &mut self.random);
+        }
+        for heard in heard {
+            self.receiver.hear(world, heard);
+            if let Some(input) = self.links.hear(heard) {
+                self.step(world, SenderInput::Link(input));
+            }
+        }
+        self.receiver.check(world, &self.attempts);
+        if self.process.as_ref().and_then(SenderSession::wake_at).is_some_and(|at| world.now_us >= at) {
+            self.step(world, SenderInput::Tick);
+        }
+        if world.now_us < self.switch_us || self.receiver.inbox.is_none() || world.checks.enabled() < Version::TRACKS {
+            return;
+        }
+        if self.process.is_some() && !self.is_ending {
+            self.restart(world);
+        } else if self.process.is_none() && (!self.is_ending || self.journal.unsure.is_some()) {
+            self.process = Some(SenderSession::new(options(world, Routing::Any), SENDER).expect("a valid name"));
+            self.switch_us = world.now_us + 2_000_000;
+            self.step(world, SenderInput::Start);
+            self.step(world, SenderInput::OpenKey { key: OPENING, secret: secret() });
+        }
+    }
+
+    fn restart(&mut self, world: &mut World) {
+        let pause_us = *self.random.pick(&[1_000, 50_000, 600_000]);
+        self.kill(world, pause_us);
+    }
+
+    fn step(&mut self, world: &mut World, input: SenderInput) {
+        let Some(session) = &mut self.process else { return };
+        let mut actions = Vec::new();
+        session.step(world.now_us, input, &mut actions);
+        let mut events = Vec::new();
+        for action in actions {
+            match action {
+                Action::Connect { link, address, target, cluster } => {
+                    self.links.connect(world, link, &address, target, cluster);
+                }
+                Action::Close { link } => self.links.close(world, link),
+                Action::Send { link, request } => self.links.send(world, link, request),
+                Action::Event(SenderEvent::SendChunk { link, key, image, offset, length }) => {
+                    let facts = chunk_facts(key.0, offset, length);
+                    self.links.send_chunk(world, link, ChunkHead { image, offset, crc32: facts.crc32 }, Some(facts));
+                }
+                Action::Event(event) => events.push(event),
+            }
+        }
+        events.iter().for_each(|event| self.on_event(world, event));
+    }
+
+    fn on_event(&mut self, world: &mut World, event: &SenderEvent) {
+        match *event {
+            SenderEvent::KeyOpened { session, next, accepted, .. } => {
+                assert_eq!(*self.journal.track.get_or_insert(session), session, "the cluster forgot a track");
+                if self.journal.unsure.take_if(|sequence| *sequence == accepted).is_some() {
+                    self.journal.file += 1;
+                }
+                self.send(world, ImageId { session, sequence: next });
+            }
+            SenderEvent::Accepted { .. } => {
+                self.journal.unsure = None;
+                self.journal.file += 1;
+                self.restart(world);
+            }
+            SenderEvent::Refused { .. } | SenderEvent::GaveUp { .. } | SenderEvent::Failed(_) => {
+                world.checks.state().seal_of(RECEIVER).clone_into(&mut self.seal);
+                self.restart(world);
+            }
+            _ => {}
+        }
+    }
+
+    fn send(&mut self, world: &mut World, image: ImageId) {
+        if self.is_ending && self.journal.unsure.is_none() {
+            return self.restart(world);
+        }
+        self.journal.unsure = Some(image.sequence);
+        let file = self.journal.file;
+        self.attempts.push(Attempt { file, seal: self.seal.clone(), retired: self.receiver.retired });
+        let content = self.attempts.len() as u64;
+        let job = ImageJob {
+            key: Key(content),
+            receivers: vec![RECEIVER.to_owned()],
+            fingerprint: fingerprint(content, [300, 70_000, 1_500_000][file % 3]),
+            name: format!("{content}.img"),
+            seals: number_of([self.seal.as_str()]),
+        };
+        if self.random.chance(50) {
+            self.switch_us = world.now_us + self.random.within(0, 5_000);
+        }
+        let keyed = Keyed { image, secret: secret(), is_recall: false };
+        self.step(world, SenderInput::SubmitKeyed(job, Details::default(), keyed));
+    }
+}
+
+impl Receiver {
+    fn change_key(&mut self, world: &mut World, random: &mut Random) {
+        self.register_us = world.now_us + random.within(100_000, 2_000_000);
+        let seal = format!("age1{:x}", random.draw());
+        let (_, conn) = connect_anywhere(world, random, &[]);
+        let request = ClientRequest::Register { request: RequestId(1), name: RECEIVER.to_owned(), seal: seal.clone() };
+        world.request(conn, request, None);
+        if let Some((former, _)) = self.registering.replace((conn, seal)) {
+            world.hang_up(former);
+        }
+    }
+
+    fn hear(&mut self, world: &mut World, heard: &Heard) {
+        self.inbox.iter_mut().for_each(|inbox| inbox.hear(world, heard));
+        if let Heard::Reply(from, ClientReply::Registered { .. }, _) = heard
+            && let Some((conn, seal)) = self.registering.take_if(|(conn, _)| conn == from)
+        {
+            let position = world.checks.queries.seals_of(RECEIVER).iter().position(|known| *known == seal);
+            self.retired = position.expect("a key that is confirmed was committed");
+            world.hang_up(conn);
+            self.inbox.get_or_insert_with(|| InboxUser::new(world, RECEIVER));
+        }
+    }
+
+    fn check(&mut self, world: &mut World, attempts: &[Attempt]) {
+        let Some(inbox) = &mut self.inbox else { return };
+        inbox.tick(world);
+        for &content in &inbox.stored[self.checked..] {
+            let attempt = &attempts[content as usize - 1];
+            assert_eq!(attempt.file, self.checked, "a file on a track was lost or came twice");
+            let valid = &world.checks.queries.seals_of(RECEIVER)[attempt.retired..];
+            assert!(valid.contains(&attempt.seal), "an image arrived that its receiver cannot open: {attempt:?}");
+            self.checked += 1;
+        }
+    }
+}
+
+fn secret() -> u128 {
+    track_secret(SENDER, 1)
+}
