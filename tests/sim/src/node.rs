@@ -335,6 +335,18 @@ impl World {
         self.nodes.iter().all(|(other, node)| *other == id || !(node.is_lost || node.group.is_damaged))
     }
 
+    /// A node may discard a received snapshot that it has not installed. Its entries then count only once the log has them on disk.
+    pub(crate) fn remove_snapshot(&mut self, id: NodeId, index: LogIndex) {
+        let is_ahead = self.standing(id).is_some_and(|standing| standing.applied < index);
+        let node = self.nodes.get_mut(&id).expect("a known node");
+        let is_discarded = is_ahead && node.newest_snapshot() == index.0;
+        node.group.snapshots.remove(index);
+        if is_discarded {
+            let upto = node.newest_snapshot();
+            node.durable = node.group.durable(&self.checks.chosen_upto(upto), upto);
+        }
+    }
+
     /// Notes whether a node heals, and checks it when it has finished.
     pub(crate) fn note_healing(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).expect("a known node");

@@ -621,10 +621,7 @@ impl World {
             Effect::SnapshotRead { ticket, index, offset, length } => {
                 Done::SnapshotRead { ticket, index, offset, length }
             }
-            Effect::SnapshotRemove { index } => {
-                let node = self.nodes.get_mut(&at.node).expect("a known node");
-                return node.group.snapshots.remove(index);
-            }
+            Effect::SnapshotRemove { index } => return self.remove_snapshot(at.node, index),
             Effect::SegmentPrepare { segment, header } => Done::Segment { segment, header },
             Effect::LogRead { ticket, segment, offset, length } => Done::LogRead { ticket, segment, offset, length },
             Effect::VoteWrite { ticket, sector } => Done::Vote { ticket, sector },
