@@ -288,6 +288,10 @@ impl RequestSession {
                 let request = ClientRequest::ChangeCluster { request: RequestId(1), change: change.clone() };
                 request.check().err().map(|error| (Refusal::BadRequest, error.to_string()))
             }
+            (Question::Seals(names), _) => {
+                let request = ClientRequest::Seals { request: RequestId(1), names: names.clone() };
+                request.check().err().map(|error| (Refusal::NameInvalid, error.to_string()))
+            }
             (Question::Inboxes(prefix, after), _) => check_prefix(prefix).and(check_prefix(after)).err().map(invalid),
             (Question::Received(records, _), _) if records.is_empty() || records.len() > RECEIVERS_MAX => {
                 Some((Refusal::BadRequest, format!("an image has 1 to {RECEIVERS_MAX} records")))

@@ -694,3 +694,13 @@ fn node_that_cannot_wait_for_images_is_not_asked_without_a_pause() {
     }
     assert!(began.elapsed() >= Duration::from_millis(100), "{:?}", began.elapsed());
 }
+
+#[test]
+fn image_without_proper_receivers_is_refused() {
+    let fake = Fake::start(1);
+    let sender = Sender::connect(options(&fake), "camera").unwrap();
+    for receivers in [&[][..], &["a,b"], &["a", "a"]] {
+        let error = sender.send(client::Image::from_bytes(vec![1], "a.png").to(to(receivers))).unwrap_err();
+        assert!(matches!(&error, SendError::Refused { text, .. } if text.starts_with("receivers")), "{error}");
+    }
+}

@@ -96,7 +96,7 @@ pub struct SharedConnection {
 
 #[cfg(feature = "tokio")]
 impl SharedConnection {
-    /// Spawns its task, which connects with the first call.
+    /// Spawns its task, which connects with the first call. Panics outside a runtime.
     pub fn new(options: Options) -> Result<SharedConnection, ClientError> {
         Ok(SharedConnection { deadline: options.deadline, multiplexer: Multiplexer::start(options)?.into() })
     }

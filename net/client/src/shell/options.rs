@@ -41,7 +41,7 @@ pub struct SealOptions {
     pub pinned: Vec<String>,
     /// A folder for sealed images that are sent with an idempotency key, so that a repeated send has the same bytes.
     pub kept: Option<PathBuf>,
-    /// The receiver's private keys, as `seal::Keys` reads them. Only `DirectoryInbox` uses them.
+    /// The receiver's private keys, as `seal::Keys` reads them. Workers and directories use them; `Inbox` does not.
     pub own: Option<PathBuf>,
     /// A `DirectoryInbox` stores images that it cannot open as they are, instead of failing.
     pub keeps_unopened: bool,

@@ -71,7 +71,7 @@ impl Repeats {
         let no_folder = || {
             io::Error::new(
                 ErrorKind::NotFound,
-                "a sealed image with an idempotency key needs a folder (SealOptions::kept): set HOME",
+                "a sealed image with an idempotency key needs a folder: set HOME, or SealOptions::kept in a program",
             )
         };
         let folder = self.folder.as_deref().ok_or_else(no_folder)?;

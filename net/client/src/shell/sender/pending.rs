@@ -43,7 +43,7 @@ impl PendingImage {
         PendingImage { slot: Arc::new(Slot { state: Mutex::new(state), changed: Condvar::new() }), length }
     }
 
-    /// Waits until the image is accepted or not.
+    /// Blocks until the image is accepted or not. In a task, await it instead: this could stall the sender.
     pub fn wait(self) -> Result<Receipt, SendError> {
         self.wait_with(|_, _| {})
     }
