@@ -110,9 +110,13 @@ async fn crowd(ground: &Ground, gateway: &Process, address: SocketAddr, clients:
         value.ok_or_else(|| format!("the gateway's status has no {name}"))
     };
     let sender = AsyncSender::connect(ground.options.clone(), "bench").await.map_err(failed("connect"))?;
+    // With its fingerprint, the sender need not ask for the public key of each receiver.
+    let bytes = vec![1; 100];
+    let fingerprint = proto::ids::Fingerprint { length: bytes.len() as u64, checksum: proto::checksum::crc64(&bytes) };
+    let image = Image::from_bytes(bytes, "image").fingerprint(fingerprint);
     let began = Instant::now();
     for number in 0..clients {
-        let pending = sender.start(Image::from_bytes(vec![1; 100], "image").to([inbox_of(number)])).await;
+        let pending = sender.start(image.clone().to([inbox_of(number)])).await;
         waiting.spawn(async { pending.map_err(failed("send"))?.await.map(drop).map_err(failed("send")) });
     }
     while let Some(ended) = waiting.join_next().await {
