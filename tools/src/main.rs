@@ -135,6 +135,11 @@ enum Command {
     Thumbnail(command::thumbnail::ThumbnailArguments),
     /// End the commands of a worker that was killed
     #[command(hide = true)]
+    #[command(after_help = "\
+Workers run it. When standard input ends, it kills the process groups in the last line, and removes the files of dead workers.
+
+Example:
+  true | helio guard")]
     Guard,
 }
 
