@@ -136,12 +136,14 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
         });
         println!("{all:#}");
     } else {
-        println!(
-            "images of {} bytes, {} in flight; medians of {} rounds",
-            arguments.size, arguments.in_flight, arguments.rounds
-        );
-        let cells: Vec<Vec<String>> = rows.iter().map(Row::cells).collect();
-        println!("{}", table(&["", "found", "beside", "", "result", "lost", "duplicates", "out of order"], &cells));
+        if !rows.is_empty() {
+            println!(
+                "images of {} bytes, {} in flight; medians of {} rounds",
+                arguments.size, arguments.in_flight, arguments.rounds
+            );
+            let cells: Vec<Vec<String>> = rows.iter().map(Row::cells).collect();
+            println!("{}", table(&["", "found", "beside", "", "result", "lost", "duplicates", "out of order"], &cells));
+        }
         waited.iter().for_each(|waited| println!("{}", waited.text()));
         omitted.iter().for_each(|why| println!("not run: {why}"));
     }
