@@ -1,6 +1,6 @@
 //! What a sender says about an image. It travels unchanged through the record and the snapshot to the receiver.
 //!
-//! A new field is added to `Fields` and to `Details` in `schema/ids.fbs`. Nothing else in the engine names the fields.
+//! A new field is added to `Fields`, to `pack` and `unpack`, and to `Details` in `schema/ids.fbs`. Nothing else in the engine names the fields.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -22,9 +22,6 @@ enum Said {
     Name(Arc<str>),
     More(Arc<(Box<str>, Details)>), // the details are not empty
 }
-
-// Every node keeps one for each waiting image. Without details it costs no more than the name.
-const _: () = assert!(size_of::<Description>() == size_of::<Arc<str>>());
 
 static NO_DETAILS: Details = Details(None);
 
@@ -63,6 +60,41 @@ impl Description {
             Said::Name(_) => &NO_DETAILS,
             Said::More(more) => &more.1,
         }
+    }
+
+    /// Appends it as a page of a snapshot has it: for each field a letter, its text, and a NUL.
+    pub fn pack(&self, out: &mut Vec<u8>) {
+        let mut put = |letter: u8, text: Option<&str>| {
+            if let Some(text) = text {
+                out.push(letter);
+                out.extend_from_slice(text.as_bytes());
+                out.push(0);
+            }
+        };
+        let details = self.details();
+        put(if details.path().is_some() { b'p' } else { b'n' }, Some(self.shown()));
+        put(b'm', details.modified_ns().map(|ns| ns.to_string()).as_deref());
+        put(b't', details.content_type());
+        put(b'e', details.etag());
+        details.0.iter().flat_map(|fields| &fields.labels).for_each(|label| put(b'l', Some(label)));
+    }
+
+    /// The inverse of `pack`; `None` for other bytes.
+    pub fn unpack(bytes: &[u8]) -> Option<Description> {
+        let mut name = "";
+        let mut details = Details::default();
+        for field in str::from_utf8(bytes).ok()?.split_terminator('\0') {
+            match field.split_at_checked(1)? {
+                ("n", text) => name = check_file_name(text).is_ok().then_some(text)?,
+                ("p", text) => details = details.with_path(text).ok()?,
+                ("m", text) => details = details.with_modified_ns(text.parse().ok()?),
+                ("t", text) => details = details.with_content_type(text).ok()?,
+                ("e", text) => details = details.with_etag(text).ok()?,
+                ("l", text) => details = details.with_label_text(text).ok()?,
+                _ => return None,
+            }
+        }
+        Description::new(name, details).ok()
     }
 }
 

@@ -91,3 +91,19 @@ fn decoded_fields_are_checked() {
     assert!(with(|fields| fields.content_type = Some("a\nb".into())).is_err());
     assert!(with(|fields| fields.labels = vec!["a=1".into(), "a=2".into()]).is_err());
 }
+
+#[test]
+fn packed_description_comes_back_with_every_field() {
+    let details = Details::default().with_modified_ns(-5).with_content_type("image/png").unwrap();
+    let details = details.with_etag("ab-2").unwrap().with_label("b", "").unwrap().with_label("a", "ü=\n").unwrap();
+    let with_path = details.clone().with_path("día/a.png").unwrap();
+    for (name, details) in [("", Details::default()), ("", details.clone()), ("é", details), ("a.png", with_path)] {
+        let description = Description::new(name, details).unwrap();
+        let mut bytes = Vec::new();
+        description.pack(&mut bytes);
+        assert_eq!(Description::unpack(&bytes), Some(description));
+    }
+    for bytes in [&b"n../a\0"[..], b"p/etc\0", b"x\0", b"\0\0", b"n\xff"] {
+        assert_eq!(Description::unpack(bytes), None);
+    }
+}

@@ -24,6 +24,7 @@ pub mod links;
 pub mod members;
 pub mod name;
 mod needs;
+pub mod pages;
 pub mod peer;
 pub mod pools;
 pub mod postponing;

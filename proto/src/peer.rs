@@ -21,6 +21,7 @@ use crate::ids::{
 use crate::inboxes::{InboxDrop, InboxDropped};
 use crate::links::{LinkChange, Origin};
 use crate::members::ClusterChange;
+use crate::pages::PageRef;
 use crate::pools::{InboxChange, InboxChanged, PoolPlace};
 use crate::postponing::Postponement;
 use crate::record::Copies;
@@ -346,6 +347,34 @@ pub enum PeerMessage {
     Pong {
         /// Those of them that answer this node, if it can lead and reaches all that the leader does.
         reached: Vec<NodeId>,
+    },
+    /// A node that receives a snapshot asks for a page that its root lists.
+    #[wire(kind = 0x0423)]
+    PageAsk {
+        /// Which.
+        page: PageRef,
+    },
+    /// Answers `PageAsk`.
+    #[wire(kind = 0x0424)]
+    Page {
+        /// From the question.
+        page: PageRef,
+        /// Empty if it is gone, or cannot be read.
+        #[wire(with = bytes)]
+        data: Vec<u8>,
+    },
+    /// A node has lost the descriptions of some images.
+    #[wire(kind = 0x0425)]
+    DescriptionsAsk {
+        /// Their records, at most `WAITING_PAGE`.
+        records: Vec<LogIndex>,
+    },
+    /// Answers `DescriptionsAsk`.
+    #[wire(kind = 0x0426)]
+    Descriptions {
+        /// Those that this node has, as in a page.
+        #[wire(with = bytes)]
+        data: Vec<u8>,
     },
 }
 

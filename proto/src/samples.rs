@@ -4,6 +4,7 @@
 //! so that a codec that mixes up two fields does not survive its round trip.
 
 mod health;
+mod pages;
 mod pools;
 
 use crate::description::{Description, Details};
@@ -773,6 +774,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
         body,
     }));
     all.extend(health::peer_messages());
+    all.extend(pages::peer_messages());
     all.push(PeerMessage::Receiving { inboxes: vec![INBOX, InboxId(40)] });
     all.extend(leader_answers().into_iter().map(|body| PeerMessage::Answer { request: REQUEST, body }));
     all
@@ -963,6 +965,7 @@ pub fn pieces() -> Vec<Piece> {
         postponed: None,
         chain: None,
         checkpoints: Vec::new(),
+        is_paged: false,
         down: vec![(NodeId(3), Down { since_ms: 1_763_803_300_000, is_gone: true })],
         gone_s: 900,
         voters: 5,
@@ -978,6 +981,8 @@ pub fn pieces() -> Vec<Piece> {
         name: "gallery".into(),
         acked: InboxSeq(15),
         acked_record: LogIndex(900),
+        last: InboxSeq(0),
+        bytes: 0,
         extra: None,
         seal: SEAL.to_owned(),
     };
@@ -1022,9 +1027,10 @@ pub fn pieces() -> Vec<Piece> {
                 description: described(details().remove(0).with_etag(&slip().etag).expect("it is one")),
                 ..undelivered
             }],
-            slips: vec![crate::snapshot::SlipItem { key: 5, content: 4, log_ms: 3, slip: slip() }],
+            slips: vec![crate::snapshot::SlipItem { key: 5, content: 4, log_ms: 3, slip: slip(), inbox: InboxId(0) }],
             ..Piece::default()
         },
+        pages::piece(holders()),
     ]
 }
 

@@ -6,6 +6,8 @@
 //! ```
 //! A piece has items of one or more of these lists. The images that wait in an inbox are not listed again: they are the
 //! undelivered images for that inbox whose record is above `acked_record`, in order.
+//!
+//! A root has no sessions and images. They are in [pages](crate::pages), which it lists last, after what their numbers stand for.
 
 use std::sync::Arc;
 
@@ -19,6 +21,7 @@ use crate::ids::{
     ClusterId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence, SessionId,
 };
 use crate::links::Link;
+use crate::pages::{DescribedItem, HoldersItem, PageRef, PartiesItem};
 use crate::pools::Work;
 use crate::postponing::Postponed;
 use crate::ring::Ring;
@@ -62,6 +65,21 @@ pub struct Piece {
     /// Of the keys in `grants` that have any. They do not count as items.
     #[wire(with = sparse)]
     pub terms: Vec<Terms>,
+    /// The senders of sessions.
+    #[wire(with = sparse)]
+    pub senders: Vec<PartiesItem>,
+    /// The senders and receivers of images.
+    #[wire(with = sparse)]
+    pub parties: Vec<PartiesItem>,
+    /// The holders of images.
+    #[wire(with = sparse)]
+    pub holders: Vec<HoldersItem>,
+    /// Pages of descriptions, ascending.
+    #[wire(with = sparse)]
+    pub described: Vec<DescribedItem>,
+    /// Pages of rows; those of each table ascend.
+    #[wire(with = sparse)]
+    pub pages: Vec<PageRef>,
 }
 
 /// See `Piece::head`.
@@ -111,6 +129,8 @@ pub struct Head {
     /// Some of its earlier values, ascending.
     #[wire(with = sparse)]
     pub checkpoints: Vec<Checkpoint>,
+    /// Whether this is a root.
+    pub is_paged: bool,
 }
 
 /// What a member said last about its version.
@@ -148,6 +168,10 @@ pub struct InboxItem {
     pub seal: String,
     /// If it is a pool, or ever had rules.
     pub extra: Option<ExtraItem>,
+    /// In a root: the last place that was given to an image.
+    pub last: InboxSeq,
+    /// In a root: the bytes of the images that wait.
+    pub bytes: u64,
 }
 
 /// A sender's session.
@@ -270,6 +294,8 @@ pub struct SlipItem {
     pub log_ms: u64,
     /// What its sender may learn.
     pub slip: crate::slips::Slip,
+    /// The receiver; 0 before `Version::PAGES`.
+    pub inbox: InboxId,
 }
 
 /// A lease that has no image any more. Until its time is over, a late request must not give it another.

@@ -36,6 +36,8 @@ impl Version {
     pub const HEALTH: Version = Version(9);
     /// Workers have names, and an attempt can be refunded.
     pub const WORKERS: Version = Version(9);
+    /// Snapshots of what changed, lists in chunk files, and a budget for memory.
+    pub const PAGES: Version = Version(9);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

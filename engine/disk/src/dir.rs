@@ -9,6 +9,7 @@
 //! log/rounds                identifiers of flush rounds
 //! log/spare                 a segment that is not needed any more, kept for reuse
 //! snapshots/<16 digits>.snap  snapshots of the replicated state, by the index of the last record
+//! snapshots/*.pages           their pages: <16 digits>-<part>-a, and a copy that ends in -b
 //! snapshots/ballast         space for the next snapshot: given up when the disk is full
 //! core-<n>/<16 digits>.chk  chunk files of core n
 //! core-<n>/scrub            how far its scrub has come
@@ -24,7 +25,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use logic::image::store::layout::drive_of;
-use logic::seam::io::{DriveId, FileId, SegmentId};
+use logic::seam::io::{DriveId, FileId, SegmentId, SnapshotFile};
 use proto::ids::{CoreId, LogIndex, NodeId};
 use proto::limits::{DRIVES_MAX, SECTOR_BYTES};
 
@@ -318,7 +319,13 @@ impl DataDirView {
     /// A snapshot.
     #[must_use]
     pub fn snapshot_path(&self, index: LogIndex) -> PathBuf {
-        self.snapshots_dir().join(format!("{:016}.snap", index.0))
+        self.snapshot_file_path(SnapshotFile::Root(index))
+    }
+
+    /// A snapshot, or a copy of a page file.
+    #[must_use]
+    pub fn snapshot_file_path(&self, file: SnapshotFile) -> PathBuf {
+        self.snapshots_dir().join(crate::page_folder::name_of(file))
     }
 
     /// The file that keeps space for the next snapshot.

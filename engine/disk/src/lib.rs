@@ -36,6 +36,7 @@ pub mod memory;
 mod new_file;
 #[cfg(test)]
 mod no_descriptor_test;
+mod page_folder;
 mod reading;
 pub mod repair;
 mod set_aside;
@@ -51,6 +52,7 @@ pub use dir::{DataDir, DataDirView, DirError};
 pub use error::Outcome;
 pub use log_device::{FlushMethod, LogDevice};
 pub use log_files::LogFiles;
+pub use page_folder::PageFolder;
 pub use repair::Repair;
 pub use small_files::SmallFiles;
 pub use snapshot_files::{SnapshotFiles, SnapshotMaps};

@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::process::Command;
 
 use logic::image::store::layout::FILE_BYTES;
-use logic::seam::io::{DiskError, DriveId, FileId, SegmentId};
+use logic::seam::io::{DiskError, DriveId, FileId, SegmentId, SnapshotFile};
 use proto::ids::{CoreId, LogIndex, NodeId};
 
 use crate::buffers::BufferPool;
@@ -61,14 +61,17 @@ fn under_low_limit() {
             }
             assert_eq!(chunks.create(FileId(1), 5).await.unwrap(), Err(DiskError::Refused));
             assert_eq!(device.prepare(SegmentId(1), Box::new([1; 512])).await.unwrap(), Err(DiskError::Refused));
-            assert_eq!(snapshots.write(LogIndex(5), 0, vec![1; 512]).await.unwrap(), Err(DiskError::Refused));
+            assert_eq!(
+                snapshots.write(SnapshotFile::Root(LogIndex(5)), 0, vec![1; 512]).await.unwrap(),
+                Err(DiskError::Refused)
+            );
             taken.truncate(taken.len() - 20);
             assert_eq!((count(core_dir.clone()), dir.view().segments().unwrap().len()), (0, 0));
 
             assert_eq!(chunks.create(FileId(1), 5).await.unwrap(), Ok(()));
             assert_eq!(device.prepare(SegmentId(1), Box::new([1; 512])).await.unwrap(), Ok(()));
-            assert_eq!(snapshots.write(LogIndex(5), 0, vec![1; 512]).await.unwrap(), Ok(()));
-            assert_eq!(snapshots.finish(LogIndex(5)).await.unwrap(), Ok(()));
+            assert_eq!(snapshots.write(SnapshotFile::Root(LogIndex(5)), 0, vec![1; 512]).await.unwrap(), Ok(()));
+            assert_eq!(snapshots.finish(SnapshotFile::Root(LogIndex(5))).await.unwrap(), Ok(()));
             assert_eq!(chunks.room(DriveId(0)).await.unwrap().files, files_before - 1);
             assert_eq!(fs::metadata(dir.view().chunk_path(CoreId(0), FileId(1))).unwrap().len(), FILE_BYTES);
             chunks.close().await.unwrap();

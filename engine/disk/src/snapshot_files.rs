@@ -8,11 +8,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::unix::fs::FileExt;
 use std::rc::Rc;
 
 use glommio::io::DmaFile;
-use logic::seam::io::DiskError;
+use logic::seam::io::{DiskError, SnapshotFile};
 use proto::ids::LogIndex;
 use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
@@ -22,6 +21,7 @@ use crate::error::{Outcome, from_glommio, is_device_fault, is_no_space, outcome}
 use crate::log_files::SegmentMap;
 use crate::machine::allocate;
 use crate::new_file::blocking;
+use crate::page_folder::{PageFolder, read_part};
 use crate::reading;
 
 /// Least length of the ballast. It is also long enough for two snapshots like the newest one.
@@ -36,6 +36,8 @@ const PART_BYTES: usize = 256 << 10;
 pub struct SnapshotMaps {
     // None: the device fails to read it.
     maps: Vec<(LogIndex, Option<SegmentMap>)>,
+    /// Their pages.
+    pub pages: PageFolder,
 }
 
 impl SnapshotMaps {
@@ -64,7 +66,7 @@ impl SnapshotMaps {
             };
             maps.push((index, map));
         }
-        Ok(SnapshotMaps { maps })
+        Ok(SnapshotMaps { maps, pages: PageFolder::list(&dir.snapshots_dir())? })
     }
 
     /// The newest one that the device failed to read. It may be intact.
@@ -97,7 +99,7 @@ pub fn newest_in_parts(dir: &DataDirView) -> Option<impl Iterator<Item = Vec<u8>
 pub struct SnapshotFiles {
     dir: DataDirView,
     // Unfinished snapshots.
-    open: RefCell<BTreeMap<LogIndex, Unfinished>>,
+    open: RefCell<BTreeMap<SnapshotFile, Unfinished>>,
 }
 
 /// A snapshot that is being written. Its parts are whole sectors, but writes are whole blocks: each begins with what the last
@@ -118,14 +120,14 @@ impl SnapshotFiles {
     }
 
     /// Appends whole sectors. The write at offset 0 begins a new file. Nothing is durable before `finish`.
-    pub async fn write(&self, index: LogIndex, offset: u64, bytes: Vec<u8>) -> Outcome<()> {
+    pub async fn write(&self, which: SnapshotFile, offset: u64, bytes: Vec<u8>) -> Outcome<()> {
         assert!(bytes.len().is_multiple_of(SECTOR_BYTES), "{} bytes are not whole sectors", bytes.len());
-        let result = match self.try_write(index, offset, &bytes).await {
+        let result = match self.try_write(which, offset, &bytes).await {
             // A write that fits in part is short.
             Err(error) if is_no_space(&error) || error.kind() == io::ErrorKind::WriteZero => {
                 let (dir, wanted) = (self.dir.clone(), bytes.len() as u64);
                 blocking(move || shorten_ballast(&dir, wanted)).await?;
-                self.try_write(index, offset, &bytes).await
+                self.try_write(which, offset, &bytes).await
             }
             result => result,
         };
@@ -135,13 +137,13 @@ impl SnapshotFiles {
         }
     }
 
-    async fn try_write(&self, index: LogIndex, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    async fn try_write(&self, which: SnapshotFile, offset: u64, bytes: &[u8]) -> io::Result<()> {
         if offset == 0 {
-            self.abandon(index).await?;
-            let file = direct_io::create(&self.dir.snapshot_path(index).with_extension("new")).await?;
-            self.open.borrow_mut().insert(index, Unfinished { file: Rc::new(file), length: 0, tail: Vec::new() });
+            self.abandon(which).await?;
+            let file = direct_io::create(&self.dir.snapshot_file_path(which).with_extension("new")).await?;
+            self.open.borrow_mut().insert(which, Unfinished { file: Rc::new(file), length: 0, tail: Vec::new() });
         }
-        let (file, start, mut joined) = match self.open.borrow().get(&index) {
+        let (file, start, mut joined) = match self.open.borrow().get(&which) {
             Some(Unfinished { file, length, tail }) => {
                 assert_eq!(offset, *length, "the parts of a snapshot are written in order");
                 (file.clone(), offset - tail.len() as u64, [tail, bytes].concat())
@@ -149,7 +151,7 @@ impl SnapshotFiles {
             None => return Err(not_begun()),
         };
         direct_io::write(&file, direct_io::padded(&joined), start).await?;
-        if let Some(unfinished) = self.open.borrow_mut().get_mut(&index) {
+        if let Some(unfinished) = self.open.borrow_mut().get_mut(&which) {
             unfinished.length = offset + bytes.len() as u64;
             unfinished.tail = joined.split_off(joined.len() - joined.len() % BLOCK_BYTES);
         }
@@ -157,14 +159,14 @@ impl SnapshotFiles {
     }
 
     /// Makes the snapshot durable and gives it its final name.
-    pub async fn finish(&self, index: LogIndex) -> Outcome<()> {
-        outcome(self.try_finish(index).await)
+    pub async fn finish(&self, which: SnapshotFile) -> Outcome<()> {
+        outcome(self.try_finish(which).await)
     }
 
-    async fn try_finish(&self, index: LogIndex) -> io::Result<()> {
-        let length = self.open.borrow().get(&index).map(|unfinished| unfinished.length).ok_or_else(not_begun)?;
-        self.close(index).await?;
-        let path = self.dir.snapshot_path(index);
+    async fn try_finish(&self, which: SnapshotFile) -> io::Result<()> {
+        let length = self.open.borrow().get(&which).map(|unfinished| unfinished.length).ok_or_else(not_begun)?;
+        self.close(which).await?;
+        let path = self.dir.snapshot_file_path(which);
         blocking(move || {
             let new = path.with_extension("new");
             let file = File::options().write(true).open(&new)?;
@@ -176,28 +178,22 @@ impl SnapshotFiles {
     }
 
     /// Reads at most `length` bytes of a finished snapshot; fewer at its end. `Unreadable`: the device failed, or the file is gone.
-    pub async fn read(&self, index: LogIndex, offset: u64, length: u32) -> Result<Vec<u8>, DiskError> {
-        let path = self.dir.snapshot_path(index);
-        let read = blocking(move || {
-            let file = reading::open(&path)?;
-            let rest = file.metadata()?.len().saturating_sub(offset).min(u64::from(length));
-            let mut bytes = vec![0; usize::try_from(rest).expect("at most `length`")];
-            file.read_exact_at(&mut bytes, offset)?;
-            Ok(bytes)
-        });
+    pub async fn read(&self, which: SnapshotFile, offset: u64, length: u32) -> Result<Vec<u8>, DiskError> {
+        let path = self.dir.snapshot_file_path(which);
+        let read = blocking(move || read_part(&path, offset, length));
         read.await.map_err(|error| {
-            tracing::error!(index = index.0, offset, %error, "cannot read a snapshot");
+            tracing::error!(?which, offset, %error, "cannot read a snapshot");
             let is_gone = error.kind() == io::ErrorKind::NotFound;
             if is_gone || is_device_fault(&error) { DiskError::Unreadable } else { DiskError::Refused }
         })
     }
 
     /// Removes the snapshot, finished or not.
-    pub async fn remove(&self, index: LogIndex) -> io::Result<()> {
-        self.abandon(index).await?;
+    pub async fn remove(&self, which: SnapshotFile) -> io::Result<()> {
+        self.abandon(which).await?;
         let dir = self.dir.clone();
         blocking(move || {
-            remove_if_there(fs::remove_file(dir.snapshot_path(index)))?;
+            remove_if_there(fs::remove_file(dir.snapshot_file_path(which)))?;
             lengthen_ballast(&dir);
             Ok(())
         })
@@ -206,21 +202,21 @@ impl SnapshotFiles {
 
     /// Closes all open files.
     pub async fn close_all(&self) -> io::Result<()> {
-        let open: Vec<LogIndex> = self.open.borrow().keys().copied().collect();
-        for index in open {
-            self.close(index).await?;
+        let open: Vec<SnapshotFile> = self.open.borrow().keys().copied().collect();
+        for which in open {
+            self.close(which).await?;
         }
         Ok(())
     }
 
-    async fn abandon(&self, index: LogIndex) -> io::Result<()> {
-        self.close(index).await?;
-        let new = self.dir.snapshot_path(index).with_extension("new");
+    async fn abandon(&self, which: SnapshotFile) -> io::Result<()> {
+        self.close(which).await?;
+        let new = self.dir.snapshot_file_path(which).with_extension("new");
         blocking(move || remove_if_there(fs::remove_file(&new))).await
     }
 
-    async fn close(&self, index: LogIndex) -> io::Result<()> {
-        let file = self.open.borrow_mut().remove(&index);
+    async fn close(&self, which: SnapshotFile) -> io::Result<()> {
+        let file = self.open.borrow_mut().remove(&which);
         match file.map(|unfinished| Rc::try_unwrap(unfinished.file)) {
             Some(Ok(file)) => file.close().await.map_err(from_glommio),
             _ => Ok(()),
@@ -274,27 +270,27 @@ mod tests {
         let (one, other) = (LogIndex(77), LogIndex(80));
         executor::run("snapshots", async {
             let files = SnapshotFiles::new(&dir);
-            files.write(one, 0, vec![1; 1024]).await.unwrap().unwrap();
-            files.write(other, 0, vec![3; 512]).await.unwrap().unwrap();
-            files.write(one, 1024, vec![2; 512]).await.unwrap().unwrap();
+            files.write(SnapshotFile::Root(one), 0, vec![1; 1024]).await.unwrap().unwrap();
+            files.write(SnapshotFile::Root(other), 0, vec![3; 512]).await.unwrap().unwrap();
+            files.write(SnapshotFile::Root(one), 1024, vec![2; 512]).await.unwrap().unwrap();
             assert!(dir.view().snapshots().unwrap().is_empty());
-            files.finish(one).await.unwrap().unwrap();
+            files.finish(SnapshotFile::Root(one)).await.unwrap().unwrap();
             assert_eq!(dir.view().snapshots().unwrap(), [one]);
             let whole = [vec![1; 1024], vec![2; 512]].concat();
-            assert_eq!(files.read(one, 0, 4096).await.unwrap(), whole);
-            assert_eq!(files.read(one, 512, 512).await.unwrap(), whole[512..1024]);
-            assert!(files.read(one, 1536, 512).await.unwrap().is_empty());
-            assert_eq!(files.read(other, 0, 512).await, Err(DiskError::Unreadable));
+            assert_eq!(files.read(SnapshotFile::Root(one), 0, 4096).await.unwrap(), whole);
+            assert_eq!(files.read(SnapshotFile::Root(one), 512, 512).await.unwrap(), whole[512..1024]);
+            assert!(files.read(SnapshotFile::Root(one), 1536, 512).await.unwrap().is_empty());
+            assert_eq!(files.read(SnapshotFile::Root(other), 0, 512).await, Err(DiskError::Unreadable));
             // A write at offset 0 starts the file again.
-            files.write(other, 0, vec![4; 512]).await.unwrap().unwrap();
-            files.finish(other).await.unwrap().unwrap();
+            files.write(SnapshotFile::Root(other), 0, vec![4; 512]).await.unwrap().unwrap();
+            files.finish(SnapshotFile::Root(other)).await.unwrap().unwrap();
             assert_eq!(
                 SnapshotMaps::inspect(dir.view()).unwrap().contents(),
                 [(one, &whole[..]), (other, &[4; 512][..])]
             );
-            files.remove(one).await.unwrap();
-            files.remove(one).await.unwrap();
-            files.write(one, 0, vec![9; 512]).await.unwrap().unwrap();
+            files.remove(SnapshotFile::Root(one)).await.unwrap();
+            files.remove(SnapshotFile::Root(one)).await.unwrap();
+            files.write(SnapshotFile::Root(one), 0, vec![9; 512]).await.unwrap().unwrap();
             files.close_all().await.unwrap();
         })
         .unwrap();
@@ -311,10 +307,10 @@ mod tests {
             let files = SnapshotFiles::new(&dir);
             for (value, sectors) in (1..).zip([1, 2, 5, 8, 3, 13, 1, 600, 7, 1]) {
                 let part = vec![value; sectors * SECTOR_BYTES];
-                files.write(LogIndex(1), whole.len() as u64, part.clone()).await.unwrap().unwrap();
+                files.write(SnapshotFile::Root(LogIndex(1)), whole.len() as u64, part.clone()).await.unwrap().unwrap();
                 whole.extend(part);
             }
-            files.finish(LogIndex(1)).await.unwrap().unwrap();
+            files.finish(SnapshotFile::Root(LogIndex(1))).await.unwrap().unwrap();
         })
         .unwrap();
         assert!(fs::read(dir.view().snapshot_path(LogIndex(1))).unwrap() == whole);
@@ -334,7 +330,10 @@ mod tests {
         shorten_ballast(dir.view(), BALLAST_BYTES_MIN).unwrap();
         assert_eq!(length(), 0);
         fs::write(dir.view().snapshot_path(LogIndex(3)), vec![1; 10 << 20]).unwrap();
-        executor::run("ballast", async { SnapshotFiles::new(&dir).remove(LogIndex(1)).await.unwrap() }).unwrap();
+        executor::run("ballast", async {
+            SnapshotFiles::new(&dir).remove(SnapshotFile::Root(LogIndex(1))).await.unwrap()
+        })
+        .unwrap();
         assert_eq!(length(), 20 << 20);
     }
 
@@ -352,8 +351,12 @@ mod tests {
         }
         executor::run("refused", async {
             let files = SnapshotFiles::new(&dir);
-            assert_eq!(files.read(LogIndex(9), 0, 512).await, Err(DiskError::Refused));
-            assert_eq!(files.read(LogIndex(7), 0, 512).await, Err(DiskError::Unreadable), "it is gone");
+            assert_eq!(files.read(SnapshotFile::Root(LogIndex(9)), 0, 512).await, Err(DiskError::Refused));
+            assert_eq!(
+                files.read(SnapshotFile::Root(LogIndex(7)), 0, 512).await,
+                Err(DiskError::Unreadable),
+                "it is gone"
+            );
         })
         .unwrap();
         fs::remove_file(&odd).unwrap();

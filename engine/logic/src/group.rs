@@ -47,7 +47,7 @@ use crate::group::state::State;
 use crate::seam::bookmark::Progress;
 use crate::seam::context::Context;
 use crate::seam::io::{CoreNote, Effect, Input, Now, Ticket};
-use crate::seam::limits::{EXPIRY_US, FAREWELL_US, GREETING_US};
+use crate::seam::limits::{EXPIRY_AGAIN_US, EXPIRY_US, FAREWELL_US, GREETING_US};
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::Answer;
@@ -390,11 +390,7 @@ impl Group {
                 }
                 self.reports.ask(cx, self.config.cores, (from, conn, request));
             }
-            (Phase::Running(running), CoreNote::Lag(lag_us)) => running.lags.on_core(cx, from, lag_us),
-            (Phase::Running(running), CoreNote::Awaited(nodes)) => {
-                nodes.into_iter().for_each(|node| running.reach.doubt(node));
-            }
-            (Phase::Running(running), note) => running.queries.on_note(cx, &running.state, from, note),
+            (Phase::Running(running), note) => running.on_note(cx, from, note),
             (_, CoreNote::InboxSubscribe { conn, .. }) => {
                 cx.tell(from, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });
             }
@@ -440,8 +436,10 @@ impl Group {
                 }
                 if cx.now.mono_us >= self.expiry_us {
                     self.expiry_us = cx.now.mono_us + EXPIRY_US;
-                    if running.manager.is_serving() {
-                        running.duties.expire(&running.state, cx.now, self.config.session_idle_ms);
+                    if running.manager.is_serving()
+                        && running.duties.expire(&running.state, cx.now, self.config.session_idle_ms)
+                    {
+                        self.expiry_us = cx.now.mono_us + EXPIRY_AGAIN_US;
                     }
                 }
                 let floor = running.gate.floor_due(&running.state);
@@ -493,7 +491,14 @@ impl Group {
 
     fn start_running(&mut self, cx: &mut Context<'_>, membership: &Membership, vote: Option<VoteSector>) {
         let vote = vote.map(|sector| [sector.clone(), sector]);
-        let start = GroupStart { identity: None, vote, segments: Vec::new(), rounds: &[], snapshots: Vec::new() };
+        let start = GroupStart {
+            identity: None,
+            vote,
+            segments: Vec::new(),
+            rounds: &[],
+            snapshots: Vec::new(),
+            pages: &crate::seam::start::NO_PAGES,
+        };
         match Running::begin(&self.config, &self.identity, membership, &start, None, cx.out) {
             Ok(running) => self.phase = Phase::Running(Box::new(running)),
             Err(error) => return cx.out.push(Effect::Fatal { text: error.text }),

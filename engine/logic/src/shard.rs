@@ -95,7 +95,7 @@ impl Shard {
     ) -> Result<Shard, StartError> {
         let group = match &start.group {
             Some(group) => {
-                let newest = Preloaded::new(group.snapshots.last().map(|(_, bytes)| bytes));
+                let newest = Preloaded::new(group.snapshots.last().map(|(_, bytes)| bytes), group.pages);
                 Some(RecoveredGroup::new(&config, group, newest, now, effects)?)
             }
             None => None,
@@ -442,6 +442,10 @@ impl Stages {
             | PeerMessage::Pong { .. }
             | PeerMessage::HealAsk { .. }
             | PeerMessage::HealAnswer { .. }
+            | PeerMessage::PageAsk { .. }
+            | PeerMessage::Page { .. }
+            | PeerMessage::DescriptionsAsk { .. }
+            | PeerMessage::Descriptions { .. }
             | PeerMessage::SnapshotOffer { .. }
             | PeerMessage::SnapshotAsk { .. }
             | PeerMessage::SnapshotPart { .. }
@@ -535,6 +539,7 @@ impl Stages {
             CoreNote::View(_) => unreachable!("taken by Shard::step"),
             CoreNote::Claims(claims) => claims.into_iter().for_each(|claim| self.holder.on_claim(cx, claim)),
             CoreNote::Free { image, index } => self.holder.on_free(cx, image, index),
+            CoreNote::ClaimsAsk => cx.tell(from, CoreNote::ClaimsTaken),
             CoreNote::ClaimsComplete => {
                 self.holder.on_claims_complete();
                 let images = self.holder.next_unclaimed();
@@ -570,10 +575,14 @@ impl Stages {
                 }
             }
             CoreNote::Pace(pace) => self.holder.on_pace(pace),
-            CoreNote::GiveUp => self.holder.chunks.space.give_up_unreadable(),
+            CoreNote::GiveUp => {
+                self.holder.chunks.space.give_up_unreadable();
+                self.group.iter_mut().for_each(|group| group.on_note(cx, from, CoreNote::GiveUp));
+            }
             CoreNote::LookOn => self.delivery.look(cx),
             CoreNote::ReportAsk => self.report(cx),
             CoreNote::Unclaimed { .. }
+            | CoreNote::ClaimsTaken
             | CoreNote::HoldersAsk { .. }
             | CoreNote::InboxSubscribe { .. }
             | CoreNote::InboxPull { .. }

@@ -19,6 +19,7 @@ use logic::group::snapshot::{Preloaded, SnapshotHeader, load};
 use logic::group::state::{Outcome, State};
 use logic::image::store::slot::Slot;
 use logic::seam::io::{Extent, FileId, LogFile, SegmentId};
+use logic::seam::start::NO_PAGES;
 use proto::codec::{Encoder, decode_record, encode_piece, encode_record};
 use proto::description::Description;
 use proto::error::Refusal;
@@ -179,7 +180,7 @@ fn check_state(state: &State) {
     let down: Vec<NodeId> =
         state.ring().members().iter().filter(|member| !member.up).map(|member| member.node).collect();
     assert_eq!(down, [NodeId(3)]);
-    let waiting = state.entries_after(InboxId(3), InboxSeq(2), 100);
+    let waiting = state.reader().entries_after(InboxId(3), InboxSeq(2), 100);
     assert_eq!(
         (waiting[0].seq, waiting[0].image, waiting[0].description.name()),
         (InboxSeq(3), image(13), "picture 13.jpg")
@@ -214,7 +215,7 @@ fn log_is_read_entry_by_entry() {
 
 #[test]
 fn snapshot_and_the_log_after_it_give_the_same_state() {
-    let (mark, mut state) = load(&read("snapshot"), CLUSTER).unwrap();
+    let (mark, mut state) = load(&read("snapshot"), CLUSTER, &NO_PAGES).unwrap();
     assert_eq!(mark, SnapshotMark { index: LogIndex(SNAPSHOT_AT), term: Term(2) });
     let (_, content) = recover(&[mark]);
     for (index, (_, payload)) in (SNAPSHOT_AT + 1..).zip(&content) {
@@ -226,17 +227,18 @@ fn snapshot_and_the_log_after_it_give_the_same_state() {
 #[test]
 fn snapshot_that_was_loaded_ahead_counts_only_if_it_is_whole_and_the_right_one() {
     let bytes = read("snapshot");
-    let ahead = |bytes: &[u8]| Preloaded::new(bytes.chunks(600));
+    let ahead = |bytes: &[u8]| Preloaded::new(bytes.chunks(600), &NO_PAGES);
     let digest = |(mark, state): (SnapshotMark, State)| (mark, state.digest());
-    let expected = digest(load(&bytes, CLUSTER).unwrap());
-    assert_eq!(ahead(&bytes).unwrap().of(&bytes, CLUSTER).map(digest), Some(expected));
-    assert!(ahead(&bytes).unwrap().of(&bytes, ClusterId::UNKNOWN).is_none(), "another cluster");
-    assert!(ahead(&bytes).unwrap().of(&[], CLUSTER).is_none(), "the file became unreadable");
+    let expected = digest(load(&bytes, CLUSTER, &NO_PAGES).unwrap());
+    let loaded = ahead(&bytes).filter(|loaded| loaded.is_of(&bytes, CLUSTER)).unwrap();
+    assert_eq!(digest((loaded.header.mark, loaded.state)), expected);
+    assert!(!ahead(&bytes).unwrap().is_of(&bytes, ClusterId::UNKNOWN), "another cluster");
+    assert!(!ahead(&bytes).unwrap().is_of(&[], CLUSTER), "the file became unreadable");
     for at in (0..bytes.len()).step_by(97) {
         let mut changed = bytes.clone();
         changed[at] ^= 1;
         for damaged in [&changed[..], &bytes[..at]] {
-            assert_eq!(ahead(damaged).is_some(), load(damaged, CLUSTER).is_ok(), "byte {at}");
+            assert_eq!(ahead(damaged).is_some(), load(damaged, CLUSTER, &NO_PAGES).is_ok(), "byte {at}");
         }
     }
 }
@@ -362,7 +364,7 @@ fn files_in_the_first_format_are_refused_by_their_version() {
     for error in [
         Identity::decode(&old("identity")).unwrap_err().to_string(),
         Reader::new(&old("1.seg")).map(|_| ()).unwrap_err().to_string(),
-        load(&old("snapshot"), CLUSTER).map(|_| ()).unwrap_err().to_string(),
+        load(&old("snapshot"), CLUSTER, &NO_PAGES).map(|_| ()).unwrap_err().to_string(),
     ] {
         assert!(error.contains("format version 1, this program supports 2"), "{error}");
     }

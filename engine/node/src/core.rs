@@ -27,11 +27,11 @@ use std::sync::Arc;
 use disk::{ChunkFiles, DataDirView, LogDevice, SnapshotFiles};
 use link::{Accepted, Keys, MeshSeat, Peers, Tasks};
 
-use logic::seam::io::{CoreNote, DriveId, Ticket};
+use logic::seam::io::{CoreNote, DriveId, SnapshotFile, Ticket};
 use logic::seam::view::View;
 use proto::client::ClientRequest;
 use proto::grants::KeyId;
-use proto::ids::{Address, ClusterId, CoreId, Incarnation, LogIndex, NodeId};
+use proto::ids::{Address, ClusterId, CoreId, Incarnation, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::PeerMessage;
 
@@ -85,9 +85,9 @@ pub(crate) enum SmallWrite {
 
 /// A change of a snapshot file.
 pub(crate) enum SnapshotChange {
-    Write { ticket: Ticket, index: LogIndex, offset: u64, bytes: Vec<u8> },
-    Finish { ticket: Ticket, index: LogIndex },
-    Remove { index: LogIndex },
+    Write { ticket: Ticket, file: SnapshotFile, offset: u64, bytes: Vec<u8> },
+    Finish { ticket: Ticket, file: SnapshotFile },
+    Remove { file: SnapshotFile },
 }
 
 /// Who this node is, as needed to check a handshake.

@@ -84,6 +84,11 @@ impl PeerMessage {
             PeerMessage::SnapshotAsk { offset, .. } => sector_offset(*offset),
             PeerMessage::SnapshotOffer { .. } | PeerMessage::SnapshotGone { .. } => Ok(()),
             PeerMessage::FetchFailed { image: id, .. } => image(*id),
+            PeerMessage::PageAsk { page } | PeerMessage::Page { page, .. } => page.check(),
+            PeerMessage::DescriptionsAsk { records } => {
+                length("records", records.len(), 1, crate::limits::WAITING_PAGE)
+            }
+            PeerMessage::Descriptions { .. } => Ok(()),
             PeerMessage::Compare(told) => length("checkpoints", told.checkpoints.len(), 0, CHECKPOINTS_MAX),
             PeerMessage::Ping { unreached } => length("unreached", unreached.len(), 0, NODES_MAX),
             PeerMessage::Pong { reached } => length("reached", reached.len(), 0, NODES_MAX),

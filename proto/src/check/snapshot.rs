@@ -5,6 +5,7 @@ use super::{
     range, seal,
 };
 use crate::limits::{HOLDERS_MAX, IMAGE_BYTES_MAX, LINKS_MAX, NODES_MAX, NODES_REMOVED_MAX, READY_INBOXES_MAX};
+use crate::pages::{PAGE_BYTES_MAX, PageRef, PartiesItem};
 use crate::snapshot::{Head, ImageItem, InboxItem, PIECE_ITEMS_MAX, Piece, SessionItem, UndeliveredItem};
 
 impl crate::slips::Slip {
@@ -17,6 +18,8 @@ impl Piece {
     /// The number of items in all its lists.
     pub fn items(&self) -> usize {
         let of_pools = self.outs.len() + self.spent.len();
+        let of_root =
+            self.senders.len() + self.parties.len() + self.holders.len() + self.described.len() + self.pages.len();
         self.grants.len()
             + self.inboxes.len()
             + self.sessions.len()
@@ -24,6 +27,7 @@ impl Piece {
             + self.undelivered.len()
             + self.slips.len()
             + of_pools
+            + of_root
     }
 
     /// Whether each item keeps the rules.
@@ -37,6 +41,12 @@ impl Piece {
         self.images.iter().try_for_each(ImageItem::check)?;
         self.slips.iter().try_for_each(|item| item.slip.check())?;
         self.outs.iter().try_for_each(|out| out.work.check().and(super::pools::worker_name(&out.worker)))?;
+        self.senders.iter().chain(&self.parties).try_for_each(PartiesItem::check)?;
+        for item in &self.holders {
+            holders(&item.whole, 0, HOLDERS_MAX)?;
+            holders(&item.coming, 0, HOLDERS_MAX)?;
+        }
+        self.described.iter().map(|item| &item.page).chain(&self.pages).try_for_each(PageRef::check)?;
         self.undelivered.iter().try_for_each(UndeliveredItem::check)
     }
 }
@@ -98,5 +108,20 @@ impl UndeliveredItem {
         // An image without holders is damaged.
         holders(&self.holders, 0, HOLDERS_MAX)?;
         holders(&self.coming, 0, HOLDERS_MAX)
+    }
+}
+
+impl PartiesItem {
+    fn check(&self) -> Result<(), CheckError> {
+        inner_name("parties.sender", &self.sender)?;
+        length("parties.receivers", self.receivers.len(), 0, READY_INBOXES_MAX)?;
+        self.receivers.iter().try_for_each(|&id| inbox(id))?;
+        distinct("parties.receivers", self.receivers.iter())
+    }
+}
+
+impl PageRef {
+    pub(crate) fn check(&self) -> Result<(), CheckError> {
+        length("page", self.length as usize, 1, PAGE_BYTES_MAX)
     }
 }

@@ -7118,5 +7118,169 @@ impl ::core::fmt::Debug for Tally<'_> {
       ds.finish()
   }
 }
+pub enum PageRefOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct PageRef<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for PageRef<'a> {
+  type Inner = PageRef<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> PageRef<'a> {
+  pub const VT_INDEX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PART: ::flatbuffers::VOffsetT = 6;
+  pub const VT_OFFSET: ::flatbuffers::VOffsetT = 8;
+  pub const VT_LENGTH: ::flatbuffers::VOffsetT = 10;
+  pub const VT_CHECKSUM: ::flatbuffers::VOffsetT = 12;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    PageRef { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PageRefArgs
+  ) -> ::flatbuffers::WIPOffset<PageRef<'bldr>> {
+    let mut builder = PageRefBuilder::new(_fbb);
+    builder.add_index(args.index);
+    builder.add_checksum(args.checksum);
+    builder.add_length(args.length);
+    builder.add_offset(args.offset);
+    builder.add_part(args.part);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn index(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PageRef::VT_INDEX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn part(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(PageRef::VT_PART, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn offset(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(PageRef::VT_OFFSET, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn length(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(PageRef::VT_LENGTH, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn checksum(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(PageRef::VT_CHECKSUM, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for PageRef<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("index", Self::VT_INDEX, false)?
+     .visit_field::<u32>("part", Self::VT_PART, false)?
+     .visit_field::<u32>("offset", Self::VT_OFFSET, false)?
+     .visit_field::<u32>("length", Self::VT_LENGTH, false)?
+     .visit_field::<u32>("checksum", Self::VT_CHECKSUM, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PageRefArgs {
+    pub index: u64,
+    pub part: u32,
+    pub offset: u32,
+    pub length: u32,
+    pub checksum: u32,
+}
+impl<'a> Default for PageRefArgs {
+  #[inline]
+  fn default() -> Self {
+    PageRefArgs {
+      index: 0,
+      part: 0,
+      offset: 0,
+      length: 0,
+      checksum: 0,
+    }
+  }
+}
+
+pub struct PageRefBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PageRefBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_index(&mut self, index: u64) {
+    self.fbb_.push_slot::<u64>(PageRef::VT_INDEX, index, 0);
+  }
+  #[inline]
+  pub fn add_part(&mut self, part: u32) {
+    self.fbb_.push_slot::<u32>(PageRef::VT_PART, part, 0);
+  }
+  #[inline]
+  pub fn add_offset(&mut self, offset: u32) {
+    self.fbb_.push_slot::<u32>(PageRef::VT_OFFSET, offset, 0);
+  }
+  #[inline]
+  pub fn add_length(&mut self, length: u32) {
+    self.fbb_.push_slot::<u32>(PageRef::VT_LENGTH, length, 0);
+  }
+  #[inline]
+  pub fn add_checksum(&mut self, checksum: u32) {
+    self.fbb_.push_slot::<u32>(PageRef::VT_CHECKSUM, checksum, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PageRefBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PageRefBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<PageRef<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for PageRef<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("PageRef");
+      ds.field("index", &self.index());
+      ds.field("part", &self.part());
+      ds.field("offset", &self.offset());
+      ds.field("length", &self.length());
+      ds.field("checksum", &self.checksum());
+      ds.finish()
+  }
+}
 }  // pub mod ids
 

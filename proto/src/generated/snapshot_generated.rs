@@ -634,6 +634,7 @@ impl<'a> Head<'a> {
   pub const VT_POSTPONED: ::flatbuffers::VOffsetT = 34;
   pub const VT_CHAIN: ::flatbuffers::VOffsetT = 36;
   pub const VT_CHECKPOINTS: ::flatbuffers::VOffsetT = 38;
+  pub const VT_PAGED: ::flatbuffers::VOffsetT = 40;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -661,6 +662,7 @@ impl<'a> Head<'a> {
     if let Some(x) = args.ring { builder.add_ring(x); }
     if let Some(x) = args.cluster { builder.add_cluster(x); }
     builder.add_enabled(args.enabled);
+    builder.add_paged(args.paged);
     builder.add_voters(args.voters);
     builder.add_copies(args.copies);
     builder.finish()
@@ -793,6 +795,13 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Checkpoint>>>(Head::VT_CHECKPOINTS, None)}
   }
+  #[inline]
+  pub fn paged(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Head::VT_PAGED, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -819,6 +828,7 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Postponed>>("postponed", Self::VT_POSTPONED, false)?
      .visit_field::<u64>("chain", Self::VT_CHAIN, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Checkpoint>>>("checkpoints", Self::VT_CHECKPOINTS, false)?
+     .visit_field::<bool>("paged", Self::VT_PAGED, false)?
      .finish();
     Ok(())
   }
@@ -842,6 +852,7 @@ pub struct HeadArgs<'a> {
     pub postponed: Option<::flatbuffers::WIPOffset<super::ids::Postponed<'a>>>,
     pub chain: u64,
     pub checkpoints: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Checkpoint>>>,
+    pub paged: bool,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -865,6 +876,7 @@ impl<'a> Default for HeadArgs<'a> {
       postponed: None,
       chain: 0,
       checkpoints: None,
+      paged: false,
     }
   }
 }
@@ -947,6 +959,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Head::VT_CHECKPOINTS, checkpoints);
   }
   #[inline]
+  pub fn add_paged(&mut self, paged: bool) {
+    self.fbb_.push_slot::<bool>(Head::VT_PAGED, paged, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -984,6 +1000,7 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("postponed", &self.postponed());
       ds.field("chain", &self.chain());
       ds.field("checkpoints", &self.checkpoints());
+      ds.field("paged", &self.paged());
       ds.finish()
   }
 }
@@ -1191,6 +1208,8 @@ impl<'a> Inbox<'a> {
   pub const VT_ACKED_RECORD: ::flatbuffers::VOffsetT = 10;
   pub const VT_SEAL: ::flatbuffers::VOffsetT = 12;
   pub const VT_EXTRA: ::flatbuffers::VOffsetT = 14;
+  pub const VT_LAST: ::flatbuffers::VOffsetT = 16;
+  pub const VT_BYTES: ::flatbuffers::VOffsetT = 18;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1202,6 +1221,8 @@ impl<'a> Inbox<'a> {
     args: &'args InboxArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Inbox<'bldr>> {
     let mut builder = InboxBuilder::new(_fbb);
+    builder.add_bytes(args.bytes);
+    builder.add_last(args.last);
     builder.add_acked_record(args.acked_record);
     builder.add_acked(args.acked);
     builder.add_inbox(args.inbox);
@@ -1254,6 +1275,20 @@ impl<'a> Inbox<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Extra>>(Inbox::VT_EXTRA, None)}
   }
+  #[inline]
+  pub fn last(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Inbox::VT_LAST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Inbox::VT_BYTES, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Inbox<'_> {
@@ -1268,6 +1303,8 @@ impl ::flatbuffers::Verifiable for Inbox<'_> {
      .visit_field::<u64>("acked_record", Self::VT_ACKED_RECORD, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("seal", Self::VT_SEAL, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Extra>>("extra", Self::VT_EXTRA, false)?
+     .visit_field::<u64>("last", Self::VT_LAST, false)?
+     .visit_field::<u64>("bytes", Self::VT_BYTES, false)?
      .finish();
     Ok(())
   }
@@ -1279,6 +1316,8 @@ pub struct InboxArgs<'a> {
     pub acked_record: u64,
     pub seal: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub extra: Option<::flatbuffers::WIPOffset<Extra<'a>>>,
+    pub last: u64,
+    pub bytes: u64,
 }
 impl<'a> Default for InboxArgs<'a> {
   #[inline]
@@ -1290,6 +1329,8 @@ impl<'a> Default for InboxArgs<'a> {
       acked_record: 0,
       seal: None,
       extra: None,
+      last: 0,
+      bytes: 0,
     }
   }
 }
@@ -1324,6 +1365,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Extra>>(Inbox::VT_EXTRA, extra);
   }
   #[inline]
+  pub fn add_last(&mut self, last: u64) {
+    self.fbb_.push_slot::<u64>(Inbox::VT_LAST, last, 0);
+  }
+  #[inline]
+  pub fn add_bytes(&mut self, bytes: u64) {
+    self.fbb_.push_slot::<u64>(Inbox::VT_BYTES, bytes, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     InboxBuilder {
@@ -1348,6 +1397,8 @@ impl ::core::fmt::Debug for Inbox<'_> {
       ds.field("acked_record", &self.acked_record());
       ds.field("seal", &self.seal());
       ds.field("extra", &self.extra());
+      ds.field("last", &self.last());
+      ds.field("bytes", &self.bytes());
       ds.finish()
   }
 }
@@ -2373,6 +2424,7 @@ impl<'a> Slip<'a> {
   pub const VT_CONTENT: ::flatbuffers::VOffsetT = 6;
   pub const VT_LOG_MS: ::flatbuffers::VOffsetT = 8;
   pub const VT_SLIP: ::flatbuffers::VOffsetT = 10;
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2384,6 +2436,7 @@ impl<'a> Slip<'a> {
     args: &'args SlipArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Slip<'bldr>> {
     let mut builder = SlipBuilder::new(_fbb);
+    builder.add_inbox(args.inbox);
     builder.add_log_ms(args.log_ms);
     builder.add_content(args.content);
     if let Some(x) = args.slip { builder.add_slip(x); }
@@ -2420,6 +2473,13 @@ impl<'a> Slip<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Slip>>(Slip::VT_SLIP, None).unwrap()}
   }
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Slip::VT_INBOX, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Slip<'_> {
@@ -2432,6 +2492,7 @@ impl ::flatbuffers::Verifiable for Slip<'_> {
      .visit_field::<u64>("content", Self::VT_CONTENT, false)?
      .visit_field::<u64>("log_ms", Self::VT_LOG_MS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Slip>>("slip", Self::VT_SLIP, true)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
      .finish();
     Ok(())
   }
@@ -2441,6 +2502,7 @@ pub struct SlipArgs<'a> {
     pub content: u64,
     pub log_ms: u64,
     pub slip: Option<::flatbuffers::WIPOffset<super::ids::Slip<'a>>>,
+    pub inbox: u64,
 }
 impl<'a> Default for SlipArgs<'a> {
   #[inline]
@@ -2450,6 +2512,7 @@ impl<'a> Default for SlipArgs<'a> {
       content: 0,
       log_ms: 0,
       slip: None, // required field
+      inbox: 0,
     }
   }
 }
@@ -2476,6 +2539,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SlipBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Slip>>(Slip::VT_SLIP, slip);
   }
   #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(Slip::VT_INBOX, inbox, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> SlipBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     SlipBuilder {
@@ -2499,6 +2566,419 @@ impl ::core::fmt::Debug for Slip<'_> {
       ds.field("content", &self.content());
       ds.field("log_ms", &self.log_ms());
       ds.field("slip", &self.slip());
+      ds.field("inbox", &self.inbox());
+      ds.finish()
+  }
+}
+pub enum PartiesOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Parties<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Parties<'a> {
+  type Inner = Parties<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Parties<'a> {
+  pub const VT_NUMBER: ::flatbuffers::VOffsetT = 4;
+  pub const VT_SENDER: ::flatbuffers::VOffsetT = 6;
+  pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Parties { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PartiesArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Parties<'bldr>> {
+    let mut builder = PartiesBuilder::new(_fbb);
+    builder.add_number(args.number);
+    if let Some(x) = args.receivers { builder.add_receivers(x); }
+    if let Some(x) = args.sender { builder.add_sender(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn number(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Parties::VT_NUMBER, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn sender(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Parties::VT_SENDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn receivers(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Parties::VT_RECEIVERS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Parties<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("number", Self::VT_NUMBER, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("sender", Self::VT_SENDER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("receivers", Self::VT_RECEIVERS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PartiesArgs<'a> {
+    pub number: u64,
+    pub sender: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub receivers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+}
+impl<'a> Default for PartiesArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PartiesArgs {
+      number: 0,
+      sender: None, // required field
+      receivers: None, // required field
+    }
+  }
+}
+
+pub struct PartiesBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PartiesBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_number(&mut self, number: u64) {
+    self.fbb_.push_slot::<u64>(Parties::VT_NUMBER, number, 0);
+  }
+  #[inline]
+  pub fn add_sender(&mut self, sender: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Parties::VT_SENDER, sender);
+  }
+  #[inline]
+  pub fn add_receivers(&mut self, receivers: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Parties::VT_RECEIVERS, receivers);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PartiesBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PartiesBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Parties<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Parties::VT_SENDER,"sender");
+    self.fbb_.required(o, Parties::VT_RECEIVERS,"receivers");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Parties<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Parties");
+      ds.field("number", &self.number());
+      ds.field("sender", &self.sender());
+      ds.field("receivers", &self.receivers());
+      ds.finish()
+  }
+}
+pub enum HoldersOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Holders<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Holders<'a> {
+  type Inner = Holders<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Holders<'a> {
+  pub const VT_NUMBER: ::flatbuffers::VOffsetT = 4;
+  pub const VT_WHOLE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_COMING: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Holders { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args HoldersArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Holders<'bldr>> {
+    let mut builder = HoldersBuilder::new(_fbb);
+    builder.add_number(args.number);
+    if let Some(x) = args.coming { builder.add_coming(x); }
+    if let Some(x) = args.whole { builder.add_whole(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn number(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Holders::VT_NUMBER, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn whole(&self) -> ::flatbuffers::Vector<'a, super::ids::Holder> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>(Holders::VT_WHOLE, None).unwrap()}
+  }
+  #[inline]
+  pub fn coming(&self) -> ::flatbuffers::Vector<'a, super::ids::Holder> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>(Holders::VT_COMING, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Holders<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("number", Self::VT_NUMBER, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Holder>>>("whole", Self::VT_WHOLE, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Holder>>>("coming", Self::VT_COMING, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct HoldersArgs<'a> {
+    pub number: u64,
+    pub whole: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>,
+    pub coming: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>,
+}
+impl<'a> Default for HoldersArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    HoldersArgs {
+      number: 0,
+      whole: None, // required field
+      coming: None, // required field
+    }
+  }
+}
+
+pub struct HoldersBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HoldersBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_number(&mut self, number: u64) {
+    self.fbb_.push_slot::<u64>(Holders::VT_NUMBER, number, 0);
+  }
+  #[inline]
+  pub fn add_whole(&mut self, whole: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Holder>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Holders::VT_WHOLE, whole);
+  }
+  #[inline]
+  pub fn add_coming(&mut self, coming: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Holder>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Holders::VT_COMING, coming);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HoldersBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    HoldersBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Holders<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Holders::VT_WHOLE,"whole");
+    self.fbb_.required(o, Holders::VT_COMING,"coming");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Holders<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Holders");
+      ds.field("number", &self.number());
+      ds.field("whole", &self.whole());
+      ds.field("coming", &self.coming());
+      ds.finish()
+  }
+}
+pub enum DescribedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Described<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Described<'a> {
+  type Inner = Described<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Described<'a> {
+  pub const VT_FIRST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_LAST: ::flatbuffers::VOffsetT = 6;
+  pub const VT_COUNT: ::flatbuffers::VOffsetT = 8;
+  pub const VT_PAGE: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Described { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args DescribedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Described<'bldr>> {
+    let mut builder = DescribedBuilder::new(_fbb);
+    builder.add_last(args.last);
+    builder.add_first(args.first);
+    if let Some(x) = args.page { builder.add_page(x); }
+    builder.add_count(args.count);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn first(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Described::VT_FIRST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn last(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Described::VT_LAST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn count(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Described::VT_COUNT, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn page(&self) -> super::ids::PageRef<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::PageRef>>(Described::VT_PAGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Described<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("first", Self::VT_FIRST, false)?
+     .visit_field::<u64>("last", Self::VT_LAST, false)?
+     .visit_field::<u32>("count", Self::VT_COUNT, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::PageRef>>("page", Self::VT_PAGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct DescribedArgs<'a> {
+    pub first: u64,
+    pub last: u64,
+    pub count: u32,
+    pub page: Option<::flatbuffers::WIPOffset<super::ids::PageRef<'a>>>,
+}
+impl<'a> Default for DescribedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    DescribedArgs {
+      first: 0,
+      last: 0,
+      count: 0,
+      page: None, // required field
+    }
+  }
+}
+
+pub struct DescribedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_first(&mut self, first: u64) {
+    self.fbb_.push_slot::<u64>(Described::VT_FIRST, first, 0);
+  }
+  #[inline]
+  pub fn add_last(&mut self, last: u64) {
+    self.fbb_.push_slot::<u64>(Described::VT_LAST, last, 0);
+  }
+  #[inline]
+  pub fn add_count(&mut self, count: u32) {
+    self.fbb_.push_slot::<u32>(Described::VT_COUNT, count, 0);
+  }
+  #[inline]
+  pub fn add_page(&mut self, page: ::flatbuffers::WIPOffset<super::ids::PageRef<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::PageRef>>(Described::VT_PAGE, page);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DescribedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    DescribedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Described<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Described::VT_PAGE,"page");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Described<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Described");
+      ds.field("first", &self.first());
+      ds.field("last", &self.last());
+      ds.field("count", &self.count());
+      ds.field("page", &self.page());
       ds.finish()
   }
 }
@@ -2528,6 +3008,11 @@ impl<'a> Piece<'a> {
   pub const VT_SPENT: ::flatbuffers::VOffsetT = 18;
   pub const VT_SLIPS: ::flatbuffers::VOffsetT = 20;
   pub const VT_TERMS: ::flatbuffers::VOffsetT = 22;
+  pub const VT_SENDERS: ::flatbuffers::VOffsetT = 24;
+  pub const VT_PARTIES: ::flatbuffers::VOffsetT = 26;
+  pub const VT_HOLDERS: ::flatbuffers::VOffsetT = 28;
+  pub const VT_DESCRIBED: ::flatbuffers::VOffsetT = 30;
+  pub const VT_PAGES: ::flatbuffers::VOffsetT = 32;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2539,6 +3024,11 @@ impl<'a> Piece<'a> {
     args: &'args PieceArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Piece<'bldr>> {
     let mut builder = PieceBuilder::new(_fbb);
+    if let Some(x) = args.pages { builder.add_pages(x); }
+    if let Some(x) = args.described { builder.add_described(x); }
+    if let Some(x) = args.holders { builder.add_holders(x); }
+    if let Some(x) = args.parties { builder.add_parties(x); }
+    if let Some(x) = args.senders { builder.add_senders(x); }
     if let Some(x) = args.terms { builder.add_terms(x); }
     if let Some(x) = args.slips { builder.add_slips(x); }
     if let Some(x) = args.spent { builder.add_spent(x); }
@@ -2623,6 +3113,41 @@ impl<'a> Piece<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Terms>>>>(Piece::VT_TERMS, None)}
   }
+  #[inline]
+  pub fn senders(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Parties<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Parties>>>>(Piece::VT_SENDERS, None)}
+  }
+  #[inline]
+  pub fn parties(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Parties<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Parties>>>>(Piece::VT_PARTIES, None)}
+  }
+  #[inline]
+  pub fn holders(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Holders<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Holders>>>>(Piece::VT_HOLDERS, None)}
+  }
+  #[inline]
+  pub fn described(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Described<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Described>>>>(Piece::VT_DESCRIBED, None)}
+  }
+  #[inline]
+  pub fn pages(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::PageRef<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::PageRef>>>>(Piece::VT_PAGES, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Piece<'_> {
@@ -2641,6 +3166,11 @@ impl ::flatbuffers::Verifiable for Piece<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Spent>>>>("spent", Self::VT_SPENT, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Slip>>>>("slips", Self::VT_SLIPS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Terms>>>>("terms", Self::VT_TERMS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Parties>>>>("senders", Self::VT_SENDERS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Parties>>>>("parties", Self::VT_PARTIES, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Holders>>>>("holders", Self::VT_HOLDERS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Described>>>>("described", Self::VT_DESCRIBED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::PageRef>>>>("pages", Self::VT_PAGES, false)?
      .finish();
     Ok(())
   }
@@ -2656,6 +3186,11 @@ pub struct PieceArgs<'a> {
     pub spent: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Spent<'a>>>>>,
     pub slips: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Slip<'a>>>>>,
     pub terms: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Terms<'a>>>>>,
+    pub senders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Parties<'a>>>>>,
+    pub parties: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Parties<'a>>>>>,
+    pub holders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Holders<'a>>>>>,
+    pub described: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Described<'a>>>>>,
+    pub pages: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::PageRef<'a>>>>>,
 }
 impl<'a> Default for PieceArgs<'a> {
   #[inline]
@@ -2671,6 +3206,11 @@ impl<'a> Default for PieceArgs<'a> {
       spent: None,
       slips: None,
       terms: None,
+      senders: None,
+      parties: None,
+      holders: None,
+      described: None,
+      pages: None,
     }
   }
 }
@@ -2721,6 +3261,26 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PieceBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_TERMS, terms);
   }
   #[inline]
+  pub fn add_senders(&mut self, senders: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Parties<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_SENDERS, senders);
+  }
+  #[inline]
+  pub fn add_parties(&mut self, parties: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Parties<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_PARTIES, parties);
+  }
+  #[inline]
+  pub fn add_holders(&mut self, holders: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Holders<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_HOLDERS, holders);
+  }
+  #[inline]
+  pub fn add_described(&mut self, described: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Described<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_DESCRIBED, described);
+  }
+  #[inline]
+  pub fn add_pages(&mut self, pages: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<super::ids::PageRef<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_PAGES, pages);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PieceBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PieceBuilder {
@@ -2748,6 +3308,11 @@ impl ::core::fmt::Debug for Piece<'_> {
       ds.field("spent", &self.spent());
       ds.field("slips", &self.slips());
       ds.field("terms", &self.terms());
+      ds.field("senders", &self.senders());
+      ds.field("parties", &self.parties());
+      ds.field("holders", &self.holders());
+      ds.field("described", &self.described());
+      ds.field("pages", &self.pages());
       ds.finish()
   }
 }

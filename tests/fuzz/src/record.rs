@@ -343,12 +343,12 @@ impl Model {
         assert_eq!(live, expected);
         for (id, inbox) in &self.inboxes {
             assert_eq!(state.inbox_of(&inbox.name), Some((*id, InboxSeq(inbox.acked))));
-            let entries = state.entries_after(*id, InboxSeq(0), usize::MAX);
+            let entries = state.reader().entries_after(*id, InboxSeq(0), usize::MAX);
             let found: Vec<(u64, LogIndex)> = entries.iter().map(|entry| (entry.seq.0, entry.index)).collect();
             let expected = (inbox.acked + 1..).zip(inbox.assigned[inbox.acked as usize..].iter().copied());
             assert_eq!(found, expected.collect::<Vec<_>>(), "the inbox has a gap");
             let after = inbox.acked + entries.len() as u64 / 2;
-            let later = state.entries_after(*id, InboxSeq(after), 2);
+            let later = state.reader().entries_after(*id, InboxSeq(after), 2);
             assert!(later.iter().map(|entry| entry.seq.0).eq((after + 1..=inbox.assigned.len() as u64).take(2)));
         }
     }

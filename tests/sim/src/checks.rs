@@ -156,6 +156,16 @@ impl Checks {
         }
     }
 
+    /// Checks the descriptions in a snapshot, as far as their images still wait.
+    pub fn descriptions_of(&mut self, state: &State) {
+        for (_, image) in state.undelivered() {
+            if let Some(expected) = self.state.remembered(image).description {
+                self.made += 1;
+                assert_eq!(state.remembered(image).description, Some(expected), "a snapshot describes {image} wrongly");
+            }
+        }
+    }
+
     /// What the committed records make of the cluster.
     pub fn state(&self) -> &State {
         &self.state

@@ -260,7 +260,8 @@ impl GroupDisk {
             vote: self.vote.clone(),
             segments: self.segments.iter().map(|(&segment, bytes)| (segment, bytes.as_slice())).collect(),
             rounds: &self.rounds,
-            snapshots: self.snapshots.whole.iter().map(|(&index, bytes)| (index, bytes.as_slice())).collect(),
+            snapshots: self.snapshots.roots().collect(),
+            pages: &self.snapshots.whole,
         }
     }
 

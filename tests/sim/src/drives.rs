@@ -64,7 +64,7 @@ impl Node {
         }
         let group = (core == CoreId(0)).then(|| {
             let start = self.group.start();
-            let newest = Preloaded::new(start.snapshots.last().map(|(_, bytes)| bytes));
+            let newest = Preloaded::new(start.snapshots.last().map(|(_, bytes)| bytes), start.pages);
             RecoveredGroup::new(config, &start, newest, now, out)
         });
         let mut shard = Shard::of(config, RecoveredStore::new(config, files, starts, now), group.transpose()?);

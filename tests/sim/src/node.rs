@@ -6,12 +6,12 @@ use logic::group::consensus::Standing;
 use logic::image::store::layout::{FILE_BYTES, drive_of};
 use logic::image::store::slot::Slot;
 use logic::seam::io::{
-    BufId, DiskError, DriveId, Effect, Extent, FileId, Input, LogWrite, Now, Room, SegmentId, Ticket,
+    BufId, DiskError, DriveId, Effect, Extent, FileId, Input, LogWrite, Now, Room, SegmentId, SnapshotFile, Ticket,
 };
 use logic::seam::limits::{DISK_HANGS_US, TICK_US};
 use logic::seam::start::{Beginning, ShardConfig, ShardStart};
 use logic::shard::Shard;
-use proto::ids::{Address, CoreId, LogIndex, NodeId};
+use proto::ids::{Address, CoreId, NodeId};
 use proto::versions::Version;
 
 use crate::clock::Clock;
@@ -50,8 +50,8 @@ pub(crate) enum Done {
     Flush { ticket: Ticket, drop_from: Option<SegmentId>, writes: Vec<LogWrite> },
     Retire { end: SegmentId },
     Snapshot { ticket: Ticket, part: SnapshotPart },
-    SnapshotFinish { ticket: Ticket, index: LogIndex },
-    SnapshotRead { ticket: Ticket, index: LogIndex, offset: u64, length: u32 },
+    SnapshotFinish { ticket: Ticket, file: SnapshotFile },
+    SnapshotRead { ticket: Ticket, file: SnapshotFile, offset: u64, length: u32 },
     Segment { segment: SegmentId, header: Box<[u8; 512]> },
     LogRead { ticket: Ticket, segment: SegmentId, offset: u32, length: u32 },
     Vote { ticket: Ticket, sector: Box<[u8; 512]> },
@@ -336,11 +336,14 @@ impl World {
     }
 
     /// A node may discard a received snapshot that it has not installed. Its entries then count only once the log has them on disk.
-    pub(crate) fn remove_snapshot(&mut self, id: NodeId, index: LogIndex) {
+    pub(crate) fn remove_snapshot(&mut self, id: NodeId, file: SnapshotFile) {
+        let SnapshotFile::Root(index) = file else {
+            return self.nodes.get_mut(&id).expect("a known node").group.snapshots.remove(file);
+        };
         let is_ahead = self.standing(id).is_some_and(|standing| standing.applied < index);
         let node = self.nodes.get_mut(&id).expect("a known node");
         let is_discarded = is_ahead && node.newest_snapshot() == index.0;
-        node.group.snapshots.remove(index);
+        node.group.snapshots.remove(file);
         if is_discarded {
             let upto = node.newest_snapshot();
             node.durable = node.group.durable(&self.checks.chosen_upto(upto), upto);
@@ -421,7 +424,7 @@ impl World {
                     let gone = node.group.segments.keys().copied().take_while(|segment| *segment < end).collect();
                     node.group.tear_removal(gone, &mut self.random);
                 }
-                Done::SnapshotFinish { index, .. } if happens => node.group.snapshots.finish(index),
+                Done::SnapshotFinish { file, .. } if happens => node.group.snapshots.finish(file),
                 Done::Vote { sector, .. } if happens => {
                     let copies = node.group.vote.get_or_insert_with(|| [Box::new([0; 512]), Box::new([0; 512])]);
                     copies[0] = sector;
@@ -610,17 +613,24 @@ impl World {
                 }
                 Input::SnapshotWritten { ticket, result }
             }
-            Done::SnapshotFinish { ticket, index } => {
-                self.snapshots += 1;
-                node.group.snapshots.finish(index);
-                node.durable.extend(self.checks.chosen_upto(index.0));
+            Done::SnapshotFinish { ticket, file } => {
+                node.group.snapshots.finish(file);
+                if let SnapshotFile::Root(index) = file {
+                    self.snapshots += 1;
+                    node.durable.extend(self.checks.chosen_upto(index.0));
+                    node.group
+                        .snapshots
+                        .described(node.group.cluster)
+                        .iter()
+                        .for_each(|state| self.checks.descriptions_of(state));
+                }
                 Input::SnapshotFinished { ticket, result: Ok(()) }
             }
-            Done::SnapshotRead { ticket, index, offset, length } => {
+            Done::SnapshotRead { ticket, file, offset, length } => {
                 let found = node
                     .group
                     .snapshots
-                    .read(index, offset, length)
+                    .read(file, offset, length)
                     .filter(|_| reads(DriveId(0)))
                     .ok_or(DiskError::Unreadable);
                 let result = if is_refused(ticket) { Err(DiskError::Refused) } else { found };

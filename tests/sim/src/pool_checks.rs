@@ -95,7 +95,7 @@ impl PoolChecks {
             self.pools.push(changed.inbox);
         }
         let of = |&pool: &InboxId| {
-            state.entries_after(pool, InboxSeq(0), usize::MAX).into_iter().map(move |entry| (pool, entry.seq))
+            state.reader().entries_after(pool, InboxSeq(0), usize::MAX).into_iter().map(move |entry| (pool, entry.seq))
         };
         let now: BTreeMap<Place, Option<Work>> =
             self.pools.iter().flat_map(of).map(|place| (place, state.work_at(place))).collect();

@@ -126,7 +126,7 @@ impl Truth {
 fn filter_listing(search: &Search, state: &State) -> Option<Truth> {
     let mut images: Vec<WaitingImage> = Vec::new();
     loop {
-        let page = state.waiting_after(&search.name, images.last().map_or(InboxSeq(0), |last| last.seq))?;
+        let page = state.reader().waiting_after(&search.name, images.last().map_or(InboxSeq(0), |last| last.seq))?;
         if page.images.is_empty() {
             break;
         }

@@ -126,7 +126,7 @@ fn draw_search(random: &mut Random, state: &State) -> Search {
         return search;
     }
     search.name.clone_from(&random.pick(&inboxes).name);
-    let images = state.waiting_after(&search.name, InboxSeq(0)).expect("it was listed").images;
+    let images = state.reader().waiting_after(&search.name, InboxSeq(0)).expect("it was listed").images;
     let model = random.pick(&images);
     if random.chance(50) {
         search.past = InboxSeq(random.pick(&images).seq.0 + random.within(0, 3) - 1);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use client::session::Routing;
 use logic::seam::io::{ConnId, Input};
-use logic::seam::mutant::with_grants_max;
+use logic::seam::mutant::{with_grants_max, with_tiny_pages};
 use proto::client::{Begin, ClientReply, ClientRequest, Target};
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, ImageId, LogIndex, NodeId, RequestId, Sequence};
@@ -961,7 +961,7 @@ impl Run {
         self.watcher = limits.visitors.then(|| Watcher::new(seed));
         self.keyholders = (limits.visitors && seed % 13 < 4).then(|| Keyholders::new(seed));
         let grants_max = if seed % 13 < 2 { FEW_GRANTS } else { GRANTS_MAX };
-        with_grants_max(grants_max, || self.torment_and_check(seed, limits))
+        with_tiny_pages(|| with_grants_max(grants_max, || self.torment_and_check(seed, limits)))
     }
 
     fn torment_and_check(&mut self, seed: u64, limits: Limits) -> Done {

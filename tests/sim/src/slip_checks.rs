@@ -44,7 +44,7 @@ impl SlipChecks {
         if let Some(&[inbox]) = outcome.accepted() {
             let place = state.last_of(inbox).expect("it has just got an image");
             let name = state.name_of(inbox).expect("it has just got an image");
-            let sender = state.waiting_at(name, place, 0).expect("the image waits").placed.image.sender;
+            let sender = state.reader().waiting_at(name, place, 0).expect("the image waits").placed.image.sender;
             let slip = state.slip(&sender, name, ready.description.shown()).ok().flatten();
             assert_eq!(slip.map(|slip| (slip.place, slip.fingerprint)), Some((place, ready.fingerprint)), "its slip");
             self.accepted.push(Upload {

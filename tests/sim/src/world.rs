@@ -614,14 +614,14 @@ impl World {
             }
             Effect::LogFlush { ticket, drop_from, writes } => Done::Flush { ticket, drop_from, writes },
             Effect::SegmentsRetire { end } => Done::Retire { end },
-            Effect::SnapshotWrite { ticket, index, offset, bytes } => {
-                Done::Snapshot { ticket, part: SnapshotPart { index, offset, bytes } }
+            Effect::SnapshotWrite { ticket, file, offset, bytes } => {
+                Done::Snapshot { ticket, part: SnapshotPart { file, offset, bytes } }
             }
-            Effect::SnapshotFinish { ticket, index } => Done::SnapshotFinish { ticket, index },
-            Effect::SnapshotRead { ticket, index, offset, length } => {
-                Done::SnapshotRead { ticket, index, offset, length }
+            Effect::SnapshotFinish { ticket, file } => Done::SnapshotFinish { ticket, file },
+            Effect::SnapshotRead { ticket, file, offset, length } => {
+                Done::SnapshotRead { ticket, file, offset, length }
             }
-            Effect::SnapshotRemove { index } => return self.remove_snapshot(at.node, index),
+            Effect::SnapshotRemove { file } => return self.remove_snapshot(at.node, file),
             Effect::SegmentPrepare { segment, header } => Done::Segment { segment, header },
             Effect::LogRead { ticket, segment, offset, length } => Done::LogRead { ticket, segment, offset, length },
             Effect::VoteWrite { ticket, sector } => Done::Vote { ticket, sector },

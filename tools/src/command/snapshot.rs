@@ -5,8 +5,9 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use disk::PageFolder;
 use disk::log_files::SegmentMap;
-use logic::group::snapshot::{SnapshotHeader, load};
+use logic::group::snapshot::{SnapshotHeader, check_descriptions, load};
 use proto::ids::NodeId;
 use proto::versions::Version;
 use serde_json::{Value, json};
@@ -99,14 +100,16 @@ impl Look {
             0 => None, // An empty file cannot be mapped.
             _ => Some(SegmentMap::open(path).and_then(|map| map.touch(0, map.len()).map(|()| map)).map_err(unread)?),
         };
+        let pages = PageFolder::list(&path.with_file_name(".")).map_err(unread)?;
         let bytes = map.as_deref().unwrap_or_default();
-        Ok(Look { path: path.to_owned(), bytes: bytes.len(), found: facts(bytes) })
+        Ok(Look { path: path.to_owned(), bytes: bytes.len(), found: facts(bytes, &pages) })
     }
 }
 
-fn facts(bytes: &[u8]) -> Result<Facts, String> {
+fn facts(bytes: &[u8], pages: &PageFolder) -> Result<Facts, String> {
     let header = SnapshotHeader::decode(bytes).map_err(|error| error.to_string())?;
-    let (mark, state) = load(bytes, header.cluster).map_err(|error| error.to_string())?;
+    let (mark, state) = load(bytes, header.cluster, pages).map_err(|error| error.to_string())?;
+    check_descriptions(&state, pages).map_err(|error| error.to_string())?;
     let (clients, sessions, undelivered) = state.counts();
     let members = state.ring().members().len();
     let cluster = header.cluster.to_string();

@@ -1,6 +1,9 @@
 //! Tells the cores of this node which image bytes to keep, and which no longer.
+//!
+//! After a start or a received snapshot, a *walk* tells all claims: a batch, and the next one when every core has taken it. Each batch
+//! is of the present state, and travels in order with the claims that records make and end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use proto::ids::{CoreId, Holder, Incarnation, LogIndex, NodeId};
 use proto::record::RecordBody;
@@ -9,31 +12,63 @@ use crate::group::state::{Outcome, State};
 use crate::seam::context::Context;
 use crate::seam::io::{Claim, CoreNote, Effect};
 use crate::seam::limits::CLAIMS_MAX;
+use crate::seam::mutant::{Mutant, sized};
 
-/// This node, as records name it.
-#[derive(Clone, Copy)]
+/// See the top of this file.
 pub(super) struct Claims {
-    pub node: NodeId,
-    pub incarnation: Incarnation,
+    node: NodeId,
+    incarnation: Incarnation,
+    cores: u16,
+    walk: Option<(LogIndex, LogIndex)>, // where it continues, and the last record that it must tell
+    replaced: VecDeque<(State, LogIndex)>, // states whose claims may have ended, and where to continue in them
+    awaited: u16,                       // cores that have not taken the last batch
 }
 
 impl Claims {
-    /// At the start: all claims of the recovered state.
-    pub fn tell_all(self, state: &State, cores: u16, out: &mut Vec<Effect>) {
-        let mut found: BTreeMap<CoreId, Vec<_>> = BTreeMap::new();
-        for (core, claim) in state.claims(self.node, self.incarnation) {
-            let claims = found.entry(core).or_default();
-            claims.push(claim);
-            if claims.len() >= CLAIMS_MAX {
-                out.push(Effect::Tell { core, note: CoreNote::Claims(std::mem::take(claims)) });
-            }
+    /// At the start: begins to tell all claims of the recovered state.
+    pub fn new((node, incarnation): (NodeId, Incarnation), cores: u16, state: &State, out: &mut Vec<Effect>) -> Claims {
+        let walk = Some((LogIndex(0), state.applied()));
+        let mut claims = Claims { node, incarnation, cores, walk, replaced: VecDeque::new(), awaited: 0 };
+        claims.ask(out);
+        claims
+    }
+
+    /// Whether the cores may lack claims. Then they must not hear that an image is decided.
+    pub fn is_walking(&self) -> bool {
+        self.walk.is_some() && !Mutant::DecidedDuringWalk.is_planted()
+    }
+
+    /// A core can take more.
+    pub fn on_taken(&mut self, cx: &mut Context<'_>, state: &State) {
+        self.awaited -= 1;
+        if self.awaited > 0 {
+            return;
         }
-        out.extend(found.into_iter().map(|(core, claims)| Effect::Tell { core, note: CoreNote::Claims(claims) }));
-        out.extend((0..cores).map(|core| Effect::Tell { core: CoreId(core), note: CoreNote::ClaimsComplete }));
+        let me = (self.node, self.incarnation);
+        let count = sized(CLAIMS_MAX, 2);
+        if let Some((from, upto)) = self.walk {
+            let (claims, next) = state.claims(me, from, count);
+            let mut by_core: BTreeMap<CoreId, Vec<Claim>> = BTreeMap::new();
+            for (holder, claim) in claims.into_iter().filter(|(_, claim)| claim.index <= upto) {
+                by_core.entry(holder.address.core).or_default().push(claim);
+            }
+            by_core.into_iter().for_each(|(core, claims)| cx.tell(core, CoreNote::Claims(claims)));
+            self.walk = next.filter(|next| *next <= upto).map(|next| (next, upto));
+            if self.walk.is_none() {
+                (0..self.cores).for_each(|core| cx.tell(CoreId(core), CoreNote::ClaimsComplete));
+            }
+        } else if let Some((replaced, from)) = self.replaced.pop_front() {
+            let (claims, next) = replaced.claims(me, from, count);
+            for (holder, claim) in claims.into_iter().filter(|(holder, claim)| !state.is_holder(claim.index, holder)) {
+                cx.tell(holder.address.core, CoreNote::Free { image: claim.image, index: claim.index });
+            }
+            self.replaced.extend(next.map(|next| (replaced, next)));
+        }
+        self.ask(cx.out);
     }
 
     /// The claims that the record at `index` has made.
-    pub fn tell_new(self, cx: &mut Context<'_>, state: &State, index: LogIndex, applied: (&RecordBody, &Outcome)) {
+    pub fn tell_new(&self, cx: &mut Context<'_>, state: &State, index: LogIndex, applied: (&RecordBody, &Outcome)) {
         if let (RecordBody::Ready(ready), Outcome::Ready(_) | Outcome::Result(..)) = applied {
             let claim = Claim { image: ready.image, fingerprint: ready.fingerprint, index, is_coming: false };
             self.cores(&ready.holders).for_each(|core| cx.tell(core, CoreNote::Claims(vec![claim])));
@@ -49,7 +84,7 @@ impl Claims {
     }
 
     /// The claims that a record has ended.
-    pub fn tell_freed(self, cx: &mut Context<'_>, outcome: &Outcome) {
+    pub fn tell_freed(&self, cx: &mut Context<'_>, outcome: &Outcome) {
         for freed in outcome.freed() {
             for core in self.cores(&freed.holders) {
                 cx.tell(core, CoreNote::Free { image: freed.image, index: freed.index });
@@ -58,21 +93,21 @@ impl Claims {
     }
 
     /// A snapshot has replaced the state.
-    pub fn tell_difference(self, cx: &mut Context<'_>, before: &State, after: &State) {
-        let claims = |state: &State| -> BTreeMap<(LogIndex, CoreId), Claim> {
-            state.claims(self.node, self.incarnation).map(|(core, claim)| ((claim.index, core), claim)).collect()
-        };
-        let (old, new) = (claims(before), claims(after));
-        for (&(index, core), Claim { image, .. }) in old.iter().filter(|(place, _)| !new.contains_key(place)) {
-            cx.tell(core, CoreNote::Free { image: *image, index });
-        }
-        for (&(_, core), claim) in new.iter().filter(|&(place, claim)| old.get(place) != Some(claim)) {
-            cx.tell(core, CoreNote::Claims(vec![*claim]));
+    pub fn on_replaced(&mut self, cx: &mut Context<'_>, before: State, after: &State) {
+        self.walk = Some((LogIndex(0), after.applied()));
+        self.replaced.push_back((before.into_claims(), LogIndex(0)));
+        self.ask(cx.out);
+    }
+
+    fn ask(&mut self, out: &mut Vec<Effect>) {
+        if self.awaited == 0 && (self.walk.is_some() || !self.replaced.is_empty()) {
+            self.awaited = self.cores;
+            out.extend((0..self.cores).map(|core| Effect::Tell { core: CoreId(core), note: CoreNote::ClaimsAsk }));
         }
     }
 
     /// The holders among the cores of this node.
-    fn cores(self, holders: &[Holder]) -> impl Iterator<Item = CoreId> {
+    fn cores(&self, holders: &[Holder]) -> impl Iterator<Item = CoreId> {
         let is_here =
             move |holder: &&Holder| (holder.address.node, holder.incarnation) == (self.node, self.incarnation);
         holders.iter().filter(is_here).map(|holder| holder.address.core)

@@ -7,7 +7,7 @@ use proto::record::Record;
 use crate::group::log::vote::{Healing, Vote};
 use crate::group::log::{Log, LogConfig, RecoverError, RecoverInput, SnapshotMark, StoreId};
 use crate::group::membership::identity::{Identity, Membership};
-use crate::group::snapshot::{Kept, LoadError, Preloaded, SnapshotHeader, Snapshots, load};
+use crate::group::snapshot::{Catalog, Kept, LoadError, Preloaded, SnapshotHeader, Snapshots, files_of};
 use crate::group::state::{Outcome, State};
 use crate::seam::mutant::Mutant;
 use crate::seam::start::{GroupStart, ShardConfig, StartError};
@@ -34,7 +34,7 @@ impl Recovered {
         newest: Option<Preloaded>,
     ) -> Result<Recovered, StartError> {
         let mut vote = read_vote(identity, membership, start)?;
-        let Found { mut state, kept, bad } = Found::read(start, newest, membership.cluster);
+        let Found { mut state, catalog, kept, bad, unreadable } = Found::read(start, newest, membership.cluster);
         let marks: Vec<SnapshotMark> = kept.iter().map(|kept| kept.mark).collect();
         let input = RecoverInput {
             segments: &start.segments,
@@ -49,14 +49,22 @@ impl Recovered {
             // The only voter has no other node to heal from. It decides alone about a round that may not have finished.
             heals: if vote.others_vote { Healing::Rot } else { Healing::Uncertain },
         };
-        let log = replay(input, &mut state)?;
+        let log = replay(input, &mut state);
+        // Healing would cut off the log that continues the snapshot.
+        if let Some(error) = unreadable.filter(|_| !log.as_ref().is_ok_and(|log| log.lost() == Healing::Whole)) {
+            return Err(StartError::new(format!(
+                "a snapshot is needed, and {error}. It may be intact, and nothing was changed: check its permissions and the disk \
+                 (`dmesg`), then start the node again"
+            )));
+        }
+        let log = log?;
         if let Some(finding) = log.finding() {
             tracing::warn!("the log lost entries: {finding}; recovering them from peers, cannot vote yet");
         } else if vote.healing != Healing::Whole {
             tracing::warn!("the log is not complete; fetching its entries from peers, cannot vote yet");
         }
         vote.healing = vote.healing.max(log.lost());
-        let snapshots = Snapshots::new(config, membership.cluster, kept, bad);
+        let snapshots = Snapshots::new(config, membership.cluster, (kept, bad), (start.pages, catalog));
         Ok(Recovered { vote, log, state, snapshots })
     }
 }
@@ -129,16 +137,19 @@ pub(super) fn apply(state: &mut State, index: LogIndex, data: &[u8]) -> Result<O
 }
 
 /// The readable snapshots found at start.
+#[derive(Default)]
 struct Found {
     state: State,    // of the last one
     kept: Vec<Kept>, // ascending
     bad: Vec<LogIndex>,
+    catalog: Catalog, // of the last one
+    unreadable: Option<LoadError>,
 }
 
 impl Found {
-    /// Reads the newest intact snapshot, and only the headers of older ones. Damaged snapshots are ignored.
+    /// Reads the newest intact snapshot, and only the lists of pages of older ones. Damaged snapshots are ignored.
     fn read(start: &GroupStart<'_>, mut newest: Option<Preloaded>, cluster: ClusterId) -> Found {
-        let mut found = Found { state: State::default(), kept: Vec::new(), bad: Vec::new() };
+        let mut found = Found::default();
         let mut has_state = false;
         for &(index, bytes) in start.snapshots.iter().rev() {
             let header = SnapshotHeader::decode(bytes).map_err(LoadError::from);
@@ -146,16 +157,21 @@ impl Found {
                 Ok(header) if has_state && (header.cluster, header.mark.index) == (cluster, index) => {
                     Ok((header.mark, None))
                 }
-                _ if let Some((mark, state)) = newest.take().and_then(|newest| newest.of(bytes, cluster)) => {
-                    Ok((mark, Some(state)))
+                _ if let Some(loaded) = newest.take().filter(|newest| newest.is_of(bytes, cluster)) => {
+                    Ok((loaded.header.mark, Some(loaded)))
                 }
-                _ => load(bytes, cluster).map(|(mark, state)| (mark, Some(state))),
+                _ => Preloaded::read(bytes, cluster, start.pages).map(|loaded| (loaded.header.mark, Some(loaded))),
             };
             match read {
-                Ok((mark, state)) if mark.index == index => {
+                Ok((mark, loaded)) if mark.index == index => {
                     has_state = true;
-                    found.state = state.unwrap_or(found.state);
-                    found.kept.insert(0, Kept { mark, bytes: bytes.len() as u64, read_us: 0 });
+                    let files =
+                        loaded.as_ref().map_or_else(|| files_of(bytes), |loaded| loaded.catalog.files().collect());
+                    found.kept.insert(0, Kept { mark, bytes: bytes.len() as u64, files, read_us: 0 });
+                    if let Some(loaded) = loaded {
+                        found.state = loaded.state;
+                        found.catalog = loaded.catalog;
+                    }
                 }
                 Ok((mark, _)) => {
                     found.bad.push(index);
@@ -165,6 +181,9 @@ impl Found {
                 Err(error) => {
                     found.bad.push(index);
                     tracing::warn!(index = index.0, %error, "ignoring a damaged snapshot");
+                    if matches!(error, LoadError::Unreadable(_)) {
+                        found.unreadable = Some(error);
+                    }
                 }
             }
         }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use proto::client::{NodeStatus, RoleKind};
 use proto::condition::Condition;
-use proto::ids::{Holder, Incarnation, LogIndex, NodeId};
+use proto::ids::{CoreId, Holder, Incarnation, LogIndex, NodeId};
 use proto::peer::{self, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::record::RecordBody;
 use proto::versions::{Span, Version};
@@ -34,7 +34,7 @@ use crate::group::recovery::{Recovered, apply};
 use crate::group::snapshot::{Preloaded, Snapshots};
 use crate::group::state::{Outcome, State};
 use crate::seam::context::Context;
-use crate::seam::io::{DiskError, Effect, Input, Now};
+use crate::seam::io::{CoreNote, DiskError, Effect, Input, Now};
 use crate::seam::limits::{CUT_OFF_US, DOWN_US, GREETING_US, REQUEST_HOPS};
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
@@ -87,6 +87,7 @@ impl Running {
         };
         let manager = RaftManager::new(manager_config, log, vote, state.applied());
         let running = Running {
+            claims: Claims::new((identity.node, membership.incarnation), config.cores, &state, out),
             revoking: Revoking::of(&manager.ahead()),
             membership: membership.clone(),
             manager,
@@ -99,7 +100,6 @@ impl Running {
             reach: Reach::default(),
             histories: Histories::default(),
             led_us: None,
-            claims: Claims { node: identity.node, incarnation: membership.incarnation },
             accepted_us: None,
             is_removed: false,
         };
@@ -116,7 +116,6 @@ impl Running {
         if !keys.is_empty() {
             out.push(Effect::Revoked { keys });
         }
-        running.claims.tell_all(&running.state, config.cores, out);
         Ok(running)
     }
 
@@ -173,8 +172,27 @@ impl Running {
                     manager.yield_to(from.node);
                 }
             }
+            PeerMessage::DescriptionsAsk { records } => self.queries.on_descriptions_ask(from, records),
+            PeerMessage::Descriptions { .. } if self.histories.contradicting().contains(&from.node) => {}
             other => snapshots.on_peer(cx, state, manager, from, other),
         }
+    }
+
+    /// A note of a core of this node.
+    pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
+        match note {
+            CoreNote::Lag(lag_us) => self.lags.on_core(cx, from, lag_us),
+            CoreNote::Awaited(nodes) => nodes.into_iter().for_each(|node| self.reach.doubt(node)),
+            CoreNote::ClaimsTaken => self.claims.on_taken(cx, &self.state),
+            CoreNote::Unclaimed { .. } if self.claims.is_walking() => {}
+            CoreNote::GiveUp => self.snapshots.give_up(&mut self.state),
+            query => self.queries.on_note(cx, &self.state, from, query),
+        }
+    }
+
+    /// Continues the answers that wait for descriptions.
+    fn describe(&mut self, cx: &mut Context<'_>) {
+        self.queries.describe(cx, &self.state, |cx, record| self.snapshots.fetch(cx, &self.state, record));
     }
 
     /// A completion that belongs to log or snapshots.
@@ -194,7 +212,10 @@ impl Running {
             Input::SnapshotWritten { ticket, result } | Input::SnapshotFinished { ticket, result } => {
                 self.snapshots.on_done(cx, (&mut self.state, self.manager.log_mut()), ticket, result);
             }
-            Input::SnapshotRead { ticket, result } => self.snapshots.on_read(cx, ticket, result),
+            Input::SnapshotRead { ticket, result } => {
+                self.snapshots.on_read(cx, (&mut self.state, self.manager.log_mut()), ticket, result);
+                self.describe(cx);
+            }
             other => panic!("a completion that nobody waits for: {other:?}"),
         }
     }
@@ -213,7 +234,7 @@ impl Running {
         self.manager.set_slow(self.state.ring().slow().collect());
         self.manager.on_tick(cx.now);
         self.manager.heal(cx.out);
-        self.snapshots.on_tick(cx, &mut self.state, &self.manager);
+        self.snapshots.on_tick(cx, &mut self.state, &mut self.manager);
         self.queries.on_tick(cx, &self.state);
         self.duties.on_tick(cx, (&self.state, &mut self.manager), &self.gate, heard);
         self.queries.idle_workers = self.manager.is_serving().then(|| self.duties.admission.idle_workers());
@@ -274,6 +295,7 @@ impl Running {
         self.duties.note_leading(&self.state, after.serving, cx.now);
         changed |= self.revoking.on_applied(self.state.applied(), after.last);
         self.queries.turn(cx, &self.state);
+        self.describe(cx);
         changed || before.leader != after.leader || before.role != after.role
     }
 
@@ -306,7 +328,9 @@ impl Running {
                 Outcome::Nothing
             }
         };
-        self.duties.admission.on_applied(cx.out, entry.index, entry.term, &outcome);
+        if let Some((asker, changed)) = self.duties.admission.on_applied(cx.out, entry.index, entry.term, &outcome) {
+            self.queries.on_inbox_changed(cx, &self.state, asker, changed);
+        }
         if outcome == Outcome::RingChanged {
             self.end_if_replaced(cx);
         }
@@ -355,16 +379,16 @@ impl Running {
 
     /// Replaces log and state with a received snapshot, as soon as nothing is under way. Returns whether it did.
     fn try_install(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some((state, kept, source)) = self.snapshots.take_received(cx, &mut self.manager) else { return false };
-        self.manager.begin_after(kept.mark, voters(&self.membership, &state), observers(&self.membership, &state));
+        let Some((state, written, source)) = self.snapshots.take_received(cx, &mut self.manager) else { return false };
+        self.manager.begin_after(written.mark, voters(&self.membership, &state), observers(&self.membership, &state));
+        let before = std::mem::replace(&mut self.state, state);
         if !Mutant::InstallForgetsClaims.is_planted() {
-            self.claims.tell_difference(cx, &self.state, &state);
+            self.claims.on_replaced(cx, before, &self.state);
         }
-        self.state = state;
         self.end_if_replaced(cx);
         self.end_if_outdated(cx);
         self.queries.on_installed(cx, &self.state);
-        self.snapshots.on_installed(cx, self.manager.log_mut(), kept, source);
+        self.snapshots.on_installed(cx, self.manager.log_mut(), written, source);
         true
     }
 
@@ -467,7 +491,7 @@ impl Running {
         let unreached = self.reach.unreached();
         let is_leaderless = !contact && self.led_us.is_some_and(|led_us| cx.now.mono_us >= led_us + CUT_OFF_US);
         let is_cut_off = is_leaderless && !unreached.is_empty() || unreached.contains(&leader);
-        let log_growth_bytes = self.snapshots.growth_bytes(self.manager.log(), config);
+        let log_growth_bytes = self.snapshots.growth_bytes(&self.state, self.manager.log(), config);
         let is_known = known.ring.epoch() == self.state.ring().epoch()
             && (known.leader, known.contact, known.log_growth_bytes) == (leader, contact, log_growth_bytes)
             && (known.copies, known.image_bytes_max) == (self.state.copies(), self.state.image_bytes_max())
@@ -503,7 +527,8 @@ impl Running {
         let mut condition = Condition::default();
         condition.unreached = self.reach.unreached().iter().copied().collect();
         condition.contradicting = self.histories.contradicting();
-        condition.is_log_unreadable = self.manager.log().is_unreadable() || self.snapshots.is_unreadable();
+        condition.is_log_unreadable = self.manager.log().is_unreadable();
+        self.snapshots.report(&self.state, &mut condition);
         self.state.count_copies(&mut condition);
         condition
     }

@@ -4,18 +4,18 @@
 //! leader's admission only saves work. Nothing here depends on the node it runs on, on time or on chance; log time is
 //! carried by the records.
 //!
-//! Memory. An undelivered image costs one `ReadyState`, its description, and 8 bytes in each receiver's inbox; lists of
-//! holders are shared. A finished one costs only its place in the sender's window (`SESSION_WINDOW`) until the sender's
-//! low-water mark passes it. A client costs its name and an `Inbox`.
+//! Images, their places and sessions are rows of packed tables. Descriptions go to disk, and applying a record never reads it.
 
 mod attempts;
 mod chain;
 mod changes;
 mod copies;
+mod descriptions;
 mod frozen;
 mod grants;
-mod holders;
+mod image_rows;
 mod inboxes;
+mod interned;
 mod items;
 mod limits;
 mod links;
@@ -26,23 +26,27 @@ mod pieces;
 mod pool_items;
 mod pools;
 mod postponed;
+mod reader;
 mod rebuild;
+mod rebuild_pages;
 mod search;
+mod session_rows;
 mod sessions;
 mod sign_ins;
 mod slips;
+mod tables;
+mod texts;
 mod versions;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::error::Refusal;
 use proto::ids::{
-    ClusterId, CoreId, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RingEpoch, Sequence,
-    SessionId,
+    ClusterId, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RingEpoch, Sequence, SessionId,
 };
 use proto::inboxes::InboxDropped;
-use proto::links::{Link, OUTBOXES, link_of};
+use proto::links::{Link, OUTBOXES};
 use proto::pools::InboxChanged;
 use proto::record::{Copies, Record, RecordBody};
 use proto::ring::{Member, Ring};
@@ -51,20 +55,28 @@ use proto::versions::Version;
 
 pub use self::chain::{Chain, Likeness};
 pub use self::copies::Wanting;
+pub(crate) use self::descriptions::{Descriptions, TextPage};
 use self::frozen::Frozen;
-use self::holders::{HolderSets, Holders};
-use self::items::{Inbox, Postponements, ReadyState, Receivers, Session, Slips};
+use self::image_rows::ImageRows;
+use self::items::{Holders, Inbox, Postponements, ReadyState, Receivers, Slips};
 pub use self::links::text_of_unknown;
 pub use self::memory::{Remembered, Waiting};
-use self::pool_items::{Deleted, Outs};
+use self::pool_items::{Deleted, Outs, Place};
 #[cfg(test)]
 pub(crate) use self::pools::tests::Feed as PoolFeed;
 pub use self::pools::text_of_pool;
+pub(crate) use self::reader::Fetched;
+pub use self::reader::Reader;
 pub use self::rebuild::{BadSnapshot, Rebuild};
+use self::session_rows::SessionRows;
 pub use self::sessions::{Standing, content_of, earlier_content_of, with_input};
-use crate::seam::io::{Claim, InboxEntry};
+pub use self::tables::images_in;
+pub(crate) use self::tables::{PageId, Tables, texts_of};
+pub(crate) use self::texts::Texts;
+use crate::seam::io::Claim;
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 use crate::seam::mutant::Mutant;
+use crate::seam::table::Table;
 use crate::seam::view::{Grants, KeyTerms};
 
 /// What applying a record did.
@@ -172,10 +184,10 @@ pub struct State {
     postponed: Postponements,
     outs: Outs,
     slips: Slips,
-    sessions: BTreeMap<SessionId, Session>,
-    session_keys: BTreeMap<u128, SessionId>,
-    readies: BTreeMap<LogIndex, ReadyState>,
-    holder_sets: HolderSets,
+    sessions: SessionRows,
+    readies: ImageRows,
+    places: Table<2, 3>, // inbox, place, record
+    pub(crate) descriptions: Descriptions,
     log_time_ms: u64, // never falls
     wall_ms: u64,     // of the record that is being applied, or was last; 0 after a snapshot
     applied: LogIndex,
@@ -202,7 +214,7 @@ impl State {
             RecordBody::Postpone(postponement) => self.postpone(postponement),
             RecordBody::OpenSession { sender, key } => self.open_session(index, sender, *key),
             RecordBody::EndSession { session } => {
-                self.end_session(*session);
+                self.sessions.end(*session);
                 Outcome::Nothing
             }
             RecordBody::Ready(ready) => self.make_ready(index, ready, record.wall_ms()),
@@ -278,7 +290,7 @@ impl State {
 
     /// The last place of an inbox that was given to an image; 0 if none was.
     pub fn last_of(&self, inbox: InboxId) -> Option<InboxSeq> {
-        self.inboxes.get(&inbox).map(Inbox::last)
+        self.inboxes.get(&inbox).map(|inbox| inbox.last)
     }
 
     /// The last place of an inbox that was acknowledged; 0 if none was.
@@ -286,33 +298,19 @@ impl State {
         self.inboxes.get(&inbox).map(|state| state.acked)
     }
 
-    /// At most `count` entries of an inbox after `after`, in order.
-    pub fn entries_after(&self, inbox: InboxId, after: InboxSeq, count: usize) -> Vec<InboxEntry> {
-        let link = self.name_of(inbox).and_then(link_of);
-        let entry = |(seq, index): (InboxSeq, LogIndex)| {
-            let ready = &self.readies[&index];
-            InboxEntry {
-                seq,
-                image: ready.image,
-                fingerprint: ready.fingerprint,
-                sender: self.shown_sender(&ready.sender),
-                description: ready.description.clone(),
-                receivers: link.map_or_else(Vec::new, |link| self.receivers_over(link, ready)),
-                holders: ready.holders.whole.clone(),
-                index,
-            }
-        };
-        self.places_after(inbox, after).take(count).map(entry).collect()
-    }
-
     /// The places of an inbox after `after` that have an image, and its record.
     fn places_after(&self, inbox: InboxId, after: InboxSeq) -> impl Iterator<Item = (InboxSeq, LogIndex)> {
-        let queue = self.inboxes.get(&inbox).into_iter().flat_map(move |state| {
-            // A client may ask for anything.
-            let skip = after.0.saturating_sub(state.acked.0).min(state.waiting.len() as u64);
-            (state.acked.0 + skip + 1..).map(InboxSeq).zip(state.waiting.range(skip as usize..).copied())
-        });
-        self.outs.after(inbox, after).map(|out| (out.place, out.record)).chain(queue)
+        let rows = self.places.range([inbox.0, after.0.saturating_add(1)], [inbox.0, u64::MAX]);
+        rows.map(|[_, place, record]| (InboxSeq(place), LogIndex(record)))
+    }
+
+    fn record_at(&self, (inbox, place): Place) -> Option<LogIndex> {
+        self.places.get([inbox.0, place.0]).map(|[_, _, record]| LogIndex(record))
+    }
+
+    /// The records in this range whose descriptions are needed. Neither sorted nor distinct.
+    pub(crate) fn described(&self, first: LogIndex, last: LogIndex) -> impl Iterator<Item = LogIndex> {
+        self.readies.described(first, last)
     }
 
     /// Whether any of these acknowledgements would change anything.
@@ -327,20 +325,29 @@ impl State {
 
     /// The images that some receiver has not acknowledged, by record.
     pub fn undelivered(&self) -> impl Iterator<Item = (LogIndex, ImageId)> {
-        self.readies.iter().map(|(&index, ready)| (index, ready.image))
+        self.readies.from(LogIndex(0)).map(|(index, ready)| (index, ready.image))
     }
 
-    /// What the records claim of a node, in their order.
-    pub fn claims(&self, node: NodeId, incarnation: Incarnation) -> impl Iterator<Item = (CoreId, Claim)> {
-        self.readies.iter().flat_map(move |(&index, ready)| {
-            let (image, fingerprint) = (ready.image, ready.fingerprint);
-            let is_here = move |holder: &&Holder| (holder.address.node, holder.incarnation) == (node, incarnation);
-            let claim =
-                move |holder: &Holder, is_coming| (holder.address.core, Claim { image, fingerprint, index, is_coming });
-            let Holders { whole, coming } = &*ready.holders;
-            let whole = whole.iter().filter(is_here).map(move |holder| claim(holder, false));
-            whole.chain(coming.iter().filter(is_here).map(move |holder| claim(holder, true)))
-        })
+    /// What up to `count` undelivered images from `from` on claim of a node; and where to continue, if images are left.
+    pub fn claims(
+        &self,
+        node: (NodeId, Incarnation),
+        from: LogIndex,
+        count: usize,
+    ) -> (Vec<(Holder, Claim)>, Option<LogIndex>) {
+        let mut claims = Vec::new();
+        let mut rows = self.readies.from(from);
+        for (index, ReadyState { image, fingerprint, holders, .. }) in rows.by_ref().take(count) {
+            for holder in holders.all().filter(|holder| (holder.address.node, holder.incarnation) == node) {
+                claims.push((holder, Claim { image, fingerprint, index, is_coming: holders.coming.contains(&holder) }));
+            }
+        }
+        (claims, rows.next().map(|(index, _)| index))
+    }
+
+    /// Keeps only what `claims` needs.
+    pub(crate) fn into_claims(self) -> State {
+        State { readies: self.readies, applied: self.applied, ..State::default() }
     }
 
     /// The cluster; unknown before the first record.
@@ -374,7 +381,7 @@ impl State {
     /// Registered clients, open sessions, images not yet acknowledged by all.
     pub fn counts(&self) -> (u64, u64, u64) {
         let outboxes = self.links.len() * OUTBOXES as usize;
-        (self.clients.len().saturating_sub(outboxes) as u64, self.sessions.len() as u64, self.readies.len() as u64)
+        (self.clients.len().saturating_sub(outboxes) as u64, self.sessions.len(), self.readies.len())
     }
 
     /// The id that the record at `index` creates.
@@ -418,8 +425,7 @@ impl State {
         let inbox = InboxId(self.id_of(index, Mutant::InboxIdTwice));
         let name: Arc<str> = name.into();
         self.clients.insert(name.clone(), inbox);
-        let (acked, acked_record, waiting) = (InboxSeq(0), LogIndex(0), VecDeque::new());
-        self.inboxes.insert(inbox, Inbox { name, acked, acked_record, waiting, bytes: 0, seal, extra: None });
+        self.inboxes.insert(inbox, Inbox { name, seal, ..Inbox::default() });
         inbox
     }
 
@@ -434,38 +440,48 @@ impl State {
     /// Takes everything up to `seq` out of an inbox, and adds to `freed` the records that nobody waits for any more.
     fn take_upto(&mut self, inbox: InboxId, seq: InboxSeq, freed: &mut Vec<Freed>) {
         let Some(state) = self.inboxes.get(&inbox).filter(|state| state.pool().is_none()) else { return };
-        for _ in state.acked.0..seq.min(state.last()).0 {
-            let index = self.take_first(inbox);
-            self.leave_inbox(inbox, index, freed);
+        for place in (state.acked.0 + 1..=seq.min(state.last).0).map(InboxSeq) {
+            self.take_first((inbox, place));
+            self.leave_inbox((inbox, place), freed);
         }
         if Mutant::AckUnclamped.is_planted() {
             let state = self.inbox_to_change(inbox);
             state.acked = state.acked.max(seq);
+            state.last = state.last.max(seq);
         }
     }
 
-    /// Takes the first image out of an inbox's queue, and returns its record.
-    fn take_first(&mut self, inbox: InboxId) -> LogIndex {
-        let state = self.inbox_to_change(inbox);
-        state.acked.0 += 1;
-        state.acked_record = state.waiting.pop_front().expect("the caller found an image");
-        state.acked_record
+    /// The first image of an inbox's queue leaves that. Returns its record.
+    fn take_first(&mut self, place: Place) -> LogIndex {
+        let record = self.record_at(place).expect("the caller found an image");
+        let inbox = self.inbox_to_change(place.0);
+        inbox.acked = place.1;
+        inbox.acked_record = record;
+        record
     }
 
-    /// An inbox no longer has the image of this record. Adds it to `freed` if no other one has.
-    fn leave_inbox(&mut self, inbox: InboxId, index: LogIndex, freed: &mut Vec<Freed>) {
-        let ready = self.readies.get_mut(&index).expect("an image in an inbox has its record");
-        self.inboxes.get_mut(&inbox).expect("it had the image").bytes -= ready.fingerprint.length;
-        ready.left -= 1;
-        if Mutant::FreeAtFirstAck.is_planted() {
+    /// Gives an image the next place of an inbox.
+    fn enter_inbox(&mut self, id: InboxId, record: LogIndex, length: u64) {
+        let inbox = self.inbox_to_change(id);
+        inbox.last.0 += 1;
+        inbox.images += 1;
+        inbox.bytes += length;
+        let place = inbox.last;
+        self.places.insert([id.0, place.0, record.0]);
+    }
+
+    /// Removes an image from an inbox. Adds it to `freed` if no other one has it.
+    fn leave_inbox(&mut self, (id, place): Place, freed: &mut Vec<Freed>) {
+        let index = LogIndex(self.places.remove([id.0, place.0]).expect("the caller found an image")[2]);
+        let ready = self.readies.leave(index);
+        let inbox = self.inbox_to_change(id);
+        inbox.images -= 1;
+        inbox.bytes -= ready.fingerprint.length;
+        if ready.left == 0 || Mutant::FreeAtFirstAck.is_planted() {
             freed.push(Freed { image: ready.image, index, holders: ready.holders.all().collect() });
         }
         if ready.left == 0 {
-            let ready = self.readies.remove(&index).expect("it was there a line above");
-            freed.push(Freed { image: ready.image, index, holders: ready.holders.all().collect() });
-            if let Some(frozen) = &mut self.frozen {
-                frozen.keep_ready(index, ready);
-            }
+            self.descriptions.release(ready.described, &self.readies);
         }
     }
 
@@ -482,7 +498,8 @@ impl State {
     fn lose(&mut self, index: LogIndex, record: &Copies) -> Outcome {
         let (mut changed, mut damaged) = (Vec::new(), None);
         for &lost in &record.records {
-            let Some(ready) = self.readies.get(&lost).filter(|ready| self.may_lose(ready, &record.holder)) else {
+            let Some(ready) = self.readies.get(lost).filter(|ready| self.may_lose(&ready.holders, &record.holder))
+            else {
                 continue;
             };
             let is_last = ready.holders.whole == [record.holder];
@@ -494,8 +511,8 @@ impl State {
             let over = coming.extract_if(.., |holder| is_last || *holder == record.holder);
             let over: Vec<Holder> = over.chain([record.holder]).collect();
             changed.push(Freed { image: ready.image, index: lost, holders: over.into() });
-            self.change_holders(lost, Holders { whole, coming });
-            damaged = if is_last { self.readies.get(&lost).cloned() } else { damaged };
+            self.readies.set_holders(lost, &Holders { whole, coming });
+            damaged = if is_last { self.readies.get(lost) } else { damaged };
         }
         let told = damaged.and_then(|ready| self.tell_sender(index, ready));
         Outcome::Lost(changed, told)
@@ -507,27 +524,34 @@ impl State {
         if damaged.receivers.as_slice().contains(&inbox) {
             return None;
         }
-        let state = self.inboxes.get_mut(&inbox).expect("a client has an inbox");
-        state.waiting.push_back(index);
-        state.bytes += damaged.fingerprint.length;
-        let log_ms = self.acceptance_ms();
-        self.readies.insert(index, ReadyState { receivers: Receivers::One(inbox), left: 1, log_ms, ..damaged });
+        self.enter_inbox(inbox, index, damaged.fingerprint.length);
+        let mut notice =
+            ReadyState { receivers: Receivers::One(inbox), left: 1, log_ms: self.acceptance_ms(), ..damaged };
+        if self.enabled >= Version::PAGES {
+            self.descriptions.hold(&[notice.described]).expect("the damaged image has it");
+        } else {
+            // As a snapshot without pages would restore it.
+            let description = self.descriptions.get(notice.described).unwrap_or_default();
+            self.descriptions.push(index, &description);
+            notice.described = index;
+        }
+        self.readies.insert(index, &notice);
         Some(inbox)
     }
 
     /// Who has the bytes of this record, if a receiver still waits for them.
     pub fn holders_of(&self, index: LogIndex) -> Option<&[Holder]> {
-        self.readies.get(&index).map(|ready| &*ready.holders.whole)
+        self.readies.holders_of(index).map(|holders| &*holders.whole)
     }
 
     /// Whether this core is getting the bytes of this record.
     pub fn is_coming(&self, index: LogIndex, holder: &Holder) -> bool {
-        self.readies.get(&index).is_some_and(|ready| ready.holders.coming.contains(holder))
+        self.readies.get(index).is_some_and(|ready| ready.holders.coming.contains(holder))
     }
 
     /// Whether this core has the bytes of this record, or is getting them.
     pub fn is_holder(&self, index: LogIndex, holder: &Holder) -> bool {
-        self.readies.get(&index).is_some_and(|ready| ready.holders.all().any(|other| other == *holder))
+        self.readies.get(index).is_some_and(|ready| ready.holders.all().any(|other| other == *holder))
     }
 }
 

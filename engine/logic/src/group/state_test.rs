@@ -102,7 +102,7 @@ impl Feed {
     }
 
     fn inbox(&self, inbox: InboxId) -> Vec<(u64, u64)> {
-        let entries = self.state.entries_after(inbox, InboxSeq(0), 100);
+        let entries = self.state.reader().entries_after(inbox, InboxSeq(0), 100);
         entries.iter().map(|entry| (entry.seq.0, entry.image.sequence.0)).collect()
     }
 }
@@ -414,15 +414,16 @@ fn clients_may_ask_for_any_place_of_an_inbox() {
     }
     feed.apply(RecordBody::Acked { upto: vec![(gallery, InboxSeq(1))] });
     let places = |after| {
-        let page = feed.state.waiting_after("gallery", InboxSeq(after)).unwrap();
+        let page = feed.state.reader().waiting_after("gallery", InboxSeq(after)).unwrap();
         (page.images.iter().map(|image| image.seq.0).collect::<Vec<_>>(), page.has_more())
     };
     assert_eq!(places(0), (vec![2, 3], false));
     assert_eq!(places(2), (vec![3], false));
     assert_eq!(places(3), (vec![], false));
     assert_eq!(places(u64::MAX), (vec![], false));
-    let at = |place| feed.state.waiting_at("gallery", InboxSeq(place), 0).map(|piece| piece.entry.image.sequence.0);
+    let at =
+        |place| feed.state.reader().waiting_at("gallery", InboxSeq(place), 0).map(|piece| piece.entry.image.sequence.0);
     assert_eq!((at(2), at(3)), (Ok(2), Ok(3)));
     assert_eq!([0, 1, 4, u64::MAX].map(at), [Err(Refusal::NotWaiting); 4]);
-    assert!(feed.state.waiting_after("nobody", InboxSeq(0)).is_none());
+    assert!(feed.state.reader().waiting_after("nobody", InboxSeq(0)).is_none());
 }

@@ -31,6 +31,7 @@ use proto::ids::{
 };
 use proto::limits::SLOT_BYTES;
 use proto::links::Relay;
+use proto::pages::PageRef;
 use proto::peer::{Lane, PeerMessage};
 
 pub use crate::seam::view::View;
@@ -77,6 +78,36 @@ number!(
 number!(
     /// A directory for chunk files. The data directory is drive 0.
     DriveId);
+
+/// A file of pages, which is stored twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PageFile {
+    /// The snapshot that wrote it.
+    pub index: LogIndex,
+    /// Which of that snapshot's files.
+    pub part: u32,
+}
+
+impl PageFile {
+    /// The file of a page.
+    pub fn of(page: &PageRef) -> PageFile {
+        PageFile { index: page.index, part: page.part }
+    }
+
+    /// Its two copies.
+    pub fn copies(self) -> [SnapshotFile; 2] {
+        [0, 1].map(|copy| SnapshotFile::Pages(self, copy))
+    }
+}
+
+/// A file in the folder of the snapshots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SnapshotFile {
+    /// Copy 0 or 1 of a file of pages.
+    Pages(PageFile, u8),
+    /// The root of the snapshot after that record; before `Version::PAGES`, all of it.
+    Root(LogIndex),
+}
 
 /// Received image bytes. The shell computed the checksums from the bytes in the buffer. It drops a frame whose own
 /// checksum differs.
@@ -486,39 +517,39 @@ pub enum Effect {
         /// The first segment that is still needed.
         end: SegmentId,
     },
-    /// Writes a part of an unfinished snapshot. Writes of one snapshot run one after the other.
+    /// Writes a part of an unfinished snapshot file. Writes of one snapshot file run one after the other.
     SnapshotWrite {
         /// For the completion.
         ticket: Ticket,
-        /// Identifies the snapshot. Its first write begins a new file.
-        index: LogIndex,
+        /// Its first write begins it.
+        file: SnapshotFile,
         /// Where to; whole sectors.
         offset: u64,
         /// What; whole sectors.
         bytes: Vec<u8>,
     },
-    /// Makes a snapshot durable and gives it its name.
+    /// Makes a snapshot file durable and gives it its name.
     SnapshotFinish {
         /// For the completion.
         ticket: Ticket,
         /// Which.
-        index: LogIndex,
+        file: SnapshotFile,
     },
-    /// Reads from a finished snapshot.
+    /// Reads from a finished snapshot file.
     SnapshotRead {
         /// For the completion.
         ticket: Ticket,
         /// Which.
-        index: LogIndex,
-        /// From where; whole sectors.
+        file: SnapshotFile,
+        /// From where.
         offset: u64,
-        /// Most bytes to read; whole sectors.
+        /// Most bytes to read.
         length: u32,
     },
-    /// Removes a snapshot, finished or not. It is gone at the latest when its name is used again.
+    /// Removes a snapshot file, finished or not. It is gone at the latest when its name is used again.
     SnapshotRemove {
         /// Which.
-        index: LogIndex,
+        file: SnapshotFile,
     },
     /// Writes term and vote: first copy, sync, second copy, sync.
     VoteWrite {
@@ -616,6 +647,10 @@ pub enum CoreNote {
         /// The record.
         index: LogIndex,
     },
+    /// From core 0: say when you can take more claims.
+    ClaimsAsk,
+    /// To core 0: the answer.
+    ClaimsTaken,
     /// From core 0, once after start: the claims of all recovered records were sent.
     ClaimsComplete,
     /// To core 0, after start and with each report: stored images that no claim names.

@@ -253,11 +253,35 @@ pub const PARTING_US: u64 = 60_000_000;
 pub const GREETING_US: u64 = 200_000;
 /// Time between two searches for sessions that expired.
 pub const EXPIRY_US: u64 = 60_000_000;
+/// The same after a search that has found some.
+pub const EXPIRY_AGAIN_US: u64 = 100_000;
+/// Rows of expired sessions after which one record ends no more of them.
+pub const EXPIRED_ROWS_MAX: usize = 2048;
+/// Rows in a page of a table.
+pub const PAGE_ROWS_MAX: usize = 1024;
+/// About how many bytes a row takes, over all tables of the replicated state.
+pub const ROW_BYTES: u64 = 24;
+/// A page of descriptions takes no more once it has so many bytes.
+pub const DESCRIPTIONS_PAGE_BYTES: usize = 60 << 10;
+/// Bytes of stored descriptions that stay in memory.
+pub const DESCRIPTIONS_CACHED_BYTES: usize = 8 << 20;
+/// A snapshot is due when descriptions of so many bytes are only in memory.
+pub const DESCRIPTIONS_UNSTORED_BYTES: u64 = 32 << 20;
+/// Queries that wait for descriptions; more are answered "busy".
+pub const DESCRIBING_MAX: usize = 4096;
+/// Those of them whose pages are read at once.
+pub const DESCRIBING_AT_ONCE: usize = 16;
+/// A page file takes no more once it has so many bytes.
+pub const PAGE_FILE_BYTES: u64 = 16 << 20;
+/// Pages that a node asks another one for at once.
+pub const PAGES_ASKED_MAX: usize = 8;
+/// Least time before a snapshot that only gives space back, or replaces a damaged page file.
+pub const SNAPSHOT_TIDY_US: u64 = 5_000_000;
 /// Snapshots kept: if the newest is damaged, the one before it and the log after that one replace it.
 pub const SNAPSHOTS_KEPT: usize = 2;
-/// One more is kept this long after a lagging node last read from it.
+/// An older one is kept this long after a lagging node last read from it.
 pub const SNAPSHOT_PINNED_US: u64 = 10_000_000;
-/// About how many bytes an item of the replicated state takes in a snapshot. Most items are undelivered images.
+/// About how many bytes an item of the replicated state takes in a snapshot, outside of pages.
 pub const SNAPSHOT_ITEM_BYTES: u64 = 160;
 /// Bytes of a snapshot written per tick, so that the disk stays free for the log.
 pub const SNAPSHOT_TICK_BYTES: u64 = 2 << 20;
@@ -271,7 +295,7 @@ pub const FAREWELL_US: u64 = 500_000;
 pub const SUCCESSION_TICKS: u32 = 10;
 /// Parts of snapshots that a node reads for others at the same time; more requests are dropped, and repeated by the
 /// others.
-pub const SNAPSHOT_READS_MAX: usize = 8;
+pub const SNAPSHOT_READS_MAX: usize = 64;
 /// A part of a snapshot that does not arrive is requested again after this long.
 pub const SNAPSHOT_ASK_US: u64 = 500_000;
 /// After this many requests without an answer, the transfer of a snapshot is given up.

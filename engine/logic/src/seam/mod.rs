@@ -11,7 +11,9 @@ pub mod load;
 pub mod mutant;
 #[cfg(not(feature = "mutants"))]
 pub(crate) mod mutant;
+pub(crate) mod page;
 pub(crate) mod requests;
 pub(crate) mod reread;
 pub mod start;
+pub(crate) mod table;
 pub mod view;

@@ -2,7 +2,7 @@
 //!
 //! A mutant is planted for one thread, and only with the feature `mutants`. Cargo unifies features in a workspace, so
 //! any program may be built with it; but only the simulator and tests plant mutants. Without the feature, every check
-//! is false at compile time. In the same way the simulator shrinks the table of keys, which it could not fill otherwise.
+//! is false at compile time. In the same way the simulator shrinks the table of keys and the pages, which it could not fill otherwise.
 
 #[cfg(feature = "mutants")]
 use std::cell::Cell;
@@ -250,6 +250,14 @@ mutants! {
     SearchSkips = "search-skips",
     /// A query that must be fresh is answered from what the node has applied.
     QueryWithoutBarrier = "query-without-barrier",
+    /// A core hears that an image is decided before a walk has told its claim (P1).
+    DecidedDuringWalk = "decided-during-walk",
+    /// A root becomes durable before its pages (P4).
+    RootBeforePages = "root-before-pages",
+    /// Descriptions leave memory before their snapshot is durable (P4).
+    SettledBeforeRoot = "settled-before-root",
+    /// Page files go although the older snapshot uses them (P4).
+    PagesOfOlderRootGo = "pages-of-older-root-go",
     /// The connections of a revoked key stay open.
     RevokedStaysConnected = "revoked-stays-connected",
 }
@@ -258,6 +266,7 @@ mutants! {
 thread_local! {
     static PLANTED: Cell<Mutant> = const { Cell::new(Mutant::None) };
     static GRANTS: Cell<usize> = const { Cell::new(GRANTS_MAX) };
+    static IS_TINY: Cell<bool> = const { Cell::new(false) };
 }
 
 impl Mutant {
@@ -305,6 +314,28 @@ pub fn with_grants_max<R>(count: usize, act: impl FnOnce() -> R) -> R {
         }
     }
     let _before = Before(GRANTS.replace(count));
+    act()
+}
+
+/// A limit, or what takes its place in `with_tiny_pages`.
+pub(crate) fn sized<T>(usual: T, tiny: T) -> T {
+    #[cfg(feature = "mutants")]
+    let is_tiny = IS_TINY.get();
+    #[cfg(not(feature = "mutants"))]
+    let is_tiny = false;
+    if is_tiny { tiny } else { usual }
+}
+
+/// Pages, caches and batches on this thread hold only a few items while `act` runs.
+#[cfg(feature = "mutants")]
+pub fn with_tiny_pages<R>(act: impl FnOnce() -> R) -> R {
+    struct Before(bool);
+    impl Drop for Before {
+        fn drop(&mut self) {
+            IS_TINY.set(self.0);
+        }
+    }
+    let _before = Before(IS_TINY.replace(true));
     act()
 }
 

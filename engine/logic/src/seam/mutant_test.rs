@@ -176,7 +176,7 @@ fn acknowledgement_frees_too_early_or_leaves_a_gap() {
             let Outcome::Acked(_, freed) = acked else { panic!("acknowledged") };
             assert_eq!(freed.len(), freed_at_first, "{}", mutant.name());
             apply(&mut state, ready(2, &[InboxId(2)]));
-            let entries = state.entries_after(InboxId(2), InboxSeq(0), 9);
+            let entries = state.reader().entries_after(InboxId(2), InboxSeq(0), 9);
             assert_eq!(entries.iter().map(|entry| entry.seq.0).collect::<Vec<_>>(), [next], "{}", mutant.name());
         });
     }

@@ -1,10 +1,13 @@
 //! What a shard is told once, when its process starts: the configuration, and what was found on disk.
 
+use std::collections::BTreeMap;
+use std::fmt;
+
 use proto::ids::{Address, LogIndex, NodeId};
 use proto::versions::Version;
 
 pub use crate::seam::io::ChunkFileStart;
-use crate::seam::io::{DriveId, Room, SegmentId};
+use crate::seam::io::{DiskError, DriveId, Room, SegmentId, SnapshotFile};
 
 /// An initial member as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,6 +104,31 @@ pub struct GroupStart<'a> {
     pub rounds: &'a [u8],
     /// The snapshots by index, ascending, whole.
     pub snapshots: Vec<(LogIndex, &'a [u8])>,
+    /// The pages that they list.
+    pub pages: &'a dyn PageSource,
+}
+
+/// The page files as found. They are too large to be handed over whole.
+pub trait PageSource: fmt::Debug {
+    /// Which there are, with their lengths.
+    fn files(&self) -> BTreeMap<SnapshotFile, u64>;
+
+    /// Bytes of a file; fewer at its end, and none if it does not exist.
+    fn read(&self, file: SnapshotFile, offset: u64, length: u32) -> Result<Vec<u8>, DiskError>;
+}
+
+/// For snapshots without pages.
+pub static NO_PAGES: BTreeMap<SnapshotFile, Vec<u8>> = BTreeMap::new();
+
+impl PageSource for BTreeMap<SnapshotFile, Vec<u8>> {
+    fn files(&self) -> BTreeMap<SnapshotFile, u64> {
+        self.iter().map(|(file, bytes)| (*file, bytes.len() as u64)).collect()
+    }
+
+    fn read(&self, file: SnapshotFile, offset: u64, length: u32) -> Result<Vec<u8>, DiskError> {
+        let rest = self.get(&file).and_then(|bytes| bytes.get(offset as usize..)).unwrap_or_default();
+        Ok(rest[..rest.len().min(length as usize)].to_vec())
+    }
 }
 
 /// Why a node refuses to start.

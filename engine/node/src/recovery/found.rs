@@ -83,6 +83,7 @@ impl GroupFound {
             segments: self.log.segments(),
             rounds: self.log.rounds(),
             snapshots: self.snapshots.contents(),
+            pages: &self.snapshots.pages,
         }
     }
 

@@ -68,15 +68,15 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         Effect::SegmentPrepare { segment, header } => storage::segment_prepare(core, segment, header),
         Effect::LogRead { ticket, segment, offset, length } => storage::log_read(core, ticket, segment, offset, length),
         Effect::SegmentsRetire { end } => storage::segments_retire(core, end),
-        Effect::SnapshotWrite { ticket, index, offset, bytes } => {
-            group(core).snapshot_changes.push(SnapshotChange::Write { ticket, index, offset, bytes });
+        Effect::SnapshotWrite { ticket, file, offset, bytes } => {
+            group(core).snapshot_changes.push(SnapshotChange::Write { ticket, file, offset, bytes });
         }
-        Effect::SnapshotFinish { ticket, index } => {
-            group(core).snapshot_changes.push(SnapshotChange::Finish { ticket, index });
+        Effect::SnapshotFinish { ticket, file } => {
+            group(core).snapshot_changes.push(SnapshotChange::Finish { ticket, file });
         }
-        Effect::SnapshotRemove { index } => group(core).snapshot_changes.push(SnapshotChange::Remove { index }),
-        Effect::SnapshotRead { ticket, index, offset, length } => {
-            snapshots::read(core, ticket, (index, offset, length));
+        Effect::SnapshotRemove { file } => group(core).snapshot_changes.push(SnapshotChange::Remove { file }),
+        Effect::SnapshotRead { ticket, file, offset, length } => {
+            snapshots::read(core, ticket, (file, offset, length));
         }
         Effect::VoteWrite { ticket, sector } => group(core).small_writes.push(SmallWrite::Vote(ticket, sector)),
         Effect::IdentityWrite { ticket, bytes } => group(core).small_writes.push(SmallWrite::Identity(ticket, bytes)),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use disk::log_device::FlushMethod;
 use disk::snapshot_files::newest_in_parts;
-use disk::{ChunkFiles, DataDir, LogDevice, SmallFiles, SnapshotFiles};
+use disk::{ChunkFiles, DataDir, LogDevice, PageFolder, SmallFiles, SnapshotFiles};
 use executor::OwnCpu;
 use glommio::timer::sleep;
 use link::{Bound, Keys, Listener, MeshSeat, PeerEvent, PeerIdentity, Peers, Tasks, breathe, within};
@@ -278,7 +278,8 @@ fn open_group(
     let (found, newest) = thread::scope(|scope| {
         // One waits for the disk, the other computes.
         let found = scope.spawn(|| GroupFound::open(dir));
-        let newest = newest_in_parts(dir.view()).and_then(Preloaded::new);
+        let pages = PageFolder::list(&dir.view().snapshots_dir()).unwrap_or_default();
+        let newest = newest_in_parts(dir.view()).and_then(|parts| Preloaded::new(parts, &pages));
         (found.join().unwrap_or_else(|panic| resume_unwind(panic)), newest)
     });
     let found = found?;

@@ -61,5 +61,6 @@ fn judge(dir: &DataDir) -> Result<Rejoin, NodeError> {
         segments: log.segments(),
         rounds: log.rounds(),
         snapshots: snapshots.contents(),
+        pages: &snapshots.pages,
     }))
 }

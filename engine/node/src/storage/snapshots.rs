@@ -2,17 +2,16 @@
 
 use std::rc::Rc;
 
-use logic::seam::io::{Input, Ticket};
-use proto::ids::LogIndex;
+use logic::seam::io::{Input, SnapshotFile, Ticket};
 
 use crate::core::{Core, SnapshotChange};
 use crate::storage::{fatal, group};
 
 /// `Effect::SnapshotRead`.
-pub(crate) fn read(core: &Rc<Core>, ticket: Ticket, (index, offset, length): (LogIndex, u64, u32)) {
+pub(crate) fn read(core: &Rc<Core>, ticket: Ticket, (file, offset, length): (SnapshotFile, u64, u32)) {
     let own = core.clone();
     core.operate("snapshot read", async move {
-        let result = group(&own).snapshots.read(index, offset, length).await;
+        let result = group(&own).snapshots.read(file, offset, length).await;
         own.inputs.push(Input::SnapshotRead { ticket, result });
     });
 }
@@ -22,15 +21,15 @@ pub(crate) async fn carry_out(core: Rc<Core>) {
     let files = &group(&core).snapshots;
     loop {
         let done = match group(&core).snapshot_changes.next().await {
-            SnapshotChange::Write { ticket, index, offset, bytes } => {
-                let result = files.write(index, offset, bytes).await;
+            SnapshotChange::Write { ticket, file, offset, bytes } => {
+                let result = files.write(file, offset, bytes).await;
                 result.map(|result| Some(Input::SnapshotWritten { ticket, result }))
             }
-            SnapshotChange::Finish { ticket, index } => {
-                let result = files.finish(index).await;
+            SnapshotChange::Finish { ticket, file } => {
+                let result = files.finish(file).await;
                 result.map(|result| Some(Input::SnapshotFinished { ticket, result }))
             }
-            SnapshotChange::Remove { index } => files.remove(index).await.map(|()| None),
+            SnapshotChange::Remove { file } => files.remove(file).await.map(|()| None),
         };
         match done {
             Ok(Some(input)) => core.inputs.push(input),

@@ -1,14 +1,16 @@
 //! `helio log verify`: shows what is damaged in the log of a stopped node, and what the node will do at its next start.
 //! Uses the code of the start itself (`node::forecast`).
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use disk::{LogFiles, SnapshotMaps};
+use disk::{LogFiles, PageFolder};
 use logic::group::consensus::Outlook;
 use logic::group::log::Reader;
 use logic::group::log::vote::Healing;
-use logic::group::snapshot::{SnapshotHeader, load};
+use logic::group::snapshot::{SnapshotHeader, check_copy, files_of, load};
+use logic::seam::io::{PageFile, SnapshotFile};
 use node::{Forecast, forecast};
 use serde_json::{Value, json};
 
@@ -25,11 +27,14 @@ pub fn run(arguments: &VerifyArguments) -> Result<(), Failure> {
     let forecast = forecast(&arguments.path).map_err(|error| Failure::new(Cause::File, error))?;
     let segments = forecast.log.as_ref().map(LogFiles::segments).unwrap_or_default();
     let segments: Vec<Look> = segments.iter().map(|(id, bytes)| Look::at(id.0, bytes)).collect();
-    let snapshots = forecast.snapshots.as_ref().map(SnapshotMaps::contents).unwrap_or_default();
-    let snapshots: Vec<Snapshot> = snapshots
-        .iter()
-        .map(|(index, bytes)| Snapshot::at(index.0, bytes, !forecast.unusable_snapshots.contains(index)))
-        .collect();
+    let mut snapshots = Vec::new();
+    if let Some(maps) = &forecast.snapshots {
+        let mut checked = BTreeSet::new();
+        for (index, bytes) in maps.contents() {
+            let is_usable = !forecast.unusable_snapshots.contains(&index);
+            snapshots.push(Snapshot::at(index.0, bytes, is_usable, (&maps.pages, &mut checked)));
+        }
+    }
     let steps = steps(&arguments.path, &forecast);
     printed(if arguments.json {
         print_json(&segments, &snapshots, (&forecast, &steps))
@@ -74,19 +79,30 @@ struct Snapshot {
     index: u64,
     bytes: usize,
     error: Option<String>,
-    is_usable: bool, // as the start judges, which reads only the header of older ones
+    damaged_pages: Vec<String>, // copies of its page files, unless an older snapshot has named them
+    is_usable: bool,            // as the start judges, which reads only the header of older ones
 }
 
 impl Snapshot {
-    fn at(index: u64, bytes: &[u8], is_usable: bool) -> Snapshot {
+    fn at(
+        index: u64,
+        bytes: &[u8],
+        is_usable: bool,
+        (pages, checked): (&PageFolder, &mut BTreeSet<PageFile>),
+    ) -> Snapshot {
         let cluster = SnapshotHeader::decode(bytes).map(|header| header.cluster).unwrap_or_default();
-        let error = match load(bytes, cluster) {
+        let error = match load(bytes, cluster, pages) {
             Ok((mark, _)) if mark.index.0 == index && is_usable => None,
             Ok((mark, _)) if mark.index.0 == index => Some(format!("it is of cluster {cluster}")),
             Ok((mark, _)) => Some(format!("it is the snapshot of index {}", mark.index)),
             Err(error) => Some(error.to_string()),
         };
-        Snapshot { index, bytes: bytes.len(), error, is_usable }
+        let copies =
+            files_of(bytes).into_iter().filter(|file| checked.insert(*file)).flat_map(|file| [(file, 0), (file, 1)]);
+        let damaged = copies.filter(|&copy| check_copy(pages, copy, cluster).is_err());
+        let damaged_pages =
+            damaged.map(|(file, copy)| pages.path_of(SnapshotFile::Pages(file, copy)).display().to_string()).collect();
+        Snapshot { index, bytes: bytes.len(), error, damaged_pages, is_usable }
     }
 }
 
@@ -145,10 +161,13 @@ pub(super) fn cause(outlook: &Outlook) -> Option<Cause> {
 
 fn print(segments: &[Look], snapshots: &[Snapshot], (forecast, steps): (&Forecast, &[String])) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    for Snapshot { index, bytes, error, is_usable } in snapshots {
+    for Snapshot { index, bytes, error, damaged_pages, is_usable } in snapshots {
         let use_of_it = if *is_usable { "and not needed, a newer one is whole" } else { "and not used" };
         let found = error.as_ref().map_or("whole".to_owned(), |error| format!("damaged, {use_of_it}: {error}"));
         writeln!(out, "snapshot of index {index}  {} bytes, {found}", grouped(*bytes as u64))?;
+        for path in damaged_pages {
+            writeln!(out, "  {path}: damaged or missing: the node uses the other copy, or asks other nodes")?;
+        }
     }
     for look in segments {
         if let Some(error) = &look.header {
@@ -194,7 +213,7 @@ fn print_json(segments: &[Look], snapshots: &[Snapshot], (forecast, steps): (&Fo
     let slot = |(path, slots): &(PathBuf, usize)| json!({"file": path.to_string_lossy(), "slots": slots});
     let snapshots: Vec<Value> = snapshots
         .iter()
-        .map(|Snapshot { index, bytes, error, is_usable }| json!({"index": index, "bytes": bytes, "error": error, "usable": is_usable}))
+        .map(|Snapshot { index, bytes, error, damaged_pages, is_usable }| json!({"index": index, "bytes": bytes, "error": error, "usable": is_usable, "damaged_pages": damaged_pages}))
         .collect();
     let segments: Vec<Value> = segments
         .iter()

@@ -80,7 +80,7 @@ impl Image {
         Arc::new(Image {
             object: ObjectId { image: item.image, fingerprint: item.fingerprint },
             index: item.index.0,
-            sender: Some(item.sender.clone()),
+            sender: Some(item.sender.clone()).filter(|sender| !sender.is_empty()),
             description: item.description.clone(),
             receivers: item.receivers.clone(),
             accepted_ms: Some(u64::from(item.accepted_s) * 1000),

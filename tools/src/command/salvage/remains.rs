@@ -48,8 +48,8 @@ impl Remains {
         log::compare(&mut logs);
         let mut histories = Vec::new();
         for (directory, log) in directories.iter().zip(&mut logs) {
-            let (base, pieces) = snapshots::read(directory, log, cluster);
-            histories.push(replay(&base, &pieces, log, &objects));
+            let (base, later) = snapshots::read(directory, log, cluster);
+            histories.push(replay(&base, &later, log, &objects));
         }
         let snapshots = directories.iter().flat_map(|directory| &directory.snapshots).map(|part| part.number);
         let last = logs.iter().map(Log::last).chain(snapshots).max().unwrap_or(0);

@@ -10,21 +10,22 @@ use proto::snapshot::Piece;
 use super::estimate;
 use super::history::{History, Image, Need, Standing};
 use super::log::Log;
+use super::snapshots::Later;
 
-/// `pieces` are of snapshots after `base`, and `objects` all that any directory has chunks of. Sets the log's fork if it shows one.
-pub fn replay(base: &State, pieces: &[Piece], log: &mut Log, objects: &BTreeSet<ObjectId>) -> History {
+/// `objects` are all that any directory has chunks of. Sets the log's fork if it shows one.
+pub fn replay(base: &State, later: &Later, log: &mut Log, objects: &BTreeSet<ObjectId>) -> History {
     let mut state = base.clone();
     let mut history = History::default();
     history.decided.extend(objects.iter().filter(|object| base.is_decided(object.image)));
     let first = base.applied().0 + 1;
     if !apply_exactly(&mut history, &mut state, log) {
         log.fork = Some(first);
-        return replay(base, pieces, log, objects);
+        return replay(base, later, log, objects);
     }
     note_waiting(&mut history, &mut state);
-    pieces.iter().for_each(|piece| history.learn_piece(piece));
+    later.pieces.iter().for_each(|piece| history.learn_piece(piece));
     estimate::run(&mut history, &state, log);
-    for item in pieces.iter().flat_map(|piece| &piece.undelivered) {
+    for item in &later.undelivered {
         history.add(&Image::of_item(item), Need::Doubtful);
     }
     for (index, record) in log.loose.iter().filter_map(|(index, entry)| Some((*index, entry.record()?))) {
@@ -101,7 +102,7 @@ fn note_waiting(history: &mut History, state: &mut State) {
         if state.last_of(inbox).is_none() {
             history.unregistered.insert(inbox);
         }
-        for entry in state.entries_after(inbox, InboxSeq(0), usize::MAX) {
+        for entry in state.reader().entries_after(inbox, InboxSeq(0), usize::MAX) {
             let image = images[&entry.index].clone();
             let stage = state.work_at((inbox, entry.seq)).map(|work| work.stage);
             history.images.insert(

@@ -1,15 +1,18 @@
-//! The newest whole snapshot of one directory, and the intact pieces of newer ones.
+//! The newest whole snapshot of one directory, and the intact pieces and pages of newer ones.
 
 use std::collections::BTreeSet;
 
+use disk::PageFolder;
 use logic::group::log::SnapshotMark;
-use logic::group::snapshot::layout::{HEADER_BYTES, piece_at};
-use logic::group::snapshot::{LayoutError, SnapshotHeader, load};
-use logic::group::state::State;
+use logic::group::snapshot::layout::{HEADER_BYTES, header_of_pages, piece_at, seed_of};
+use logic::group::snapshot::{LayoutError, SnapshotHeader, describe, load};
+use logic::group::state::{State, images_in};
+use logic::seam::io::SnapshotFile;
+use logic::seam::start::PageSource;
 use proto::codec::decode_piece;
 use proto::ids::{ClusterId, LogIndex, Term};
 use proto::limits::SECTOR_BYTES;
-use proto::snapshot::Piece;
+use proto::snapshot::{Piece, UndeliveredItem};
 
 use super::directory::Directory;
 use super::files;
@@ -22,33 +25,58 @@ const TERMS_TRIED: u64 = 64;
 /// So many bytes show whether a header fits.
 const SAMPLE_BYTES: usize = 256 << 10;
 
+/// What is left of the snapshots after the newest whole one.
+pub struct Later {
+    pub pieces: Vec<Piece>,
+    pub undelivered: Vec<UndeliveredItem>,
+}
+
 /// The state is empty if no snapshot is whole. One past a fork may stem from the other history, so it only counts as pieces.
-pub fn read(directory: &Directory, log: &Log, cluster: ClusterId) -> (State, Vec<Piece>) {
+pub fn read(directory: &Directory, log: &Log, cluster: ClusterId) -> (State, Later) {
+    let pages = PageFolder::list(&directory.path.join("snapshots")).unwrap_or_default();
     let mut pieces = Vec::new();
+    let mut state = State::default();
     for part in directory.snapshots.iter().rev() {
         let mut bytes = files::read(&part.path, u64::MAX);
         let header = part.header.or_else(|| restore_header(&mut bytes, LogIndex(part.number), log, cluster));
-        match load(&bytes, cluster) {
-            Ok((mark, state)) if log.fork.is_none_or(|fork| mark.index.0 < fork) => return (state, pieces),
+        match load(&bytes, cluster, &pages) {
+            Ok((mark, loaded)) if log.fork.is_none_or(|fork| mark.index.0 < fork) => {
+                state = loaded;
+                if let Err(error) = describe(&mut state, LogIndex(0)..=mark.index, &pages) {
+                    note!("warning: {}: {error}; some images have lost their names", part.path.display());
+                }
+                break;
+            }
             Ok(_) => {}
             Err(error) => note!("warning: {}: {error}", part.path.display()),
         }
-        pieces.extend(header.iter().flat_map(|header| intact_pieces(header, &bytes)));
+        let payloads = header.iter().flat_map(|header| intact_payloads(header.seed(), &bytes));
+        pieces.extend(payloads.filter_map(|payload| decode_piece(&payload).ok()));
     }
-    (State::default(), pieces)
+    // Later images are only in files that later snapshots wrote.
+    let later = pages.files().into_keys().flat_map(|copy| match copy {
+        SnapshotFile::Pages(file, _) if file.index > state.applied() => {
+            intact_payloads(seed_of(&header_of_pages(file, cluster)), &files::read(&pages.path_of(copy), u64::MAX))
+        }
+        _ => Vec::new(),
+    });
+    let mut undelivered = images_in(later, &pieces);
+    undelivered.retain(|item| item.index > state.applied());
+    undelivered.extend(pieces.iter().flat_map(|piece| piece.undelivered.clone()));
+    (state, Later { pieces, undelivered })
 }
 
 fn restore_header(bytes: &mut [u8], index: LogIndex, log: &Log, cluster: ClusterId) -> Option<SnapshotHeader> {
     let terms: BTreeSet<Term> =
         log.entries.values().map(|entry| entry.term).chain((1..=TERMS_TRIED).map(Term)).collect();
     let mut headers = terms.into_iter().map(|term| SnapshotHeader { mark: SnapshotMark { index, term }, cluster });
-    let header = headers.find(|header| !intact_pieces(header, &bytes[..bytes.len().min(SAMPLE_BYTES)]).is_empty())?;
+    let header =
+        headers.find(|header| !intact_payloads(header.seed(), &bytes[..bytes.len().min(SAMPLE_BYTES)]).is_empty())?;
     bytes[..HEADER_BYTES].copy_from_slice(&header.encode());
     Some(header)
 }
 
-fn intact_pieces(header: &SnapshotHeader, bytes: &[u8]) -> Vec<Piece> {
-    let seed = header.seed();
+fn intact_payloads(seed: u32, bytes: &[u8]) -> Vec<Vec<u8>> {
     let mut pieces = Vec::new();
     let mut offset = HEADER_BYTES;
     let mut next = 0;
@@ -57,7 +85,7 @@ fn intact_pieces(header: &SnapshotHeader, bytes: &[u8]) -> Vec<Piece> {
         let mut tries = (next..=next + skipped).map(|number| (number, piece_at(seed, number, rest)));
         if let Some((number, Ok(Some(found)))) = tries.find(|(_, read)| !matches!(read, Err(LayoutError::Value { .. })))
         {
-            pieces.extend(found.payload.and_then(|payload| decode_piece(payload).ok()));
+            pieces.extend(found.payload.map(<[u8]>::to_vec));
             offset += found.bytes;
             next = number + 1;
             skipped = 0;

@@ -315,10 +315,9 @@ impl Life {
     }
 
     fn receiver(&self, inbox: InboxId, index: u64) -> Receiver {
-        let entries = self.state.as_ref().map(|state| state.entries_after(inbox, InboxSeq(0), usize::MAX));
-        let entry = entries.and_then(|entries| entries.into_iter().find(|entry| entry.index.0 == index));
+        let seq = self.state.as_ref().and_then(|state| state.place_of(inbox, LogIndex(index)));
         let name = self.names.of_inbox(inbox).or_else(|| self.state.as_ref()?.name_of(inbox)).map(str::to_owned);
-        Receiver { inbox, name, seq: entry.map(|entry| entry.seq) }
+        Receiver { inbox, name, seq }
     }
 
     fn on_ready(&mut self, at: &At, ready: &Ready, outcome: Option<Outcome>) {

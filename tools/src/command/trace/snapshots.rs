@@ -42,7 +42,7 @@ impl Snapshots {
     fn tell(&mut self, index: LogIndex, having: &[usize], witnesses: &[Witness], life: &mut Life) {
         let nodes = having.iter().map(|at| witnesses[*at].node).collect();
         for &at in having {
-            match witnesses[at].snapshot(index) {
+            match witnesses[at].snapshot(index, life.image) {
                 Ok(Some((mark, state))) => {
                     let time_ms = state.log_time_ms();
                     let at = At { index: index.0, term: mark.term.0, is_committed: true, time_ms, nodes };

@@ -3,11 +3,12 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use disk::PageFolder;
 use disk::log_files::SegmentMap;
 use disk::{ChunkFiles, DataDirView, DirError};
 use logic::group::log::layout::{ENTRY_ALIGN_BYTES, SEGMENT_HEADER_BYTES};
 use logic::group::log::{EntryKind, SnapshotMark};
-use logic::group::snapshot::{SnapshotHeader, load};
+use logic::group::snapshot::{SnapshotHeader, describe, load};
 use logic::group::state::State;
 use logic::image::store::layout::DATA_OFFSET;
 use logic::image::store::slot::Slot;
@@ -113,20 +114,29 @@ impl Witness {
     }
 
     /// The state after that entry; none if a running node has removed the snapshot meanwhile, an error if it is damaged.
-    pub fn snapshot(&self, index: LogIndex) -> Result<Option<(SnapshotMark, State)>, String> {
+    pub fn snapshot(&self, index: LogIndex, image: ImageId) -> Result<Option<(SnapshotMark, State)>, String> {
         let map = match SegmentMap::open(&self.view.snapshot_path(index)) {
             Ok(map) => map,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error.to_string()),
         };
         map.touch(0, map.len()).map_err(|error| error.to_string())?;
-        let (mark, state) = self.load(&map)?;
+        let (mark, state) = match self.load(&map, image) {
+            Err(_) if !self.view.snapshot_path(index).exists() => return Ok(None),
+            loaded => loaded?,
+        };
         if mark.index == index { Ok(Some((mark, state))) } else { Err(format!("it is that of entry {}", mark.index)) }
     }
 
-    fn load(&self, bytes: &[u8]) -> Result<(SnapshotMark, State), String> {
+    fn load(&self, bytes: &[u8], image: ImageId) -> Result<(SnapshotMark, State), String> {
         let header = SnapshotHeader::decode(bytes).map_err(|error| error.to_string())?;
-        load(bytes, self.cluster.unwrap_or(header.cluster)).map_err(|error| error.to_string())
+        let pages = PageFolder::list(&self.view.snapshots_dir()).map_err(|error| error.to_string())?;
+        let (mark, mut state) =
+            load(bytes, self.cluster.unwrap_or(header.cluster), &pages).map_err(|error| error.to_string())?;
+        for waiting in state.remembered(image).waiting {
+            describe(&mut state, waiting.described..=waiting.described, &pages).map_err(|error| error.to_string())?;
+        }
+        Ok((mark, state))
     }
 
     /// Adds a fault. Only the first ones are kept.

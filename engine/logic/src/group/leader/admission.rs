@@ -12,7 +12,7 @@ use proto::inboxes::{InboxDrop, InboxDropped, InboxRequest};
 use proto::links::{self, LinkAction, LinkChange, OUTBOXES, link_of};
 use proto::members::ClusterChange;
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
-use proto::pools::InboxAction;
+use proto::pools::{InboxAction, InboxChanged};
 use proto::record::{Ready, RecordBody};
 use proto::ring::Member;
 use proto::terms::SignInStep;
@@ -111,7 +111,7 @@ impl Desk for LeaderDesk<'_> {
                 }
             }
             LeaderRequest::OpenSession { sender, key } => match self.state.sender_of_key(key) {
-                Some(other) if **other != *sender => {
+                Some(other) if *other != *sender => {
                     let text = "another sender uses this key for its images";
                     refuse(self.out, asker, Refusal::NotPermitted, text);
                 }
@@ -480,27 +480,33 @@ impl Admission {
     }
 
     /// The entry at `index` was applied: answers whoever asked for it.
-    pub fn on_applied(&mut self, out: &mut Vec<Effect>, index: LogIndex, term: Term, outcome: &Outcome) {
-        let Some(waiter) = self.pending.remove(&index) else { return };
-        let Some(asker) = waiter.origin else { return };
-        if waiter.term != term && !Mutant::AnswerByIndex.is_planted() {
-            return refuse(out, asker, Refusal::NoLeader, "the leader changed; try again");
-        }
+    /// The answer about an inbox is returned instead, since it may need a description.
+    pub fn on_applied(
+        &mut self,
+        out: &mut Vec<Effect>,
+        index: LogIndex,
+        term: Term,
+        outcome: &Outcome,
+    ) -> Option<(Asker, InboxChanged)> {
+        let waiter = self.pending.remove(&index)?;
+        let asker = waiter.origin?;
+        let refused = |refusal, text: &str| LeaderAnswer::Refused { refusal, text: text.to_owned() };
         let body = match outcome {
+            _ if waiter.term != term && !Mutant::AnswerByIndex.is_planted() => {
+                refused(Refusal::NoLeader, "the leader changed; try again")
+            }
             Outcome::Registered(inbox) => LeaderAnswer::Registered { inbox: *inbox },
             Outcome::SessionOpened(session, next, accepted) => {
                 LeaderAnswer::SessionOpened { session: LogIndex(session.0), next: *next, accepted: *accepted }
             }
             Outcome::Acked(upto, _) => LeaderAnswer::Acked { upto: upto.clone() },
             Outcome::Nothing | Outcome::Changed => LeaderAnswer::Applied { index },
-            Outcome::Ignored => return refuse(out, asker, Refusal::Busy, "the cluster changed meanwhile; try again"),
-            Outcome::Inbox(Ok(changed), _) => LeaderAnswer::InboxChanged(changed.clone()),
-            Outcome::Inbox(Err((refusal, text)), _) => return refuse(out, asker, *refusal, text),
-            Outcome::Denied(refusal, text) => return refuse(out, asker, *refusal, text),
+            Outcome::Ignored => refused(Refusal::Busy, "the cluster changed meanwhile; try again"),
+            Outcome::Inbox(Ok(changed), _) => return Some((asker, changed.clone())),
+            Outcome::Inbox(Err((refusal, text)), _) => refused(*refusal, text),
+            Outcome::Denied(refusal, text) => refused(*refusal, text),
             Outcome::Dropped(Some(dropped), _) => LeaderAnswer::Dropped(dropped.clone()),
-            Outcome::Dropped(None, _) => {
-                return refuse(out, asker, Refusal::UnknownReceiver, "the inbox was unregistered meanwhile");
-            }
+            Outcome::Dropped(None, _) => refused(Refusal::UnknownReceiver, "the inbox was unregistered meanwhile"),
             Outcome::Copying(..)
             | Outcome::Copied(_)
             | Outcome::Founded
@@ -512,6 +518,7 @@ impl Admission {
             | Outcome::Refused => LeaderAnswer::Noted,
         };
         answer(out, asker, body);
+        None
     }
 
     /// Proposes the images of a session whose turn it is.

@@ -167,12 +167,14 @@ impl Duties {
         }
     }
 
-    /// Ends sessions that were idle for too long. This node must serve.
-    pub fn expire(&mut self, state: &State, now: Now, idle_ms: u64) {
+    /// Ends sessions that were idle for too long, and returns whether there are any. This node must serve.
+    pub fn expire(&mut self, state: &State, now: Now, idle_ms: u64) -> bool {
         let idle_since_ms = self.log_time_ms(state, now).saturating_sub(idle_ms);
-        if state.oldest_use_ms().is_some_and(|used_ms| used_ms < idle_since_ms) {
+        let is_due = state.oldest_use_ms().is_some_and(|used_ms| used_ms < idle_since_ms);
+        if is_due {
             self.admission.propose(None, RecordBody::ExpireSessions { idle_since_ms });
         }
+        is_due
     }
 
     /// Admits a node, for the first time or again (`peer::Bootstrap::Rejoin`), or says why not yet.

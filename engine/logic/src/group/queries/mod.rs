@@ -2,6 +2,8 @@
 
 mod asker;
 mod barrier;
+mod describing;
+mod images;
 mod receipts;
 pub mod status;
 mod subscriptions;
@@ -20,10 +22,11 @@ use proto::peer::LeaderRequest;
 
 use self::asker::Asker;
 use self::barrier::{Barrier, Batch, Progress, Waiter};
+use self::describing::Describing;
 use self::receipts::{Question, Receipts};
 use self::subscriptions::Subscriptions;
 use self::watches::{Watch, Watches};
-use crate::group::state::{Outcome, State};
+use crate::group::state::{Fetched, Outcome, State};
 use crate::seam::context::Context;
 use crate::seam::io::CoreNote;
 use crate::seam::limits::{QUESTIONS_MAX, WATCH_FREE_IMAGES_MAX};
@@ -34,6 +37,7 @@ use crate::seam::requests::{Answer, Purpose};
 #[derive(Debug, Default)]
 pub(super) struct Queries {
     barrier: Barrier,
+    describing: Describing,
     receipts: Receipts,
     subscriptions: Subscriptions,
     watches: Watches,
@@ -102,8 +106,11 @@ impl Queries {
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         self.receipts.on_tick(cx, state);
         self.subscriptions.tell_leader(cx, state);
-        for watch in self.watches.take_due(cx.now.mono_us) {
-            end_watch(cx, state, &watch, false);
+        for conn in std::mem::take(&mut self.subscriptions.stalled) {
+            self.subscriptions.resume(state, conn, &Fetched::new(), cx.out);
+        }
+        for watch in self.watches.take_due(cx.now.mono_us).collect::<Vec<_>>() {
+            self.end_watch(cx, state, watch, false);
         }
     }
 
@@ -164,7 +171,6 @@ impl Queries {
         if needs_barrier && !Mutant::QueryWithoutBarrier.is_planted() {
             return self.defer(cx, asker, query);
         }
-        let is_absence_unsure = freshness == Freshness::CommittedIfAbsent;
         match query {
             ClientRequest::Inboxes { request, prefix, after } => {
                 let found = match &asker.grant {
@@ -188,30 +194,12 @@ impl Queries {
                 let until_us = deadline_us(cx, wait_ms);
                 self.receipts.ask(cx, state, until_us, Question { asker, request, records });
             }
-            ClientRequest::Waiting { request, ref name, after, is_fresh, wait_ms } => {
-                match state.waiting_after(name, after) {
-                    Some(page) if wait_ms == 0 => asker.tell(cx, ClientReply::Waiting { request, page }),
-                    Some(page) => {
-                        let (name, inbox, until_us) = (name.clone(), page.inbox.inbox, deadline_us(cx, wait_ms));
-                        self.watch(cx, Watch { asker, request, name, inbox, after, is_fresh, until_us }, page);
-                    }
-                    None if is_absence_unsure => self.defer(cx, asker, query),
-                    None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(name)),
+            ClientRequest::Waiting { .. } | ClientRequest::Peek { .. } | ClientRequest::Search { .. } => {
+                if freshness == Freshness::CommittedIfAbsent && is_absent(state, &query) {
+                    return self.defer(cx, asker, query);
                 }
+                self.answer_described(cx, state, asker, query, Fetched::new());
             }
-            ClientRequest::Peek { request, ref name, seq, offset } => match state.waiting_at(name, seq, offset) {
-                Ok(piece) => cx.tell(asker.core, CoreNote::Peek { conn: asker.conn, request, piece: Box::new(piece) }),
-                Err(_) if is_absence_unsure => self.defer(cx, asker, query),
-                Err(refusal @ Refusal::UnknownReceiver) => {
-                    asker.refuse(cx, request, refusal, &text_of_unregistered(name))
-                }
-                Err(refusal) => asker.refuse(cx, request, refusal, &text_of_absent(name, seq)),
-            },
-            ClientRequest::Search { request, ref search } => match state.search(search) {
-                Some(found) => asker.tell(cx, ClientReply::Found { request, found }),
-                None if is_absence_unsure => self.defer(cx, asker, query),
-                None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(&search.name)),
-            },
             ClientRequest::Preview { request, name, change, counted } => match state.preview(&name, change, counted) {
                 Some(tally) => asker.tell(cx, ClientReply::Previewed { request, tally }),
                 None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(&name)),
@@ -257,7 +245,7 @@ impl Queries {
     fn wake(&mut self, cx: &mut Context<'_>, state: &State, inboxes: impl IntoIterator<Item = InboxId>) {
         for inbox in inboxes {
             while let Some(watch) = self.watches.take_of(inbox) {
-                end_watch(cx, state, &watch, true);
+                self.end_watch(cx, state, watch, true);
             }
         }
     }
@@ -274,16 +262,20 @@ impl Queries {
     }
 }
 
-fn deadline_us(cx: &Context<'_>, wait_ms: u32) -> u64 {
-    cx.now.mono_us + u64::from(wait_ms.min(RECEIVED_WAIT_MS_MAX)) * 1000
+/// Whether the state lacks the inbox or the image that a query is about.
+fn is_absent(state: &State, query: &ClientRequest) -> bool {
+    match query {
+        ClientRequest::Waiting { name, .. } => state.inbox_of(name).is_none(),
+        ClientRequest::Search { search, .. } => state.inbox_of(&search.name).is_none(),
+        ClientRequest::Peek { name, seq, .. } => {
+            state.inbox_of(name).is_none_or(|(inbox, _)| !state.is_waiting(inbox, *seq))
+        }
+        _ => false,
+    }
 }
 
-/// Answers with what the name has now.
-fn end_watch(cx: &mut Context<'_>, state: &State, watch: &Watch, is_news: bool) {
-    match state.waiting_after(&watch.name, watch.after) {
-        Some(page) => answer_watch(cx, watch, page, is_news),
-        None => watch.asker.refuse(cx, watch.request, Refusal::UnknownReceiver, &text_of_unregistered(&watch.name)),
-    }
+fn deadline_us(cx: &Context<'_>, wait_ms: u32) -> u64 {
+    cx.now.mono_us + u64::from(wait_ms.min(RECEIVED_WAIT_MS_MAX)) * 1000
 }
 
 fn answer_watch(cx: &mut Context<'_>, watch: &Watch, page: WaitingPage, is_news: bool) {

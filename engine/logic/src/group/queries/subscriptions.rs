@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use proto::error::Refusal;
-use proto::ids::{CoreId, InboxId, InboxSeq, NodeId};
+use proto::ids::{CoreId, InboxId, InboxSeq, LogIndex, NodeId};
 use proto::inboxes::InboxStatus;
 use proto::limits::ACKS_MAX;
 use proto::peer::PeerMessage;
 
 use crate::group::consensus::group_address;
-use crate::group::state::State;
+use crate::group::state::{Fetched, State};
 use crate::seam::context::Context;
 use crate::seam::io::{ConnId, CoreNote, Effect};
 use crate::seam::limits::{INBOX_PULL_ENTRIES, REPORT_US};
@@ -19,14 +19,20 @@ use crate::seam::limits::{INBOX_PULL_ENTRIES, REPORT_US};
 pub(super) struct Subscriptions {
     by_conn: BTreeMap<ConnId, Subscription>,
     by_inbox: BTreeMap<InboxId, Vec<ConnId>>,
-    tell_us: u64, // when the leader is told next
+    tell_us: u64,             // when the leader is told next
+    pub lacking: Vec<Lack>,   // for `Describing`
+    pub stalled: Vec<ConnId>, // it could not help these; tried again with the next tick
 }
+
+/// A pull, and the records whose descriptions it waits for.
+type Lack = (ConnId, Vec<LogIndex>);
 
 #[derive(Debug)]
 struct Subscription {
     core: CoreId,
     inbox: InboxId,
     waits_after: Option<InboxSeq>, // set while a pull waits for entries
+    is_lacking: bool,              // it waits for `resume`
 }
 
 impl Subscriptions {
@@ -37,7 +43,7 @@ impl Subscriptions {
             if state.rules_of(inbox).is_dropping() {
                 self.tell_us = 0;
             }
-            self.by_conn.insert(conn, Subscription { core, inbox, waits_after: None });
+            self.by_conn.insert(conn, Subscription { core, inbox, waits_after: None, is_lacking: false });
             self.by_inbox.entry(inbox).or_default().push(conn);
         }
         out.push(Effect::Tell { core, note: CoreNote::InboxSubscribed { conn, result } });
@@ -82,14 +88,21 @@ impl Subscriptions {
     pub fn on_pull(&mut self, state: &State, conn: ConnId, after: InboxSeq, out: &mut Vec<Effect>) {
         let Some(subscription) = self.by_conn.get_mut(&conn) else { return };
         subscription.waits_after = Some(after);
-        serve(state, conn, subscription, out);
+        self.lacking.extend(serve((state, &Fetched::new()), conn, subscription, out));
+    }
+
+    /// Descriptions for a pull were read, or it is time to try again.
+    pub fn resume(&mut self, state: &State, conn: ConnId, fetched: &Fetched, out: &mut Vec<Effect>) {
+        let Some(subscription) = self.by_conn.get_mut(&conn) else { return };
+        subscription.is_lacking = false;
+        self.lacking.extend(serve((state, fetched), conn, subscription, out));
     }
 
     /// The state was replaced as a whole: any inbox may have new entries, or be gone.
     pub fn on_anew(&mut self, state: &State, out: &mut Vec<Effect>) {
         for (&conn, subscription) in &mut self.by_conn {
             match state.name_of(subscription.inbox) {
-                Some(_) => serve(state, conn, subscription, out),
+                Some(_) => self.lacking.extend(serve((state, &Fetched::new()), conn, subscription, out)),
                 None => tell_gone(conn, subscription, out),
             }
         }
@@ -112,7 +125,7 @@ impl Subscriptions {
     pub fn on_fresh(&mut self, state: &State, inboxes: &[InboxId], out: &mut Vec<Effect>) {
         for conn in inboxes.iter().filter_map(|inbox| self.by_inbox.get(inbox)).flatten() {
             let subscription = self.by_conn.get_mut(conn).expect("both maps change together");
-            serve(state, *conn, subscription, out);
+            self.lacking.extend(serve((state, &Fetched::new()), *conn, subscription, out));
         }
     }
 }
@@ -125,14 +138,26 @@ fn tell_gone(conn: ConnId, subscription: &Subscription, out: &mut Vec<Effect>) {
 
 /// Sends entries to a core that waits for them. If there are none, but the receiver acknowledged on another connection what this one was
 /// to deliver, it must learn that.
-fn serve(state: &State, conn: ConnId, subscription: &mut Subscription, out: &mut Vec<Effect>) {
-    let Some(after) = subscription.waits_after else { return };
+fn serve(
+    (state, fetched): (&State, &Fetched),
+    conn: ConnId,
+    subscription: &mut Subscription,
+    out: &mut Vec<Effect>,
+) -> Option<Lack> {
+    let after = subscription.waits_after.filter(|_| !subscription.is_lacking)?;
     let inbox = subscription.inbox;
-    let entries = state.entries_after(inbox, after, INBOX_PULL_ENTRIES);
+    let entries = match state.read(fetched, |reader| reader.entries_at_hand(inbox, after, INBOX_PULL_ENTRIES)) {
+        Ok(entries) => entries,
+        Err(missing) => {
+            subscription.is_lacking = true;
+            return Some((conn, missing));
+        }
+    };
     if !entries.is_empty() {
         subscription.waits_after = None;
         out.push(Effect::Tell { core: subscription.core, note: CoreNote::InboxEntries { conn, entries } });
     } else if let Some(upto) = state.acked_of(inbox).filter(|&acked| acked > after) {
         out.push(Effect::Tell { core: subscription.core, note: CoreNote::InboxDropped { conn, upto } });
     }
+    None
 }

@@ -1,158 +1,201 @@
 //! Receives a snapshot from another node, because this node lacks entries that the leader's log no longer has.
 //!
 //! ```text
-//! leader: offer -> ask, part, write; ask, part, write ... end -> finish -> raft begins anew after it (`Running`)
+//! offer -> the root, part by part -> its pages of rows -> a state
+//!       -> a snapshot of that state, for which the descriptions come that this node lacks -> raft begins anew (`Running`)
 //! ```
-//! Each part is requested once the previous one is on disk, so nothing piles up. After a broken connection it is
-//! requested again. The source stays the same even if the leader changes. The bytes are checked and read as they
-//! arrive.
+//! Only a few parts are requested ahead, so nothing piles up. After a broken connection they are requested again. The source stays the
+//! same even if the leader changes. The bytes are checked as they arrive.
 
-use proto::ids::{Address, ClusterId};
+use std::collections::VecDeque;
+use std::fmt::Display;
+
+use proto::ids::{Address, LogIndex};
+use proto::pages::PageRef;
 use proto::peer::PeerMessage;
 
+use super::catalog::is_page;
+use super::layout::SnapshotHeader;
+use super::load::Loading;
+use super::making::{Making, Wait};
+use super::writer::{Base, Writer, Written};
 use crate::group::log::SnapshotMark;
-use crate::group::snapshot::layout::SnapshotHeader;
-use crate::group::snapshot::load::Loading;
 use crate::group::state::State;
 use crate::seam::context::Context;
-use crate::seam::io::{DiskError, Effect, Ticket};
-use crate::seam::limits::{SNAPSHOT_ASK_US, SNAPSHOT_ASKS_MAX};
+use crate::seam::io::{DiskError, Ticket};
+use crate::seam::limits::{PAGES_ASKED_MAX, SNAPSHOT_ASK_US, SNAPSHOT_ASKS_MAX};
 
 /// See the top of this file.
 #[derive(Default)]
 pub(super) struct Incoming {
     pub from: Address,
     pub mark: SnapshotMark,
-    offset: u64, // of the next part
+    own_upto: LogIndex, // this node has the descriptions up to here
+    first_part: u32,
+    offset: u64, // of the root's next part
     loading: Option<Loading>,
-    state: Option<State>, // once everything has arrived
+    making: Option<(State, Making)>, // once the rows have arrived
+    is_durable: bool,
+    wanted: VecDeque<PageRef>,
+    asked: VecDeque<(PageRef, Option<Vec<u8>>)>,
     asked_us: u64,
-    asks: u32, // without an answer
-    under_way: Option<Ticket>,
-    step: Step,
+    asks: u32, // since the last answer
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum Step {
-    #[default]
-    Asking,
-    Writing {
-        bytes: u64,
-    },
-    Finishing,
-    Durable,
-}
-
-/// The transfer cannot continue. Its file is not needed.
+/// The transfer cannot continue.
 #[derive(Debug)]
 pub(super) struct Failed;
 
 impl Incoming {
-    /// Begins to request the snapshot.
-    pub fn new(cx: &mut Context<'_>, from: Address, mark: SnapshotMark, cluster: ClusterId) -> Incoming {
+    /// Begins to request the snapshot. The page files of `own` must stay until it is installed.
+    pub fn new(cx: &mut Context<'_>, from: Address, header: SnapshotHeader, own: &State, first_part: u32) -> Incoming {
+        let mark = header.mark;
         tracing::info!(index = mark.index.0, %from, "requesting a snapshot: the leader deleted the missing entries");
-        let loading = Loading::new(SnapshotHeader { mark, cluster });
-        let mut incoming = Incoming { from, mark, loading: Some(loading), ..Incoming::default() };
+        let loading = Some(Loading::after(header, own));
+        let mut incoming = Incoming { from, mark, own_upto: own.applied(), first_part, loading, ..Incoming::default() };
         incoming.ask(cx);
         incoming
     }
 
+    /// Past the end of the root, this only makes the source keep it, and the log after it.
     fn ask(&mut self, cx: &mut Context<'_>) {
         let SnapshotMark { index, term } = self.mark;
-        (self.asked_us, self.asks) = (cx.now.mono_us, self.asks + 1);
+        self.asked_us = cx.now.mono_us;
         cx.send(self.from, PeerMessage::SnapshotAsk { index, term, offset: self.offset });
+    }
+
+    fn lacks_root(&self) -> bool {
+        self.loading.as_ref().is_some_and(|loading| !loading.is_whole())
+    }
+
+    fn unanswered(&self) -> impl Iterator<Item = PageRef> {
+        self.asked.iter().filter(|(_, bytes)| bytes.is_none()).map(|(page, _)| *page)
     }
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) -> Result<(), Failed> {
-        if self.step != Step::Asking || cx.now.mono_us < self.asked_us + SNAPSHOT_ASK_US {
+        if cx.now.mono_us < self.asked_us + SNAPSHOT_ASK_US {
             return Ok(());
         }
+        self.asks += u32::from(self.lacks_root() || self.unanswered().next().is_some());
         if self.asks >= SNAPSHOT_ASKS_MAX {
-            tracing::warn!(from = %self.from, "a requested snapshot does not arrive");
-            return Err(Failed);
+            return Err(failed("it does not arrive"));
         }
         self.ask(cx);
+        // On a slow line they may still be under way.
+        if self.asks > 1 && self.asks.is_power_of_two() {
+            self.unanswered().for_each(|page| cx.send(self.from, PeerMessage::PageAsk { page }));
+        }
         Ok(())
     }
 
     /// The source no longer has the snapshot.
     pub fn on_gone(&self, from: Address, mark: SnapshotMark) -> Result<(), Failed> {
-        if (from, mark) == (self.from, self.mark) && self.step == Step::Asking { Err(Failed) } else { Ok(()) }
+        if (from, mark) == (self.from, self.mark) && self.lacks_root() { Err(Failed) } else { Ok(()) }
     }
 
-    /// A part arrived.
+    /// A part of the root arrived.
     pub fn on_part(
         &mut self,
         cx: &mut Context<'_>,
         from: Address,
         (mark, offset): (SnapshotMark, u64),
-        data: Vec<u8>,
+        data: &[u8],
     ) -> Result<(), Failed> {
-        let is_asked = (from, mark, offset) == (self.from, self.mark, self.offset) && self.step == Step::Asking;
+        let is_asked = (from, mark, offset) == (self.from, self.mark, self.offset) && self.lacks_root();
         let Some(loading) = self.loading.as_mut().filter(|_| is_asked) else { return Ok(()) };
         if data.is_empty() {
-            tracing::warn!(%from, offset, "a snapshot ended too early");
-            return Err(Failed);
+            return Err(failed("it ends too early"));
         }
-        if let Err(error) = loading.feed(&data) {
-            tracing::warn!(%from, offset, %error, "a snapshot arrived damaged");
-            return Err(Failed);
-        }
+        loading.feed(data).map_err(failed)?;
         self.asks = 0;
-        let ticket = cx.tickets.next();
-        (self.under_way, self.step) = (Some(ticket), Step::Writing { bytes: data.len() as u64 });
-        cx.out.push(Effect::SnapshotWrite { ticket, index: self.mark.index, offset, bytes: data });
+        self.offset += data.len() as u64;
+        if loading.is_whole() {
+            self.wanted = loading.pages().clone();
+            return self.go_on(cx);
+        }
+        self.ask(cx);
         Ok(())
     }
 
-    /// A write or the finish is done. It may belong to a transfer that was given up.
+    pub fn on_page(&mut self, cx: &mut Context<'_>, from: Address, page: PageRef, data: Vec<u8>) -> Result<(), Failed> {
+        let asked = self.asked.iter_mut().find(|(asked, bytes)| from == self.from && *asked == page && bytes.is_none());
+        let Some((_, bytes)) = asked else { return Ok(()) };
+        if !is_page(&page, &data) {
+            return Err(failed("its source cannot read a page"));
+        }
+        *bytes = Some(data);
+        self.asks = 0;
+        self.go_on(cx)
+    }
+
+    /// A write or a finish is done. It may belong to a transfer that was given up.
     pub fn on_done(
         &mut self,
         cx: &mut Context<'_>,
         ticket: Ticket,
         result: Result<(), DiskError>,
     ) -> Result<(), Failed> {
-        if self.under_way.take_if(|under_way| *under_way == ticket).is_none() {
+        if !self.making.as_mut().is_some_and(|(_, making)| making.take_done(ticket)) {
             return Ok(());
         }
         if result.is_err() {
             tracing::error!("no space for a snapshot: free space on the filesystem of the data directory");
             return Err(Failed);
         }
-        match self.step {
-            Step::Writing { bytes } => {
-                self.offset += bytes;
-                if let Some(whole) = self.loading.take_if(|loading| loading.is_whole()) {
-                    match whole.finish() {
-                        Ok(state) => self.state = Some(state),
-                        Err(error) => {
-                            tracing::warn!(from = %self.from, %error, "a snapshot cannot be read");
-                            return Err(Failed);
-                        }
-                    }
-                    let ticket = cx.tickets.next();
-                    (self.under_way, self.step) = (Some(ticket), Step::Finishing);
-                    cx.out.push(Effect::SnapshotFinish { ticket, index: self.mark.index });
-                } else {
-                    self.step = Step::Asking;
-                    self.ask(cx);
-                }
+        self.go_on(cx)
+    }
+
+    /// Uses the pages that have come, in order, and asks for the next ones.
+    fn go_on(&mut self, cx: &mut Context<'_>) -> Result<(), Failed> {
+        let mut take = || self.asked.pop_front_if(|(_, bytes)| bytes.is_some())?.1;
+        while let Some(loading) = &mut self.loading
+            && let Some(bytes) = take()
+        {
+            loading.feed_page(&bytes).map_err(failed)?;
+        }
+        if let Some(loading) = self.loading.take_if(|loading| loading.pages().is_empty()) {
+            let mut state = loading.finish().map_err(failed)?;
+            self.wanted = state.descriptions.stored_after(self.own_upto).map(|(_, page)| page).collect();
+            let base = Base { foreign_after: Some(self.own_upto), first_part: self.first_part, ..Base::default() };
+            let writer = Writer::new(&mut state, self.mark, base);
+            self.making = Some((state, Making { writer, under_way: None }));
+        }
+        while let Some((state, making)) = &mut self.making {
+            let wait = making.go_on(cx, state);
+            self.is_durable = matches!(wait, Wait::Nothing);
+            let Some(bytes) = matches!(wait, Wait::Page(..)).then(&mut take).flatten() else { break };
+            if !making.writer.supply(Some(&bytes)) {
+                return Err(failed("a page has no descriptions"));
             }
-            Step::Finishing => self.step = Step::Durable,
-            Step::Asking | Step::Durable => unreachable!("nothing was under way"),
+        }
+        while self.asked.len() < PAGES_ASKED_MAX
+            && let Some(page) = self.wanted.pop_front()
+        {
+            self.asked.push_back((page, None));
+            cx.send(self.from, PeerMessage::PageAsk { page });
         }
         Ok(())
     }
 
     /// Whether the snapshot is durable.
     pub fn is_durable(&self) -> bool {
-        self.step == Step::Durable
+        self.is_durable
     }
 
-    /// The state, and the bytes of the file. The snapshot must be durable.
-    pub fn into_state(self) -> (State, u64) {
-        assert!(self.is_durable());
-        (self.state.expect("it was read before it was finished"), self.offset)
+    pub fn remove_files(&self, cx: &mut Context<'_>) {
+        self.making.iter().for_each(|(_, making)| making.remove_files(cx));
     }
+
+    /// The snapshot must be durable.
+    pub fn into_state(self) -> (State, Written) {
+        let (mut state, making) = self.making.filter(|_| self.is_durable).expect("the caller looked");
+        let written = making.writer.finish(&mut state);
+        (state, written)
+    }
+}
+
+fn failed(why: impl Display) -> Failed {
+    tracing::warn!(%why, "a requested snapshot cannot be used");
+    Failed
 }

@@ -1,4 +1,4 @@
-//! The format of a snapshot file. The only parser of it.
+//! The format of a snapshot file and of a page file. The only parser of it.
 //!
 //! ```text
 //! file     0    header, one sector
@@ -23,6 +23,8 @@
 //! ```
 //! All integers are little-endian. A piece of another snapshot, or from another position, is never accepted. The end
 //! proves that nothing is missing: a file gets its name only when it is complete, but may be cut short later.
+//!
+//! A page file has the magic "HELIOPAG", its part in the place of the term, and a page as each payload.
 
 use proto::ids::{ClusterId, LogIndex, Term};
 use proto::limits::{
@@ -32,6 +34,7 @@ use proto::limits::{
 use proto::snapshot::PIECE_ITEMS_MAX;
 
 use crate::group::log::SnapshotMark;
+use crate::seam::io::PageFile;
 use crate::seam::limits::POSITION_MAX;
 
 /// Size of the header. Pieces begin after it.
@@ -45,9 +48,10 @@ const _: () = assert!(PIECE_ITEMS_MAX * ITEM_BYTES_MAX < PAYLOAD_BYTES_MAX);
 const _: () = assert!(RAFT_MESSAGE_BYTES_MAX < PAYLOAD_BYTES_MAX, "a piece with the most members");
 
 const MAGIC: &[u8; 8] = b"HELIOSNP";
+const MAGIC_OF_PAGES: &[u8; 8] = b"HELIOPAG";
 const VERSION: u16 = 2;
 const CRC_AT: usize = SECTOR_BYTES - 4;
-const PIECE_HEADER_BYTES: usize = 32;
+pub(super) const PIECE_HEADER_BYTES: usize = 32;
 const KIND_PART: u8 = 1;
 const KIND_END: u8 = 2;
 
@@ -110,15 +114,7 @@ pub struct FoundPiece<'a> {
 impl SnapshotHeader {
     /// The header as written to disk.
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
-        let mut sector = [0; HEADER_BYTES];
-        sector[0..8].copy_from_slice(MAGIC);
-        sector[8..10].copy_from_slice(&VERSION.to_le_bytes());
-        sector[16..24].copy_from_slice(&self.mark.index.0.to_le_bytes());
-        sector[24..32].copy_from_slice(&self.mark.term.0.to_le_bytes());
-        sector[32..48].copy_from_slice(&self.cluster.0.to_le_bytes());
-        let crc = crc32fast::hash(&sector[..CRC_AT]);
-        sector[CRC_AT..].copy_from_slice(&crc.to_le_bytes());
-        sector
+        header_of(MAGIC, self.mark.index, self.mark.term.0, self.cluster)
     }
 
     /// Reads the header of the file `bytes`.
@@ -144,8 +140,35 @@ impl SnapshotHeader {
 
     /// The initial value of every checksum of this file's pieces.
     pub fn seed(&self) -> u32 {
-        u32_at(&self.encode(), CRC_AT)
+        seed_of(&self.encode())
     }
+}
+
+/// The first sector of both copies of a page file.
+pub fn header_of_pages(file: PageFile, cluster: ClusterId) -> [u8; HEADER_BYTES] {
+    header_of(MAGIC_OF_PAGES, file.index, file.part.into(), cluster)
+}
+
+fn header_of(magic: &[u8; 8], index: LogIndex, number: u64, cluster: ClusterId) -> [u8; HEADER_BYTES] {
+    let mut sector = [0; HEADER_BYTES];
+    sector[0..8].copy_from_slice(magic);
+    sector[8..10].copy_from_slice(&VERSION.to_le_bytes());
+    sector[16..24].copy_from_slice(&index.0.to_le_bytes());
+    sector[24..32].copy_from_slice(&number.to_le_bytes());
+    sector[32..48].copy_from_slice(&cluster.0.to_le_bytes());
+    let crc = crc32fast::hash(&sector[..CRC_AT]);
+    sector[CRC_AT..].copy_from_slice(&crc.to_le_bytes());
+    sector
+}
+
+/// See `SnapshotHeader::seed`.
+pub fn seed_of(header: &[u8; HEADER_BYTES]) -> u32 {
+    u32_at(header, CRC_AT)
+}
+
+/// What a piece with so many bytes of payload takes in its file.
+pub(super) fn piece_bytes(payload: usize) -> usize {
+    (PIECE_HEADER_BYTES + payload).next_multiple_of(SECTOR_BYTES)
 }
 
 /// Appends a piece to `target`, padded to whole sectors. Without a payload it is the end.
@@ -171,7 +194,7 @@ pub fn piece_at(seed: u32, number: u64, bytes: &[u8]) -> Result<Option<FoundPiec
     if length > PAYLOAD_BYTES_MAX {
         return Err(LayoutError::Value { number });
     }
-    let whole = (PIECE_HEADER_BYTES + length).next_multiple_of(SECTOR_BYTES);
+    let whole = piece_bytes(length);
     let Some(piece) = bytes.get(..whole) else { return Ok(None) };
     let payload = &piece[PIECE_HEADER_BYTES..PIECE_HEADER_BYTES + length];
     let (expected, found) = (checksum(seed, fields, payload), u32_at(fields, 0));

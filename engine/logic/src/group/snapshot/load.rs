@@ -1,11 +1,18 @@
 //! Reads a snapshot as its bytes arrive, from a file or from another node: checks it, or builds a state from it.
 
+use std::collections::{BTreeSet, VecDeque};
+
 use proto::codec::{DecodeError, decode_piece};
 use proto::ids::ClusterId;
+use proto::limits::SNAPSHOT_PART_BYTES_MAX;
+use proto::pages::PageRef;
 
-use super::layout::{HEADER_BYTES, LayoutError, SnapshotHeader, piece_at};
+use super::catalog::{Catalog, is_page};
+use super::layout::{HEADER_BYTES, LayoutError, SnapshotHeader, header_of_pages, piece_at, seed_of};
 use crate::group::log::SnapshotMark;
 use crate::group::state::{BadSnapshot, Rebuild, State};
+use crate::seam::io::PageFile;
+use crate::seam::start::PageSource;
 
 /// Why bytes are not a snapshot of this cluster.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +46,12 @@ pub enum LoadError {
         /// Its cluster.
         cluster: ClusterId,
     },
+    /// Both copies of a page are damaged, or missing.
+    #[error("both copies of its page file {}-{} are damaged or missing", .0.index.0, .0.part)]
+    Page(PageFile),
+    /// A page may be intact, but cannot be read now.
+    #[error("its page file {}-{} cannot be read", .0.index.0, .0.part)]
+    Unreadable(PageFile),
     /// It ends too early.
     #[error("it ends too early, after piece {number}")]
     CutOff {
@@ -50,7 +63,7 @@ pub enum LoadError {
 /// Checks the bytes of a snapshot as they arrive, in parts of any size: header, pieces, end, with their checksums.
 #[derive(Debug)]
 pub struct Checking {
-    expected: SnapshotHeader,
+    expected: [u8; HEADER_BYTES],
     seed: u32,
     has_header: bool,
     number: u64,   // of the next piece
@@ -61,7 +74,16 @@ pub struct Checking {
 impl Checking {
     /// Begins to check a snapshot with that header.
     pub fn new(expected: SnapshotHeader) -> Checking {
-        let seed = expected.seed();
+        Checking::with_header(expected.encode())
+    }
+
+    /// Begins to check a copy of a page file.
+    pub fn of_pages(file: PageFile, cluster: ClusterId) -> Checking {
+        Checking::with_header(header_of_pages(file, cluster))
+    }
+
+    fn with_header(expected: [u8; HEADER_BYTES]) -> Checking {
+        let seed = seed_of(&expected);
         Checking { expected, seed, has_header: false, number: 0, rest: Vec::new(), is_whole: false }
     }
 
@@ -73,6 +95,11 @@ impl Checking {
     /// Whether the end was reached.
     pub fn is_whole(&self) -> bool {
         self.is_whole
+    }
+
+    /// The file has no more bytes.
+    pub fn finish(&self) -> Result<(), LoadError> {
+        self.is_whole.then_some(()).ok_or(LoadError::CutOff { number: self.number.saturating_sub(1) })
     }
 
     /// Like `feed`, but also passes each piece with its number to `on_piece`.
@@ -105,8 +132,8 @@ impl Checking {
             if bytes.len() < HEADER_BYTES {
                 return Ok(0);
             }
-            let found = SnapshotHeader::decode(bytes)?;
-            if found != self.expected {
+            if !bytes.starts_with(&self.expected) {
+                let found = SnapshotHeader::decode(bytes)?;
                 return Err(LoadError::Foreign { index: found.mark.index.0, cluster: found.cluster });
             }
             self.has_header = true;
@@ -129,84 +156,159 @@ impl Checking {
     }
 }
 
-/// A snapshot that has only partly arrived.
+/// A snapshot that has only partly arrived: first its root, then the pages of rows that it lists.
 #[derive(Debug)]
 pub struct Loading {
+    header: SnapshotHeader,
     checking: Checking,
     rebuild: Rebuild,
+    pages: VecDeque<PageRef>,
+    catalog: Catalog,
 }
 
 impl Loading {
     /// Begins to read a snapshot with that header.
-    pub fn new(expected: SnapshotHeader) -> Loading {
-        let rebuild = Rebuild::new(expected.mark.index);
-        Loading { checking: Checking::new(expected), rebuild }
+    pub fn new(header: SnapshotHeader) -> Loading {
+        let rebuild = Rebuild::new(header.mark.index);
+        Loading {
+            header,
+            checking: Checking::new(header),
+            rebuild,
+            pages: VecDeque::new(),
+            catalog: Catalog::default(),
+        }
     }
 
-    /// Takes the next bytes of the file, in parts of any size.
+    /// The same for a node that keeps the descriptions of its earlier state.
+    pub(super) fn after(header: SnapshotHeader, earlier: &State) -> Loading {
+        let mut loading = Loading::new(header);
+        loading.rebuild.keep_descriptions(earlier);
+        loading
+    }
+
+    /// Takes the next bytes of the root, in parts of any size.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<(), LoadError> {
-        let (expected, rebuild) = (self.checking.expected, &mut self.rebuild);
-        self.checking.feed_to(bytes, |number, payload| add_piece(rebuild, &expected, number, payload))
+        self.checking.feed_to(bytes, |number, payload| {
+            let piece = decode_piece(payload).map_err(|error| LoadError::Decode { number, error })?;
+            if let Some(head) = piece.head.as_ref().filter(|head| head.cluster != self.header.cluster) {
+                return Err(LoadError::Foreign { index: self.header.mark.index.0, cluster: head.cluster });
+            }
+            let listed = piece.described.iter().map(|item| &item.page).chain(&piece.pages);
+            listed.for_each(|page| self.catalog.count(page, page.length.into()));
+            self.pages.extend(&piece.pages);
+            self.rebuild.add(piece).map_err(|error| LoadError::State { number, error })
+        })
     }
 
-    /// Whether the end was reached.
+    /// Whether the end of the root was reached.
     pub fn is_whole(&self) -> bool {
         self.checking.is_whole
     }
 
-    /// The state, once the end was reached.
-    pub fn finish(self) -> Result<State, LoadError> {
-        let number = self.checking.number;
-        if !self.checking.is_whole {
-            return Err(LoadError::CutOff { number: number.saturating_sub(1) });
+    /// The pages that are still to come.
+    pub(super) fn pages(&self) -> &VecDeque<PageRef> {
+        &self.pages
+    }
+
+    /// Takes the first of them.
+    pub(super) fn feed_page(&mut self, bytes: &[u8]) -> Result<(), LoadError> {
+        let id =
+            self.rebuild.add_page(bytes).map_err(|error| LoadError::State { number: self.checking.number, error })?;
+        self.catalog.rows.insert(id, self.pages.pop_front().expect("the caller found one"));
+        Ok(())
+    }
+
+    pub(super) fn finish(self) -> Result<State, LoadError> {
+        self.rebuild.finish().map_err(|error| LoadError::State { number: self.checking.number, error })
+    }
+
+    /// The root has no more bytes: reads its rows from this node's own files.
+    pub fn finish_from(mut self, pages: &dyn PageSource) -> Result<Preloaded, LoadError> {
+        self.checking.finish()?;
+        let found = pages.files();
+        if let Some(file) = self.catalog.files().find(|file| !file.copies().iter().any(|copy| found.contains_key(copy)))
+        {
+            return Err(LoadError::Page(file));
         }
-        self.rebuild.finish().map_err(|error| LoadError::State { number, error })
+        while let Some(page) = self.pages.front() {
+            self.feed_page(&read_page(pages, page)?)?;
+        }
+        Ok(Preloaded { header: self.header, catalog: std::mem::take(&mut self.catalog), state: self.finish()? })
     }
 }
 
-/// A snapshot that a start has loaded ahead, while it read the other files. This only saves time: recovery still decides which
-/// snapshot counts, and reports damage.
+/// A loaded snapshot. A start loads the newest one ahead, while it reads the other files. That only saves time: recovery still decides
+/// which snapshot counts, and reports damage.
 #[derive(Debug)]
 pub struct Preloaded {
-    header: SnapshotHeader,
-    state: State,
+    /// Of its root.
+    pub header: SnapshotHeader,
+    /// Its descriptions are still on disk, if it has pages.
+    pub state: State,
+    /// For the next snapshot.
+    pub catalog: Catalog,
 }
 
 impl Preloaded {
-    /// Loads a file from its parts, of which the first has the whole header. `None` if it is damaged or cut off.
-    pub fn new(parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Option<Preloaded> {
+    /// Loads a root from its parts, of which the first has the whole header. `None` if it is damaged or cut off.
+    pub fn new(parts: impl IntoIterator<Item = impl AsRef<[u8]>>, pages: &dyn PageSource) -> Option<Preloaded> {
         let mut parts = parts.into_iter().peekable();
-        let header = SnapshotHeader::decode(parts.peek()?.as_ref()).ok()?;
-        let mut loading = Loading::new(header);
+        let mut loading = Loading::new(SnapshotHeader::decode(parts.peek()?.as_ref()).ok()?);
         parts.try_for_each(|part| loading.feed(part.as_ref())).ok()?;
-        Some(Preloaded { header, state: loading.finish().ok()? })
+        loading.finish_from(pages).ok()
     }
 
-    /// What `load` returns for these arguments, if this is that snapshot.
-    pub fn of(self, bytes: &[u8], cluster: ClusterId) -> Option<(SnapshotMark, State)> {
-        let is_same = SnapshotHeader::decode(bytes).is_ok_and(|header| header == self.header);
-        (is_same && self.header.cluster == cluster).then_some((self.header.mark, self.state))
+    /// Loads a whole root.
+    pub fn read(bytes: &[u8], cluster: ClusterId, pages: &dyn PageSource) -> Result<Preloaded, LoadError> {
+        let header = SnapshotHeader::decode(bytes)?;
+        if header.cluster != cluster {
+            return Err(LoadError::Foreign { index: header.mark.index.0, cluster: header.cluster });
+        }
+        let mut loading = Loading::new(header);
+        loading.feed(bytes)?;
+        loading.finish_from(pages)
+    }
+
+    /// Whether `read` would return this.
+    pub fn is_of(&self, bytes: &[u8], cluster: ClusterId) -> bool {
+        SnapshotHeader::decode(bytes).is_ok_and(|header| header == self.header) && self.header.cluster == cluster
     }
 }
 
-fn add_piece(rebuild: &mut Rebuild, expected: &SnapshotHeader, number: u64, payload: &[u8]) -> Result<(), LoadError> {
-    let piece = decode_piece(payload).map_err(|error| LoadError::Decode { number, error })?;
-    if let Some(head) = piece.head.as_ref().filter(|head| head.cluster != expected.cluster) {
-        return Err(LoadError::Foreign { index: expected.mark.index.0, cluster: head.cluster });
-    }
-    rebuild.add(piece).map_err(|error| LoadError::State { number, error })
+/// Reads a snapshot as a start does.
+pub fn load(bytes: &[u8], cluster: ClusterId, pages: &dyn PageSource) -> Result<(SnapshotMark, State), LoadError> {
+    Preloaded::read(bytes, cluster, pages).map(|loaded| (loaded.header.mark, loaded.state))
 }
 
-/// Reads a whole file.
-pub fn load(bytes: &[u8], cluster: ClusterId) -> Result<(SnapshotMark, State), LoadError> {
-    let header = SnapshotHeader::decode(bytes)?;
-    if header.cluster != cluster {
-        return Err(LoadError::Foreign { index: header.mark.index.0, cluster: header.cluster });
+/// The page files that a root lists before its first damage.
+pub fn files_of(bytes: &[u8]) -> BTreeSet<PageFile> {
+    let mut files = BTreeSet::new();
+    let Ok(mut checking) = SnapshotHeader::decode(bytes).map(Checking::new) else { return files };
+    let mut is_paged = true;
+    for part in bytes.chunks(SNAPSHOT_PART_BYTES_MAX) {
+        let fed = checking.feed_to(part, |number, payload| {
+            let piece = decode_piece(payload).map_err(|error| LoadError::Decode { number, error })?;
+            is_paged &= piece.head.is_none_or(|head| head.is_paged);
+            files.extend(piece.described.iter().map(|item| &item.page).chain(&piece.pages).map(PageFile::of));
+            Ok(())
+        });
+        if fed.is_err() || !is_paged {
+            break;
+        }
     }
-    let mut loading = Loading::new(header);
-    // Not with `feed`: it would copy the rest of a damaged file.
-    let rebuild = &mut loading.rebuild;
-    let used = loading.checking.read(bytes, |number, payload| add_piece(rebuild, &header, number, payload))?;
-    debug_assert!(used <= bytes.len());
-    Ok((header.mark, loading.finish()?))
+    files
+}
+
+/// From whichever copy has it.
+pub(super) fn read_page(pages: &dyn PageSource, page: &PageRef) -> Result<Vec<u8>, LoadError> {
+    let file = PageFile::of(page);
+    let mut error = LoadError::Page(file);
+    for copy in file.copies() {
+        match pages.read(copy, page.offset.into(), page.length) {
+            Ok(bytes) if is_page(page, &bytes) => return Ok(bytes),
+            Ok(_) => {}
+            Err(_) => error = LoadError::Unreadable(file),
+        }
+    }
+    Err(error)
 }

@@ -2,51 +2,39 @@
 //! reach nodes that lag.
 //!
 //! ```text
-//! due -> freeze -> piece, write, piece, write ... end -> finish -> kept -> older snapshots and the log up to them removed
+//! due -> `writer` -> kept -> older snapshots, their page files and the log up to them removed
 //! ```
 //! Log entries after the oldest snapshot are kept, so losing the newest snapshot loses nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use proto::codec::{Encoder, encode_piece};
 use proto::ids::{Address, ClusterId, LogIndex};
 use proto::limits::SNAPSHOT_PART_BYTES_MAX;
-use proto::peer::PeerMessage;
+use proto::pages::PageRef;
+use proto::peer::{LeaderRequest, PeerMessage};
+use proto::versions::Version;
 
+use super::making::{Making, Wait};
+use super::page_files::{PageFiles, Purpose};
+use super::writer::{Writer, Written};
 use crate::group::consensus::RaftManager;
 use crate::group::log::{Log, SnapshotMark};
-use crate::group::snapshot::layout::{SnapshotHeader, put_piece};
 use crate::group::state::State;
 use crate::seam::context::Context;
-use crate::seam::io::{DiskError, Effect, Ticket};
+use crate::seam::io::{DiskError, Effect, PageFile, SnapshotFile, Ticket};
 use crate::seam::limits::{
-    SNAPSHOT_AGAIN_US, SNAPSHOT_ITEM_BYTES, SNAPSHOT_PINNED_US, SNAPSHOT_READS_MAX, SNAPSHOT_TICK_BYTES, SNAPSHOTS_KEPT,
+    DESCRIPTIONS_UNSTORED_BYTES, REQUEST_HOPS, ROW_BYTES, SNAPSHOT_AGAIN_US, SNAPSHOT_PINNED_US, SNAPSHOT_READS_MAX,
+    SNAPSHOT_TICK_BYTES, SNAPSHOT_TIDY_US, SNAPSHOTS_KEPT,
 };
 use crate::seam::reread::Reread;
 
 /// A snapshot that is durable here.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct Kept {
     pub mark: SnapshotMark,
-    pub bytes: u64,
+    pub bytes: u64, // of its root
+    pub files: BTreeSet<PageFile>,
     pub read_us: u64, // when another node last asked for a part of it; 0 if never
-}
-
-/// The snapshot that is being made.
-struct Making {
-    mark: SnapshotMark,
-    seed: u32,
-    number: u64, // of the next piece
-    offset: u64,
-    under_way: Option<Ticket>,
-    phase: Phase,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    Writing,
-    Written,
-    Finishing,
 }
 
 /// A part that is read for another node.
@@ -76,40 +64,69 @@ pub(super) struct Local {
     log_bytes_min: u64, // of log after the newest snapshot, before another is made
     again_us: u64,      // after a failure, none is begun earlier
     reads: BTreeMap<Ticket, Read>,
-    encoder: Encoder,
+    pub files: PageFiles,
+    rows: u64,    // the most that the state has had since the last snapshot began
+    tidy_us: u64, // no snapshot only tidies before then
 }
 
 impl Local {
     /// `kept`: the usable snapshots found at start, ascending. `bad`: the damaged ones. `number`: the node's id, so
     /// that the nodes of a cluster do not all write at the same time.
-    pub fn new(kept: Vec<Kept>, bad: Vec<LogIndex>, segment_bytes: u32, number: u64) -> Local {
+    pub fn new(kept: Vec<Kept>, bad: Vec<LogIndex>, files: PageFiles, segment_bytes: u32, number: u64) -> Local {
         let half = u64::from(segment_bytes) / 2;
-        Local { kept, bad, log_bytes_min: half + half / 4 * (number % 4) / 4, ..Local::default() }
+        Local { kept, bad, files, log_bytes_min: half + half / 4 * (number % 4) / 4, ..Local::default() }
     }
 
-    /// Upper bound for the bytes of the kept snapshots and the next one, if each is larger than the one before.
+    /// Upper bound for the bytes of the kept roots and the next one, if each is larger than the one before.
     pub fn bytes_bound(&self) -> u64 {
         let newest = self.newest().map_or(0, |kept| kept.bytes);
         (SNAPSHOTS_KEPT as u64 + 1) * (newest + newest / 4)
     }
 
-    /// Bytes of the kept snapshots, and whether one is being made.
+    /// What further page files may need before any goes: each kept snapshot may rewrite all rows, in two copies.
+    pub fn pages_bound(&self, state: &State) -> u64 {
+        let rows = SNAPSHOTS_KEPT as u64 * state.rows() * ROW_BYTES;
+        2 * (rows + state.descriptions.unstored_bytes()) + self.files.carried_bytes_max()
+    }
+
+    /// Bytes of the kept roots, and whether one is being made.
     pub fn standing(&self) -> (u64, bool) {
         (self.kept.iter().map(|kept| kept.bytes).sum(), self.making.is_some())
     }
 
     /// The newest snapshot.
-    pub fn newest(&self) -> Option<Kept> {
-        self.kept.last().copied()
+    pub fn newest(&self) -> Option<&Kept> {
+        self.kept.last()
     }
 
     /// Time passes: begins a snapshot if one is due, and continues the one that is being made.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &mut State, manager: &RaftManager) {
-        self.budget = SNAPSHOT_TICK_BYTES;
-        if self.making.is_none() && cx.now.mono_us >= self.again_us && self.is_due(state, manager.log()) {
-            self.begin(state, manager);
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &mut State, manager: &mut RaftManager, may_tidy: bool) {
+        // Pages are written twice.
+        self.budget = 2 * SNAPSHOT_TICK_BYTES;
+        self.rows = self.rows.max(state.rows());
+        if self.making.is_none()
+            && cx.now.mono_us >= self.again_us
+            && (self.is_due(state, manager.log()) || may_tidy && self.ask_to_tidy(cx, state))
+        {
+            self.begin(cx, state, manager);
         }
-        self.go_on(cx, state);
+        self.go_on(cx, state, manager.log_mut());
+    }
+
+    /// Whether a snapshot is due for the sake of the page files. It needs a record of its own, which this asks for in an idle cluster.
+    fn ask_to_tidy(&mut self, cx: &mut Context<'_>, state: &State) -> bool {
+        let has_shrunk = state.rows() < self.rows / 2;
+        if cx.now.mono_us < self.tidy_us || state.enabled() < Version::PAGES || !self.files.needs_tidying(has_shrunk) {
+            return false;
+        }
+        if self.newest().is_none_or(|kept| kept.mark.index < state.applied()) {
+            return true;
+        }
+        self.tidy_us = cx.now.mono_us + SNAPSHOT_TIDY_US / 5;
+        let body = LeaderRequest::Probe { payload: Vec::new() };
+        let request = cx.requests.number();
+        cx.send(cx.me, PeerMessage::Request { origin: cx.me, request, hops: REQUEST_HOPS, body });
+        false
     }
 
     /// A snapshot is worth its bytes once the log after the newest one is as large as the next one will be. On a full
@@ -121,10 +138,11 @@ impl Local {
         }
         let is_corrupt = log.rot().is_some_and(|rot| newest < rot.upto && rot.upto <= state.applied());
         let frees_a_segment = log.is_full() && log.stats().segments > 1;
-        let next_bytes = SNAPSHOT_ITEM_BYTES * items_of(state);
+        let next_bytes = state.snapshot_bytes();
         is_corrupt
             || self.is_one_missing
             || self.lastingly_unreadable().is_some()
+            || state.enabled() >= Version::PAGES && state.descriptions.unstored_bytes() >= DESCRIPTIONS_UNSTORED_BYTES
             || frees_a_segment
             || log.bytes_after(newest) >= self.log_bytes_min.max(next_bytes)
     }
@@ -179,53 +197,56 @@ impl Local {
         if failed.reread.take_due() {
             let ticket = *failed.under_way.insert(cx.tickets.next());
             let length = SNAPSHOT_PART_BYTES_MAX as u32;
-            cx.out.push(Effect::SnapshotRead { ticket, index: failed.mark.index, offset: failed.offset, length });
+            cx.out.push(Effect::SnapshotRead {
+                ticket,
+                file: SnapshotFile::Root(failed.mark.index),
+                offset: failed.offset,
+                length,
+            });
         }
     }
 
-    fn begin(&mut self, state: &mut State, manager: &RaftManager) {
+    fn begin(&mut self, cx: &mut Context<'_>, state: &mut State, manager: &RaftManager) {
         let Some(mark) = manager.mark_of(state.applied()) else { return };
-        state.freeze();
-        let header = SnapshotHeader { mark, cluster: state.cluster() };
-        let seed = header.seed();
-        self.making = Some(Making { mark, seed, number: 0, offset: 0, under_way: None, phase: Phase::Writing });
+        self.sweep(cx);
+        self.rows = state.rows();
+        self.making = Some(Making { writer: Writer::new(state, mark, self.files.base(mark.index)), under_way: None });
         tracing::debug!(index = mark.index.0, "begins a snapshot");
     }
 
-    /// Writes the next piece, if none is being written and there is budget left.
-    fn go_on(&mut self, cx: &mut Context<'_>, state: &mut State) {
-        let Some(making) = self.making.as_mut().filter(|making| making.under_way.is_none()) else { return };
-        let ticket = match making.phase {
-            Phase::Writing if self.budget == 0 => return,
-            Phase::Finishing => return,
-            Phase::Writing | Phase::Written => cx.tickets.next(),
-        };
-        let index = making.mark.index;
-        making.under_way = Some(ticket);
-        if making.phase == Phase::Written {
-            making.phase = Phase::Finishing;
-            return cx.out.push(Effect::SnapshotFinish { ticket, index });
-        }
-        let mut bytes = Vec::new();
-        if making.offset == 0 {
-            let header = SnapshotHeader { mark: making.mark, cluster: state.cluster() };
-            bytes.extend_from_slice(&header.encode());
-        }
-        let piece = loop {
-            match state.take_piece() {
-                Some(piece) if piece.head.is_none() && piece.items() == 0 => {}
-                other => break other,
+    /// Takes the next step, if none is under way and there is budget left.
+    fn go_on(&mut self, cx: &mut Context<'_>, state: &mut State, log: &mut Log) {
+        let Some(making) = self.making.as_mut().filter(|_| self.budget > 0) else { return };
+        match making.go_on(cx, state) {
+            Wait::Disk(bytes) => self.budget = self.budget.saturating_sub(bytes),
+            Wait::Page(first, page) => {
+                let ticket = *making.under_way.insert(cx.tickets.next());
+                self.budget = self.budget.saturating_sub(page.length.into());
+                self.files.read(cx, Purpose::Carry(first, ticket), page);
             }
-        };
-        if piece.is_none() {
-            making.phase = Phase::Written;
+            Wait::Nothing => {
+                let written = self.making.take().expect("it was there above").writer.finish(state);
+                let bytes = written.bytes + 2 * written.files.values().sum::<u64>();
+                tracing::info!(index = written.mark.index.0, bytes, "a snapshot was made");
+                self.keep(cx, log, written);
+            }
         }
-        put_piece(making.seed, making.number, piece.map(|piece| encode_piece(&mut self.encoder, &piece)), &mut bytes);
-        let offset = making.offset;
-        making.number += 1;
-        making.offset += bytes.len() as u64;
-        self.budget = self.budget.saturating_sub(bytes.len() as u64);
-        cx.out.push(Effect::SnapshotWrite { ticket, index, offset, bytes });
+    }
+
+    /// A page that is carried over was read, or could not be.
+    pub fn on_page(
+        &mut self,
+        cx: &mut Context<'_>,
+        (state, log): (&mut State, &mut Log),
+        ticket: Ticket,
+        bytes: Option<&[u8]>,
+    ) {
+        if let Some(making) = &mut self.making
+            && making.take_done(ticket)
+        {
+            making.writer.supply(bytes);
+            self.go_on(cx, state, log);
+        }
     }
 
     /// A write or the finish is done. Returns false if it was not for the snapshot that is being made.
@@ -235,16 +256,11 @@ impl Local {
         (state, log): (&mut State, &mut Log),
         (ticket, result): (Ticket, Result<(), DiskError>),
     ) -> bool {
-        let Some(making) = self.making.as_mut().filter(|making| making.under_way == Some(ticket)) else { return false };
-        making.under_way = None;
-        let (mark, bytes) = (making.mark, making.offset);
+        if !self.making.as_mut().is_some_and(|making| making.take_done(ticket)) {
+            return false;
+        }
         match result {
-            Ok(()) if making.phase == Phase::Finishing => {
-                tracing::info!(index = mark.index.0, bytes, "a snapshot was made");
-                self.making = None;
-                self.keep(cx, log, Kept { mark, bytes, read_us: 0 });
-            }
-            Ok(()) => self.go_on(cx, state),
+            Ok(()) => self.go_on(cx, state, log),
             Err(_) => self.give_up(cx, state),
         }
         true
@@ -253,10 +269,10 @@ impl Local {
     /// Stops the snapshot that is being made, if there is one.
     pub fn give_up(&mut self, cx: &mut Context<'_>, state: &mut State) {
         let Some(making) = self.making.take() else { return };
-        tracing::warn!(index = making.mark.index.0, "stopped making a snapshot; trying again later");
+        tracing::warn!("stopped making a snapshot; trying again later");
         state.thaw();
         self.again_us = cx.now.mono_us + SNAPSHOT_AGAIN_US;
-        cx.out.push(Effect::SnapshotRemove { index: making.mark.index });
+        making.remove_files(cx);
     }
 
     /// Damaged snapshots that are still on disk, ascending.
@@ -267,16 +283,19 @@ impl Local {
     }
 
     /// A new snapshot is durable here: removes older ones, and the log that only they needed.
-    pub fn keep(&mut self, cx: &mut Context<'_>, log: &mut Log, new: Kept) {
+    pub fn keep(&mut self, cx: &mut Context<'_>, log: &mut Log, Written { mark, bytes, files, catalog }: Written) {
         if let Some(mark) = self.lastingly_unreadable() {
             self.drop_bad(mark);
         }
-        self.kept.push(new);
+        self.kept.push(Kept { mark, bytes, files: catalog.files().collect(), read_us: 0 });
+        self.files.add(files, catalog);
+        self.tidy_us = cx.now.mono_us + SNAPSHOT_TIDY_US;
         self.is_one_missing = false;
         let is_read = |kept: &Kept| kept.read_us > 0 && cx.now.mono_us < kept.read_us + SNAPSHOT_PINNED_US;
-        while self.kept.len() > SNAPSHOTS_KEPT && (self.kept.len() > SNAPSHOTS_KEPT + 1 || !is_read(&self.kept[0])) {
-            let index = self.kept.remove(0).mark.index;
-            cx.out.push(Effect::SnapshotRemove { index });
+        // A transfer must not stop the log.
+        let older = ..self.kept.len().saturating_sub(SNAPSHOTS_KEPT);
+        for kept in self.kept.extract_if(older, |kept| !is_read(kept) || log.is_full()) {
+            cx.out.push(Effect::SnapshotRemove { file: SnapshotFile::Root(kept.mark.index) });
         }
         if self.kept.len() < SNAPSHOTS_KEPT {
             return;
@@ -285,9 +304,26 @@ impl Local {
             .into_iter()
             .filter(|index| self.kept.iter().all(|kept| kept.mark.index != *index))
         {
-            cx.out.push(Effect::SnapshotRemove { index });
+            cx.out.push(Effect::SnapshotRemove { file: SnapshotFile::Root(index) });
         }
+        self.sweep(cx);
         cx.out.extend(log.compact(self.kept[0].mark.index).map(|end| Effect::SegmentsRetire { end }));
+    }
+
+    /// Removes the page files that nothing uses. While a damaged root is there, they may be what `helio salvage` needs.
+    pub fn sweep(&mut self, cx: &mut Context<'_>) {
+        if self.bad.is_empty() {
+            self.files.sweep(cx, |file| self.kept.iter().any(|kept| kept.files.contains(file)));
+        }
+    }
+
+    /// A node that lags asks for a page.
+    pub fn on_page_ask(&mut self, cx: &mut Context<'_>, to: Address, page: PageRef) {
+        if !self.files.has(PageFile::of(&page)) {
+            cx.send(to, PeerMessage::Page { page, data: Vec::new() });
+        } else if self.files.reads() < SNAPSHOT_READS_MAX {
+            self.files.read(cx, Purpose::Send(to), page);
+        }
     }
 
     /// A node that lags asks for a part of a snapshot.
@@ -302,7 +338,7 @@ impl Local {
         let ticket = cx.tickets.next();
         self.reads.insert(ticket, Read { to, mark, offset });
         let length = SNAPSHOT_PART_BYTES_MAX as u32;
-        cx.out.push(Effect::SnapshotRead { ticket, index: mark.index, offset, length });
+        cx.out.push(Effect::SnapshotRead { ticket, file: SnapshotFile::Root(mark.index), offset, length });
     }
 
     /// A part was read.
@@ -325,10 +361,4 @@ impl Local {
             }
         }
     }
-}
-
-/// About how many items a snapshot of this state has.
-fn items_of(state: &State) -> u64 {
-    let (clients, sessions, undelivered) = state.counts();
-    clients + sessions + undelivered + 1
 }

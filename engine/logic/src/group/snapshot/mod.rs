@@ -2,29 +2,41 @@
 //!
 //! A member that lacks entries which its leader deleted is offered the newest snapshot, and starts its log after it.
 
+mod catalog;
 mod incoming;
+mod inspect;
 pub mod layout;
 mod load;
 mod local;
+mod lost;
+mod making;
+mod page_files;
 mod scrub;
+mod writer;
 
 use proto::client::NodeStatus;
+use proto::condition::Condition;
 use proto::ids::{Address, ClusterId, LogIndex, NodeId};
 use proto::peer::PeerMessage;
 
+pub use self::catalog::Catalog;
 use self::incoming::{Failed, Incoming};
+pub use self::inspect::{check_copy, check_descriptions, describe};
 pub use self::layout::{LayoutError, SnapshotHeader};
-pub use self::load::{Checking, LoadError, Loading, Preloaded, load};
+pub use self::load::{Checking, LoadError, Loading, Preloaded, files_of, load};
 pub(super) use self::local::Kept;
 use self::local::Local;
+use self::lost::Lost;
+use self::page_files::{PageFiles, Purpose};
 use self::scrub::Scrub;
+pub use self::writer::{Base, Step, Writer, Written};
 use crate::group::consensus::{RaftManager, group_address};
 use crate::group::log::{Log, SnapshotMark};
-use crate::group::state::State;
+use crate::group::state::{State, Texts, texts_of};
 use crate::seam::bookmark::Progress;
 use crate::seam::context::Context;
-use crate::seam::io::{DiskError, Effect, Now, Ticket};
-use crate::seam::start::ShardConfig;
+use crate::seam::io::{DiskError, Now, Ticket};
+use crate::seam::start::{PageSource, ShardConfig};
 
 /// The growth of log and snapshots is told to the cores in steps of this size.
 const GROWTH_STEP_BYTES: u64 = 16 << 20;
@@ -35,13 +47,26 @@ pub(super) struct Snapshots {
     local: Local,
     incoming: Option<Incoming>,
     scrub: Scrub,
+    lost: Lost,
 }
 
 impl Snapshots {
     /// `kept`: the usable snapshots found at start, ascending. `bad`: the damaged ones.
-    pub fn new(config: &ShardConfig, cluster: ClusterId, kept: Vec<Kept>, bad: Vec<LogIndex>) -> Snapshots {
-        let local = Local::new(kept, bad, config.segment_bytes, config.address.node.0);
-        Snapshots { cluster, local, incoming: None, scrub: Scrub::new(config.scrub_pass_us, cluster) }
+    pub fn new(
+        config: &ShardConfig,
+        cluster: ClusterId,
+        (kept, bad): (Vec<Kept>, Vec<LogIndex>),
+        (pages, catalog): (&dyn PageSource, Catalog),
+    ) -> Snapshots {
+        let files = PageFiles::new(&pages.files(), catalog);
+        let local = Local::new(kept, bad, files, config.segment_bytes, config.address.node.0);
+        Snapshots {
+            cluster,
+            local,
+            incoming: None,
+            lost: Lost::default(),
+            scrub: Scrub::new(config.scrub_pass_us, cluster),
+        }
     }
 
     /// Time passes: deletes corrupt log entries that a snapshot covers, and looks for more corruption.
@@ -62,16 +87,33 @@ impl Snapshots {
         self.scrub.resume(progress, now);
     }
 
-    /// Whether the device fails to read a kept snapshot.
-    pub fn is_unreadable(&self) -> bool {
-        self.local.is_unreadable()
+    /// Adds what cannot be read.
+    pub fn report(&self, state: &State, condition: &mut Condition) {
+        condition.is_log_unreadable |= self.local.is_unreadable();
+        self.lost.report(state, condition);
+    }
+
+    /// An operator gives up the descriptions that nobody has.
+    pub fn give_up(&mut self, state: &mut State) {
+        self.lost.give_up(state);
+    }
+
+    /// Reads a description that a row needs, and that is not in memory. Returns false if it is lost for now.
+    pub fn fetch(&mut self, cx: &mut Context<'_>, state: &State, record: LogIndex) -> bool {
+        let (first, page) = state.descriptions.page_of(record).expect("a page covers each row");
+        match page.stored.filter(|_| page.texts.is_none() && !self.lost.has(first)) {
+            Some(page) => self.local.files.read(cx, Purpose::Describe(first), page),
+            None => self.lost.add(first),
+        }
+        !self.lost.has(first)
     }
 
     /// Time passes: continues to receive a snapshot, or to make one.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &mut State, manager: &RaftManager) {
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &mut State, manager: &mut RaftManager) {
+        self.lost.on_tick(cx, state, &mut self.local.files);
         match self.incoming {
             Some(_) => self.with_incoming(cx, |incoming, cx| incoming.on_tick(cx)),
-            None => self.local.on_tick(cx, state, manager),
+            None => self.local.on_tick(cx, state, manager, self.lost.is_empty()),
         }
     }
 
@@ -97,10 +139,17 @@ impl Snapshots {
             PeerMessage::SnapshotOffer { index, term } => self.on_offer(cx, state, manager, from, mark(index, term)),
             PeerMessage::SnapshotAsk { index, term, offset } => self.local.on_ask(cx, from, mark(index, term), offset),
             PeerMessage::SnapshotPart { index, term, offset, data } => {
-                self.with_incoming(cx, |incoming, cx| incoming.on_part(cx, from, (mark(index, term), offset), data))
+                self.with_incoming(cx, |incoming, cx| incoming.on_part(cx, from, (mark(index, term), offset), &data))
             }
             PeerMessage::SnapshotGone { index, term } => {
                 self.with_incoming(cx, |incoming, _| incoming.on_gone(from, mark(index, term)))
+            }
+            PeerMessage::PageAsk { page } => self.local.on_page_ask(cx, from, page),
+            PeerMessage::Page { page, data } => {
+                self.with_incoming(cx, |incoming, cx| incoming.on_page(cx, from, page, data))
+            }
+            PeerMessage::Descriptions { data } => {
+                self.lost.on_found(cx, state, &Texts::decode(&data).unwrap_or_default(), Some(from))
             }
             other => unreachable!("no part of the group takes {other:?}"),
         }
@@ -126,7 +175,9 @@ impl Snapshots {
             }
         } else if self.incoming.is_none() && manager.knows_term_of(mark) {
             self.local.give_up(cx, state);
-            self.incoming = Some(Incoming::new(cx, from, mark, self.cluster));
+            self.local.sweep(cx);
+            let header = SnapshotHeader { mark, cluster: self.cluster };
+            self.incoming = Some(Incoming::new(cx, from, header, state, self.local.files.first_part(mark.index)));
         }
     }
 
@@ -144,27 +195,59 @@ impl Snapshots {
     }
 
     /// A part of a snapshot was read.
-    pub fn on_read(&mut self, cx: &mut Context<'_>, ticket: Ticket, result: Result<Vec<u8>, DiskError>) {
-        self.scrub.on_read(cx, &mut self.local, ticket, result);
+    pub fn on_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        (state, log): (&mut State, &mut Log),
+        ticket: Ticket,
+        result: Result<Vec<u8>, DiskError>,
+    ) {
+        if !self.local.files.is_reading(ticket) {
+            return self.scrub.on_read(cx, &mut self.local, ticket, result);
+        }
+        let Some((purpose, page, bytes)) = self.local.files.on_read(cx, ticket, result) else { return };
+        let first = match purpose {
+            Purpose::Send(to) => return cx.send(to, PeerMessage::Page { page, data: bytes.unwrap_or_default() }),
+            Purpose::Describe(first) | Purpose::Carry(first, _) => first,
+        };
+        // Otherwise the page has moved meanwhile, or is gone.
+        if state.descriptions.page_of(first).is_some_and(|(_, known)| known.stored == Some(page)) {
+            match bytes.as_deref().and_then(texts_of) {
+                Some(texts) if self.lost.has(first) => self.lost.on_found(cx, state, &texts, None),
+                Some(texts) => state.descriptions.cache(first, texts),
+                None => self.lost.add(first),
+            }
+        }
+        if let Purpose::Carry(_, ticket) = purpose {
+            self.local.on_page(cx, (state, log), ticket, bytes.as_deref());
+        }
     }
 
     /// A received snapshot that may replace log and state now, with its source. Call `on_installed` once it has.
-    pub fn take_received(&mut self, cx: &mut Context<'_>, manager: &mut RaftManager) -> Option<(State, Kept, Address)> {
+    pub fn take_received(
+        &mut self,
+        cx: &mut Context<'_>,
+        manager: &mut RaftManager,
+    ) -> Option<(State, Written, Address)> {
         let &Incoming { mark, from, .. } = self.incoming.as_ref().filter(|incoming| incoming.is_durable())?;
         if !manager.lacks(mark) {
             // The entries arrived through the log first, or this node leads now.
             manager.resume();
             self.with_incoming(cx, |_, _| Err(Failed));
         }
-        let (state, bytes) = self.incoming.take_if(|_| manager.pause_for(mark))?.into_state();
-        tracing::info!(index = mark.index.0, bytes, "the log continues after a snapshot of another node");
-        Some((state, Kept { mark, bytes, read_us: 0 }, from))
+        let (state, written) = self.incoming.take_if(|_| manager.pause_for(mark))?.into_state();
+        tracing::info!(
+            index = mark.index.0,
+            bytes = written.bytes,
+            "the log continues after a snapshot of another node"
+        );
+        Some((state, written, from))
     }
 
     /// The log begins after the snapshot from `take_received`.
-    pub fn on_installed(&mut self, cx: &mut Context<'_>, log: &mut Log, kept: Kept, source: Address) {
-        self.local.keep(cx, log, kept);
-        tell_log_end(cx, source, kept.mark.index);
+    pub fn on_installed(&mut self, cx: &mut Context<'_>, log: &mut Log, written: Written, source: Address) {
+        tell_log_end(cx, source, written.mark.index);
+        self.local.keep(cx, log, written);
     }
 
     /// Damaged snapshots that are still on disk, ascending.
@@ -174,11 +257,11 @@ impl Snapshots {
 
     /// How many more bytes log and snapshots may need. The log is bounded by its own limit or by the newest snapshot,
     /// whichever is larger, plus the segment that is prepared and a spare one.
-    pub fn growth_bytes(&self, log: &Log, config: &ShardConfig) -> u64 {
+    pub fn growth_bytes(&self, state: &State, log: &Log, config: &ShardConfig) -> u64 {
         let segment = u64::from(config.segment_bytes);
         let bound = 6 * segment + 2 * self.local.bytes_bound();
         let taken = log.stats().segments * segment + self.local.standing().0;
-        bound.saturating_sub(taken).next_multiple_of(GROWTH_STEP_BYTES)
+        (bound.saturating_sub(taken) + self.local.pages_bound(state)).next_multiple_of(GROWTH_STEP_BYTES)
     }
 
     /// A status with only the figures of the snapshots.
@@ -186,13 +269,13 @@ impl Snapshots {
         let (snapshot_bytes, is_making) = self.local.standing();
         NodeStatus {
             snapshot_index: self.local.newest().map_or(LogIndex(0), |kept| kept.mark.index),
-            snapshot_bytes,
+            snapshot_bytes: snapshot_bytes + self.local.files.bytes(),
             snapshot_under_way: is_making || self.incoming.is_some(),
             ..NodeStatus::default()
         }
     }
 
-    /// Continues the transfer of a snapshot, if there is one. If it failed, its file is removed.
+    /// Continues the transfer of a snapshot, if there is one. If it failed, its files are removed.
     fn with_incoming(
         &mut self,
         cx: &mut Context<'_>,
@@ -200,7 +283,7 @@ impl Snapshots {
     ) {
         let Some(incoming) = &mut self.incoming else { return };
         if let Err(Failed) = act(incoming, cx) {
-            cx.out.push(Effect::SnapshotRemove { index: incoming.mark.index });
+            incoming.remove_files(cx);
             self.incoming = None;
         }
     }

@@ -1,5 +1,5 @@
 //! Reads the log and the snapshots again, pass after pass, at a bounded rate. `log::scrub` handles corruption in the
-//! log. A corrupt snapshot is dropped, and another one is taken.
+//! log. A corrupt root is dropped, and another snapshot is taken. That also carries over the pages of a corrupt page file.
 //!
 //! ```text
 //! idle -- pass_us --> log, from its first entry to its last durable one --> snapshots, the oldest first --> idle
@@ -7,7 +7,7 @@
 //! Only one read runs at a time. A start reads the whole log itself, so a pass that it interrupts continues with the snapshots.
 
 use proto::ids::{ClusterId, LogIndex};
-use proto::limits::SNAPSHOT_PART_BYTES_MAX;
+use proto::limits::{BLOCK_BYTES, SNAPSHOT_PART_BYTES_MAX};
 
 use crate::group::log::{Log, SnapshotMark};
 use crate::group::snapshot::layout::SnapshotHeader;
@@ -15,7 +15,7 @@ use crate::group::snapshot::load::Checking;
 use crate::group::snapshot::local::Local;
 use crate::seam::bookmark::Progress;
 use crate::seam::context::Context;
-use crate::seam::io::{DiskError, Effect, Now, Ticket};
+use crate::seam::io::{DiskError, Effect, Now, PageFile, SnapshotFile, Ticket};
 use crate::seam::limits::SCRUB_GROUP_TICK_BYTES;
 
 /// Progress of a pass.
@@ -30,13 +30,14 @@ pub(super) struct Scrub {
 enum Phase {
     Idle,
     Log,
-    Snapshots(LogIndex), // all up to this one were read
+    Snapshots(SnapshotFile), // all up to this one were read, in the order of `rank`
     Snapshot(Box<Reading>),
 }
 
-/// A snapshot that is good up to `offset`.
+/// A file that is good up to `offset`.
 struct Reading {
-    mark: SnapshotMark,
+    file: SnapshotFile,
+    mark: Option<SnapshotMark>, // of a root
     offset: u64,
     checking: Checking,
     under_way: Option<Ticket>,
@@ -51,15 +52,16 @@ impl Scrub {
         let at = match &self.phase {
             Phase::Idle => None,
             Phase::Log => Some(LogIndex(0)),
-            Phase::Snapshots(upto) => Some(*upto),
-            Phase::Snapshot(reading) => Some(LogIndex(reading.mark.index.0 - 1)),
+            Phase::Snapshots(file) => Some(done_upto(*file)),
+            Phase::Snapshot(reading) => Some(LogIndex(rank(reading.file).0.0.saturating_sub(1))),
         };
         Some(Progress { due_ms: self.next?.wall_ms, at })
     }
 
     pub fn resume(&mut self, progress: Progress<LogIndex>, now: Now) {
         self.next = Some(progress.due(now, self.pass_us));
-        self.phase = progress.at.filter(|_| self.pass_us > 0).map_or(Phase::Idle, Phase::Snapshots);
+        self.phase =
+            progress.at.filter(|_| self.pass_us > 0).map(SnapshotFile::Root).map_or(Phase::Idle, Phase::Snapshots);
     }
 
     /// Time passes: continues a pass, or begins one.
@@ -76,7 +78,7 @@ impl Scrub {
         self.bytes = SCRUB_GROUP_TICK_BYTES;
         log.limit_scrub(SCRUB_GROUP_TICK_BYTES);
         if matches!(self.phase, Phase::Log) && !log.is_scrubbing() {
-            self.phase = Phase::Snapshots(LogIndex(0));
+            self.phase = Phase::Snapshots(SnapshotFile::Root(LogIndex(0)));
         }
         self.read_on(cx, snapshots);
     }
@@ -84,29 +86,40 @@ impl Scrub {
     /// Requests the next part of a snapshot, or ends the pass.
     fn read_on(&mut self, cx: &mut Context<'_>, snapshots: &Local) {
         if let Phase::Snapshots(upto) = self.phase {
-            let Some(mark) = snapshots.kept_after(upto) else {
+            let Some(reading) = self.next_after(upto, snapshots) else {
                 self.phase = Phase::Idle;
                 return tracing::debug!("log and snapshots were read again");
             };
-            let checking = Checking::new(SnapshotHeader { mark, cluster: self.cluster });
-            self.phase = Phase::Snapshot(Box::new(Reading { mark, offset: 0, checking, under_way: None }));
+            self.phase = Phase::Snapshot(Box::new(reading));
         }
         let Phase::Snapshot(reading) = &mut self.phase else { return };
         let length = SNAPSHOT_PART_BYTES_MAX as u32;
         if reading.under_way.is_some() || self.bytes < length {
             return;
         }
-        if !snapshots.is_kept(reading.mark) || snapshots.lastingly_unreadable().is_some() {
-            self.phase = Phase::Snapshots(reading.mark.index);
+        if !reading.is_kept(snapshots) || snapshots.lastingly_unreadable().is_some() {
+            self.phase = Phase::Snapshots(reading.file);
             return; // It was removed meanwhile, or a new one is due: the next one follows with the next tick.
         }
         if snapshots.is_unreadable() {
             return;
         }
-        self.bytes -= length;
         let ticket = cx.tickets.next();
         reading.under_way = Some(ticket);
-        cx.out.push(Effect::SnapshotRead { ticket, index: reading.mark.index, offset: reading.offset, length });
+        cx.out.push(Effect::SnapshotRead { ticket, file: reading.file, offset: reading.offset, length });
+    }
+
+    fn next_after(&self, upto: SnapshotFile, snapshots: &Local) -> Option<Reading> {
+        let root = snapshots.kept_after(done_upto(upto));
+        let files = snapshots.files.from(PageFile { index: rank(upto).0, part: 0 });
+        let copy = files.flat_map(PageFile::copies).find(|copy| rank(*copy) > rank(upto));
+        let file =
+            copy.into_iter().chain(root.map(|mark| SnapshotFile::Root(mark.index))).min_by_key(|file| rank(*file))?;
+        let (mark, checking) = match file {
+            SnapshotFile::Pages(pages, _) => (None, Checking::of_pages(pages, self.cluster)),
+            SnapshotFile::Root(_) => (root, Checking::new(SnapshotHeader { mark: root?, cluster: self.cluster })),
+        };
+        Some(Reading { file, mark, offset: 0, checking, under_way: None })
     }
 
     /// A part of a snapshot was read, for the scrub or for a node that lags.
@@ -122,20 +135,22 @@ impl Scrub {
             _ => return snapshots.on_read(cx, ticket, result),
         };
         reading.under_way = None;
-        let mark = reading.mark;
-        if !snapshots.is_kept(mark) {
-            self.phase = Phase::Snapshots(mark.index);
+        let file = reading.file;
+        if !reading.is_kept(snapshots) {
+            self.phase = Phase::Snapshots(file);
             return self.read_on(cx, snapshots);
         }
         let fault = match result {
             // The snapshot may be good: the next pass reads it again.
             Err(DiskError::Refused) => {
-                self.phase = Phase::Snapshots(mark.index);
+                self.phase = Phase::Snapshots(file);
                 return;
             }
-            Err(_) => return snapshots.note_error(mark, reading.offset),
+            Err(_) if let Some(mark) = reading.mark => return snapshots.note_error(mark, reading.offset),
+            Err(_) => Some("it cannot be read".to_owned()),
             Ok(bytes) => {
                 reading.offset += bytes.len() as u64;
+                self.bytes = self.bytes.saturating_sub(bytes.len().max(BLOCK_BYTES) as u32);
                 let is_end = bytes.len() < SNAPSHOT_PART_BYTES_MAX;
                 match reading.checking.feed(&bytes) {
                     Err(error) => Some(error.to_string()),
@@ -145,13 +160,38 @@ impl Scrub {
             }
         };
         let is_over = fault.is_some() || reading.checking.is_whole();
-        if let Some(fault) = fault {
+        if let (Some(_), SnapshotFile::Pages(pages, _)) = (&fault, file) {
+            snapshots.files.note_damaged(pages);
+        } else if let (Some(fault), Some(mark)) = (fault, reading.mark) {
             tracing::error!(index = mark.index.0, %fault, "a snapshot is corrupt and will be replaced. Check the disk");
             snapshots.drop_bad(mark);
         }
         if is_over {
-            self.phase = Phase::Snapshots(mark.index);
+            self.phase = Phase::Snapshots(file);
         }
         self.read_on(cx, snapshots);
+    }
+}
+
+impl Reading {
+    fn is_kept(&self, snapshots: &Local) -> bool {
+        match self.file {
+            SnapshotFile::Pages(file, _) => snapshots.files.has(file),
+            SnapshotFile::Root(_) => self.mark.is_some_and(|mark| snapshots.is_kept(mark)),
+        }
+    }
+}
+
+/// The order in which files were written: a snapshot's pages, then its root.
+fn rank(file: SnapshotFile) -> (LogIndex, SnapshotFile) {
+    let (SnapshotFile::Pages(PageFile { index, .. }, _) | SnapshotFile::Root(index)) = file;
+    (index, file)
+}
+
+/// The last index whose files are all read when this one is.
+fn done_upto(file: SnapshotFile) -> LogIndex {
+    match file {
+        SnapshotFile::Pages(pages, _) => LogIndex(pages.index.0.saturating_sub(1)),
+        SnapshotFile::Root(index) => index,
     }
 }

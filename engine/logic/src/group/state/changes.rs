@@ -7,7 +7,9 @@ use proto::postponing::ALL_INBOXES;
 use proto::ring::Member;
 use proto::rules::Rules;
 
+use super::items::Holders;
 use super::{Outcome, State};
+use crate::seam::limits::FORMER_LOOKS_MAX;
 use crate::seam::mutant::Mutant;
 
 /// Images that a refusal names.
@@ -59,20 +61,22 @@ impl State {
     }
 
     /// How many images only this node stores, and the names of some.
-    fn only_on(&self, node: NodeId) -> (usize, Vec<String>) {
+    fn only_on(&self, node: NodeId) -> (u64, Vec<String>) {
         let is_elsewhere = |holder: &Holder| holder.address.node != node && self.is_living(holder);
-        let only_here = self.readies.values().filter(|ready| {
-            let whole = &ready.holders.whole;
+        let is_only_here = |Holders { whole, .. }: &Holders| {
             whole.iter().any(|holder| holder.address.node == node) && !whole.iter().any(is_elsewhere)
-        });
-        let (mut count, mut names) = (0, Vec::new());
-        for ready in only_here {
-            count += 1;
-            if names.len() < NAMES_SHOWN {
-                names.push(format!("{:?} from {}", ready.description.name(), ready.sender));
-            }
+        };
+        let count =
+            self.readies.holders.in_use().filter(|(holders, _)| is_only_here(holders)).map(|(_, count)| count).sum();
+        let oldest = self.readies.from(LogIndex(0)).take(FORMER_LOOKS_MAX);
+        let mut names = Vec::new();
+        for (_, ready) in oldest.filter(|(_, ready)| is_only_here(&ready.holders)).take(NAMES_SHOWN) {
+            names.push(match self.descriptions.get(ready.described) {
+                Some(description) => format!("{:?} from {}", description.name(), ready.sender),
+                None => format!("{} from {}", ready.image, ready.sender),
+            });
         }
-        if count > names.len() {
+        if count > names.len() as u64 {
             names.push("...".to_owned());
         }
         (count, names)

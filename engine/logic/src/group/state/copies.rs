@@ -20,7 +20,7 @@ use proto::ring::Member;
 use proto::snapshot::Down;
 use proto::versions::Version;
 
-use super::holders::Holders;
+use super::items::Holders;
 use super::{Freed, Outcome, ReadyState, State};
 use crate::seam::mutant::Mutant;
 
@@ -60,7 +60,7 @@ impl State {
         let mut sole: BTreeMap<NodeId, u64> = BTreeMap::new();
         condition.copies_min = u8::MAX;
         condition.in_one_zone = 0;
-        for (holders, count) in self.holder_sets.in_use().filter(|(holders, _)| !holders.whole.is_empty()) {
+        for (holders, count) in self.readies.holders.in_use().filter(|(holders, _)| !holders.whole.is_empty()) {
             let mut living = self.living(holders.whole.iter());
             if is_zoned && self.only_zone(&living).is_some() {
                 condition.in_one_zone += count;
@@ -151,31 +151,36 @@ impl State {
         goal.is_spread
             && !Mutant::CopiesStayInZone.is_planted()
             && name_several_zones(self.takers().filter(|member| member.up))
-            && self.holder_sets.in_use().any(|(holders, _)| is_crowded(holders))
+            && self.readies.holders.in_use().any(|(holders, _)| is_crowded(holders))
     }
 
     /// Undelivered images that too few nodes store. Damaged ones do not count: nobody can copy them.
     pub fn few_copies(&self) -> u64 {
         let wanted = self.copies_wanted();
         let has_few = |holders: &Holders| !holders.whole.is_empty() && self.staying(holders.whole.iter()) < wanted;
-        self.holder_sets.in_use().filter(|(holders, _)| has_few(holders)).map(|(_, count)| count).sum()
+        self.readies.holders.in_use().filter(|(holders, _)| has_few(holders)).map(|(_, count)| count).sum()
     }
 
     /// Undelivered images with a copy on a node that is down. Until that node is gone, they do not have too few.
     pub fn copies_down(&self) -> u64 {
         let is_down = |holder: &Holder| self.ring.member(holder.address.node).is_some_and(|member| !member.up);
-        self.holder_sets.in_use().filter(|(holders, _)| holders.whole.iter().any(is_down)).map(|(_, count)| count).sum()
+        self.readies
+            .holders
+            .in_use()
+            .filter(|(holders, _)| holders.whole.iter().any(is_down))
+            .map(|(_, count)| count)
+            .sum()
     }
 
     /// Undelivered images whose bytes no node has any more.
     pub fn damaged(&self) -> u64 {
-        self.holder_sets.in_use().filter(|(holders, _)| holders.whole.is_empty()).map(|(_, count)| count).sum()
+        self.readies.holders.in_use().filter(|(holders, _)| holders.whole.is_empty()).map(|(_, count)| count).sum()
     }
 
     /// How many undelivered images each node stores.
     pub fn stored(&self) -> Vec<(NodeId, u64)> {
         let mut stored: BTreeMap<NodeId, u64> = BTreeMap::new();
-        for (holders, count) in self.holder_sets.in_use() {
+        for (holders, count) in self.readies.holders.in_use() {
             let nodes: BTreeSet<NodeId> = holders.whole.iter().map(|holder| holder.address.node).collect();
             nodes.into_iter().for_each(|node| *stored.entry(node).or_default() += count);
         }
@@ -185,7 +190,7 @@ impl State {
     /// How many images each node is getting as new copies.
     pub fn coming(&self) -> BTreeMap<NodeId, u64> {
         let mut coming = BTreeMap::new();
-        for (holders, count) in self.holder_sets.in_use() {
+        for (holders, count) in self.readies.holders.in_use() {
             holders.coming.iter().for_each(|holder| *coming.entry(holder.address.node).or_default() += count);
         }
         coming
@@ -196,7 +201,7 @@ impl State {
     pub fn wanting(&self, from: LogIndex, count: usize) -> (Vec<Wanting>, Option<LogIndex>) {
         let goal = self.goal();
         let mut found = Vec::new();
-        for (looked, (&index, ready)) in self.readies.range(from..).enumerate() {
+        for (looked, (index, ready)) in self.readies.from(from).enumerate() {
             if looked == count {
                 return (found, Some(index));
             }
@@ -205,7 +210,7 @@ impl State {
                 Some(Lack::Copy) => None,
                 Some(Lack::CopyOutside(zone)) => Some(zone.to_owned()),
             };
-            let Some(receiver) = self.placed_by(ready) else { continue };
+            let Some(receiver) = self.placed_by(&ready) else { continue };
             let served = ready.holders.all().filter(|holder| self.is_staying(holder)).map(|holder| holder.address.node);
             found.push(Wanting {
                 index,
@@ -233,7 +238,7 @@ impl State {
         }
         let goal = self.goal();
         for &index in &record.records {
-            let Some(ready) = self.readies.get(&index) else { continue };
+            let Some(ready) = self.readies.get(index) else { continue };
             let Holders { whole, coming } = &*ready.holders;
             // One that is down may have all bytes already.
             let (mut coming, over): (Vec<Holder>, Vec<Holder>) =
@@ -251,7 +256,7 @@ impl State {
                 freed.push(Freed { image: ready.image, index, holders: over.into() });
             }
             begun.push(index);
-            self.change_holders(index, holders);
+            self.readies.set_holders(index, &holders);
         }
         Outcome::Copying(begun, freed)
     }
@@ -262,12 +267,12 @@ impl State {
         let mut freed = Vec::new();
         let goal = self.goal();
         for &index in &record.records {
-            let Some(ready) = self.readies.get(&index) else { continue };
+            let Some(ready) = self.readies.get(index) else { continue };
             let Holders { mut whole, mut coming } = Holders::clone(&ready.holders);
             let Some(place) = coming.iter().position(|holder| *holder == record.holder) else { continue };
             let arrived = coming.remove(place);
             let lack = self.lack(whole.iter(), goal).filter(|&lack| self.mends(lack, &arrived));
-            let over = match lack.map(|lack| self.replaced(ready, lack)) {
+            let over = match lack.map(|lack| self.replaced(&ready, lack)) {
                 None => Some(arrived), // A holder came back meanwhile, or the zones changed.
                 Some(Some(place)) => Some(std::mem::replace(&mut whole[place], arrived)),
                 Some(None) => {
@@ -276,7 +281,7 @@ impl State {
                 }
             };
             freed.extend(over.map(|over| Freed { image: ready.image, index, holders: [over].into() }));
-            self.change_holders(index, Holders { whole, coming });
+            self.readies.set_holders(index, &Holders { whole, coming });
         }
         Outcome::Copied(freed)
     }
@@ -294,17 +299,14 @@ impl State {
     }
 
     /// Whether a core can stop being a holder. The last one stays while others may have got the bytes from it.
-    pub(super) fn may_lose(&self, ready: &ReadyState, holder: &Holder) -> bool {
-        let Holders { whole, coming } = &*ready.holders;
+    pub(super) fn may_lose(&self, Holders { whole, coming }: &Holders, holder: &Holder) -> bool {
         coming.contains(holder)
             || whole.contains(holder) && (whole.len() > 1 || !coming.iter().any(|other| self.is_living(other)))
     }
 
-    /// Whether an undelivered image has a holder on this node, or is getting one. That decides records, so a snapshot that is being
-    /// made must not matter.
+    /// Whether an undelivered image has a holder on this node, or is getting one.
     pub(super) fn is_named(&self, node: NodeId) -> bool {
-        let names = |ready: &ReadyState| ready.holders.all().any(|holder| holder.address.node == node);
-        self.holder_sets.may_name(node) && self.readies.values().any(names)
+        self.readies.holders.in_use().any(|(holders, _)| holders.all().any(|holder| holder.address.node == node))
     }
 
     /// The holders on members.
@@ -332,7 +334,7 @@ impl State {
     pub(super) fn release(&mut self, record: &Copies) -> Outcome {
         let mut freed = Vec::new();
         for &index in &record.records {
-            let Some(ready) = self.readies.get(&index) else { continue };
+            let Some(ready) = self.readies.get(index) else { continue };
             if !self.is_superfluous(&ready.holders, &record.holder) {
                 continue;
             }
@@ -340,23 +342,14 @@ impl State {
             whole.retain(|holder| *holder != record.holder);
             coming.retain(|holder| *holder != record.holder);
             freed.push(Freed { image: ready.image, index, holders: [record.holder].into() });
-            self.change_holders(index, Holders { whole, coming });
+            self.readies.set_holders(index, &Holders { whole, coming });
         }
         Outcome::Copied(freed)
     }
 
-    /// Gives an undelivered image other holders.
-    pub(super) fn change_holders(&mut self, index: LogIndex, holders: Holders) {
-        let ready = self.readies.get_mut(&index).expect("the caller looked at it");
-        if let Some(frozen) = &mut self.frozen {
-            frozen.keep_ready(index, ready.clone());
-        }
-        ready.holders = self.holder_sets.intern(holders);
-    }
-
     /// The image of a record that somebody waits for.
     pub fn image_at(&self, index: LogIndex) -> Option<(ImageId, Fingerprint)> {
-        self.readies.get(&index).map(|ready| (ready.image, ready.fingerprint))
+        self.readies.get(index).map(|ready| (ready.image, ready.fingerprint))
     }
 
     /// Whether a node is down and not expected back.

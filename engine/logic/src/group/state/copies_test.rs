@@ -69,7 +69,7 @@ fn gone(state: &mut State, node: u64) -> Outcome {
 /// Nodes that have the image, and nodes that are getting it.
 fn check(state: &State, whole: &[u64], coming: &[u64]) {
     let nodes = |holders: &[Holder]| holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>();
-    let holders = &state.readies[&LogIndex(4)].holders;
+    let holders = &state.readies.at(LogIndex(4)).holders;
     assert_eq!((nodes(&holders.whole), nodes(&holders.coming)), (whole.to_vec(), coming.to_vec()));
 }
 

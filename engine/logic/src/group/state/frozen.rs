@@ -2,7 +2,7 @@
 //! commits.
 //!
 //! ```text
-//! freeze      nothing is copied but the head
+//! freeze      nothing is copied but the head and the lists of pages
 //! take_piece  the next items in order; those that have changed since come from the kept copies
 //! apply       before it changes or removes an item that was not handed out yet, it keeps a copy (copy on write)
 //! ```
@@ -13,11 +13,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::grants::KeyId;
-use proto::ids::{ImageId, InboxId, LogIndex, Sequence, SessionId};
-use proto::snapshot::{ExtraItem, Head, ImageItem, InboxItem, OutItem, SessionItem, SlipItem, SpentItem};
+use proto::ids::{ImageId, InboxId, LogIndex, SessionId};
+use proto::snapshot::{ExtraItem, Head, InboxItem, OutItem, SlipItem, SpentItem};
 
-use super::items::{Decided, Extra, Inbox, ReadyState, Session};
+use super::items::{Extra, Inbox};
 use super::pool_items::{LeaseId, Place};
+use super::tables::Tables;
 use crate::seam::view::{Grants, KeyTerms};
 
 /// What was handed out last. The variants are in the order of the pieces.
@@ -39,17 +40,13 @@ pub(super) enum Cursor {
 pub(super) struct Frozen {
     pub upto: LogIndex,
     pub head: Head,
-    pub is_torn: bool,        // a mutant: no copies are kept
-    pub forgets_images: bool, // a mutant: the images of sessions are left out
+    pub is_torn: bool, // a mutant: no copies are kept
     pub cursor: Cursor,
     pub grants: Arc<Grants>,
     pub terms: Arc<KeyTerms>,
+    pub tables: Tables, // empty for a root
     // Copies of items that have changed since, and were not handed out yet.
     pub inboxes: BTreeMap<InboxId, InboxItem>,
-    pub sessions: BTreeMap<SessionId, SessionItem>,
-    pub readies: BTreeMap<LogIndex, ReadyState>,
-    // Images that were removed since, and were not handed out yet.
-    pub images: BTreeMap<ImageId, Decided>,
     // Their keys do not tell when these were created. `None` stands for one that did not exist.
     pub outs: BTreeMap<Place, Option<OutItem>>,
     pub spent: BTreeMap<LeaseId, Option<SpentItem>>,
@@ -66,30 +63,6 @@ impl Frozen {
     pub fn keep_inbox(&mut self, id: InboxId, inbox: &Inbox) {
         if self.keeps(id.0, Cursor::Inboxes(id)) {
             self.inboxes.entry(id).or_insert_with(|| inbox_item(id, inbox));
-        }
-    }
-
-    /// A session is about to change, or to end.
-    pub fn keep_session(&mut self, id: SessionId, session: &Session) {
-        if self.keeps(id.0, Cursor::Sessions(id)) {
-            self.sessions.entry(id).or_insert_with(|| session_item(id, session));
-        }
-    }
-
-    /// Images of a session were removed.
-    pub fn keep_images(&mut self, session: SessionId, images: BTreeMap<Sequence, Decided>) {
-        for (sequence, known) in images {
-            let image = ImageId { session, sequence };
-            if self.keeps(session.0, Cursor::Images(image)) && known.index <= self.upto {
-                self.images.insert(image, known);
-            }
-        }
-    }
-
-    /// An undelivered image was removed, or is about to change.
-    pub fn keep_ready(&mut self, index: LogIndex, ready: ReadyState) {
-        if self.keeps(index.0, Cursor::Undelivered(index)) {
-            self.readies.entry(index).or_insert(ready);
         }
     }
 
@@ -113,18 +86,6 @@ impl Frozen {
             self.slips.entry(key).or_insert_with(|| slip.cloned());
         }
     }
-
-    /// An image as it was, if it was decided then.
-    pub fn image_item(&self, image: ImageId, known: &Decided) -> Option<ImageItem> {
-        let Decided { fingerprint, content, index, refusal } = *known;
-        let is_there = index <= self.upto && !self.forgets_images;
-        is_there.then_some(ImageItem { image, fingerprint, content, index, refusal })
-    }
-}
-
-pub(super) fn session_item(session: SessionId, state: &Session) -> SessionItem {
-    let Session { sender, key, low_water, next, used_ms, .. } = state;
-    SessionItem { session, sender: sender.clone(), key: *key, low_water: *low_water, next: *next, used_ms: *used_ms }
 }
 
 pub(super) fn inbox_item(inbox: InboxId, state: &Inbox) -> InboxItem {
@@ -138,7 +99,16 @@ pub(super) fn inbox_item(inbox: InboxId, state: &Inbox) -> InboxItem {
         postponed,
     });
     let seal = seal.as_deref().unwrap_or_default().to_owned();
-    InboxItem { inbox, name: name.clone(), acked: *acked, acked_record: *acked_record, seal, extra }
+    InboxItem {
+        inbox,
+        name: name.clone(),
+        acked: *acked,
+        acked_record: *acked_record,
+        seal,
+        extra,
+        last: state.last,
+        bytes: state.bytes,
+    }
 }
 
 #[cfg(test)]

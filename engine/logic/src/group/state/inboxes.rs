@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
-use proto::error::Refusal;
+use proto::description::Description;
 use proto::grants::{Grant, matches};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
-use proto::inboxes::{InboxDropped, InboxStatus, PlacedImage, WaitingImage, WaitingPage};
-use proto::limits::{DROP_IMAGES_MAX, INBOXES_MAX, WAITING_PAGE};
+use proto::inboxes::{InboxDropped, InboxStatus, WaitingImage};
+use proto::limits::{DROP_IMAGES_MAX, INBOXES_MAX};
 
+use super::items::ReadyState;
+use super::pool_items::Place;
 use super::{Outcome, State};
-use crate::seam::io::Piece;
 use crate::seam::limits::LIST_LOOKS_MAX;
 
 impl State {
@@ -64,7 +65,7 @@ impl State {
 
     /// Whether the image of a record waits, and a key may neither send as its sender nor read it.
     pub fn is_hidden_from(&self, grant: &Grant, record: LogIndex) -> bool {
-        self.readies.get(&record).is_some_and(|ready| {
+        self.readies.get(record).is_some_and(|ready| {
             let mut receivers = ready.receivers.as_slice().iter().filter_map(|&inbox| self.name_of(inbox));
             !grant.send_as.iter().any(|pattern| matches(pattern, &ready.sender))
                 && !receivers.any(|name| grant.may_read(name))
@@ -74,13 +75,13 @@ impl State {
     /// The status of an inbox, if it exists.
     pub fn inbox_status(&self, inbox: InboxId) -> Option<InboxStatus> {
         let state = self.inboxes.get(&inbox)?;
-        let oldest = self.places_after(inbox, InboxSeq(0)).next().map(|(_, index)| self.readies[&index].accepted_s);
+        let oldest = self.places_after(inbox, InboxSeq(0)).next().map(|(_, index)| self.readies.at(index).accepted_s);
         let (expired, dropped) = state.extra.as_ref().map_or((0, 0), |extra| (extra.expired, extra.dropped));
         Some(InboxStatus {
             name: state.name.to_string(),
             inbox,
-            acked: InboxSeq(state.last().0 - state.images()),
-            images: state.images(),
+            acked: InboxSeq(state.last.0 - state.images),
+            images: state.images,
             bytes: state.bytes,
             oldest_ms: u64::from(oldest.unwrap_or(0)) * 1000,
             seal: state.seal.as_deref().unwrap_or_default().to_owned(),
@@ -93,38 +94,24 @@ impl State {
         })
     }
 
-    /// The images that wait in the inbox of `name` after `after`, at most `WAITING_PAGE`; `None` if nobody has that name.
-    pub fn waiting_after(&self, name: &str, after: InboxSeq) -> Option<WaitingPage> {
-        let (inbox, _) = self.inbox_of(name)?;
-        let places = self.places_after(inbox, after).take(WAITING_PAGE);
-        let images = places.map(|(seq, index)| self.waiting_image(inbox, seq, index)).collect();
-        Some(WaitingPage { inbox: self.inbox_status(inbox)?, images })
-    }
-
     /// Whether an inbox has an image at this place.
     pub fn is_waiting(&self, inbox: InboxId, seq: InboxSeq) -> bool {
-        self.places_after(inbox, InboxSeq(seq.0.saturating_sub(1))).next().is_some_and(|(found, _)| found == seq)
+        self.record_at((inbox, seq)).is_some()
     }
 
-    /// A chunk of the image that waits at a place of an inbox.
-    pub fn waiting_at(&self, name: &str, seq: InboxSeq, offset: u64) -> Result<Piece, Refusal> {
-        let (inbox, _) = self.inbox_of(name).ok_or(Refusal::UnknownReceiver)?;
-        let mut entries = self.entries_after(inbox, InboxSeq(seq.0.saturating_sub(1)), 2).into_iter();
-        let entry = entries.next().filter(|entry| entry.seq == seq).ok_or(Refusal::NotWaiting)?;
-        let placed = PlacedImage { inbox, image: self.waiting_image(inbox, seq, entry.index) };
-        // The next image of a pool is probably another worker's.
-        Ok(Piece { offset, entry, placed, next: entries.next().filter(|_| !self.is_pool(inbox)) })
-    }
-
-    pub(super) fn waiting_image(&self, inbox: InboxId, seq: InboxSeq, index: LogIndex) -> WaitingImage {
-        let ready = &self.readies[&index];
+    pub(super) fn waiting_image(
+        &self,
+        (inbox, seq): Place,
+        ready: &ReadyState,
+        description: &Description,
+    ) -> WaitingImage {
         WaitingImage {
             seq,
             image: ready.image,
             fingerprint: ready.fingerprint,
             sender: self.shown_sender(&ready.sender).to_string(),
-            name: ready.description.name().to_owned(),
-            details: ready.description.details().clone(),
+            name: description.name().to_owned(),
+            details: description.details().clone(),
             accepted_ms: u64::from(ready.accepted_s) * 1000,
             is_damaged: ready.holders.whole.is_empty(),
             work: self.work_at((inbox, seq)),
@@ -133,7 +120,7 @@ impl State {
 
     /// How many receivers of these records have not acknowledged. A record that is not applied yet counts as one.
     pub fn missing(&self, records: &[LogIndex]) -> u32 {
-        let of = |index: &LogIndex| match self.readies.get(index) {
+        let of = |index: &LogIndex| match self.readies.get(*index) {
             Some(ready) => ready.left,
             None => u32::from(*index > self.applied),
         };
@@ -167,7 +154,7 @@ impl State {
     fn unregister(&mut self, id: InboxId) {
         self.set_postponed(id, None);
         let inbox = self.inboxes.remove(&id).expect("the caller looked at it");
-        assert!(inbox.waiting.is_empty() && inbox.bytes == 0, "{id} is removed with {} images", inbox.waiting.len());
+        assert!(inbox.images == 0 && inbox.bytes == 0, "{id} is removed with {} images", inbox.images);
         if let Some(frozen) = &mut self.frozen {
             frozen.keep_inbox(id, &inbox);
         }

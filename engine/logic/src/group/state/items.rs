@@ -1,29 +1,25 @@
-//! The items of which the state has many: inboxes, undelivered images, and sessions.
+//! The items of which the state has many: inboxes, undelivered images, and slips.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::description::Description;
-use proto::error::Refusal;
-use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence};
-use proto::links::{is_link, is_remote};
+use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex};
+use proto::links::is_remote;
 use proto::pools::{PoolStatus, Stage};
 use proto::postponing::Postponed;
 use proto::rules::Rules;
 use proto::snapshot::SlipItem;
 
-use super::holders::Holders;
-use crate::seam::mutant::Mutant;
-
 /// A receiver's inbox.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Inbox {
     pub name: Arc<str>,
-    pub acked: InboxSeq,             // everything up to here is acknowledged; in a pool, not fresh
-    pub acked_record: LogIndex,      // the `Ready` record of the last acknowledged image; 0 if none
-    pub waiting: VecDeque<LogIndex>, // the `Ready` records of acked + 1, acked + 2, ...
-    pub bytes: u64,                  // of the images that wait
-    pub seal: Option<Box<str>>,      // the public key for which its images are sealed
+    pub acked: InboxSeq,        // everything up to here is acknowledged; in a pool, not fresh
+    pub acked_record: LogIndex, // the `Ready` record of the last acknowledged image; 0 if none
+    pub last: InboxSeq,         // the last place that was given to an image
+    pub images: u64,            // that wait; `State::places` has them
+    pub bytes: u64,             // of the images that wait
+    pub seal: Option<Box<str>>, // the public key for which its images are sealed
     pub extra: Option<Box<Extra>>,
 }
 
@@ -73,14 +69,23 @@ impl Inbox {
         self.extra.as_ref()?.pool.as_ref()
     }
 
-    /// Those that are not gone.
-    pub fn images(&self) -> u64 {
-        self.waiting.len() as u64 + self.pool().map_or(0, |pool| pool.counts.out())
+    /// The images that no worker has had.
+    pub fn fresh(&self) -> u64 {
+        self.images - self.pool().map_or(0, |pool| pool.counts.out())
     }
+}
 
-    /// The last place that was given to an image.
-    pub fn last(&self) -> InboxSeq {
-        InboxSeq(self.acked.0 + self.waiting.len() as u64)
+/// The cores concerned with the bytes of an image.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Holders {
+    pub whole: Vec<Holder>,  // they have all bytes
+    pub coming: Vec<Holder>, // they are getting them
+}
+
+impl Holders {
+    /// All that keep bytes for the image.
+    pub fn all(&self) -> impl Iterator<Item = Holder> {
+        self.whole.iter().chain(&self.coming).copied()
     }
 }
 
@@ -90,7 +95,7 @@ pub(super) struct ReadyState {
     pub image: ImageId,
     pub fingerprint: Fingerprint,
     pub sender: Arc<str>,
-    pub description: Description,
+    pub described: LogIndex, // the record with its description: its own, or that of the damaged image that it tells of
     pub holders: Arc<Holders>,
     pub receivers: Receivers, // those that the record names
     pub left: u32,            // of them, those that have not acknowledged; at least 1
@@ -102,7 +107,7 @@ pub(super) struct ReadyState {
 #[derive(Clone, Debug)]
 pub(super) enum Receivers {
     One(InboxId),
-    Many(Box<[InboxId]>),
+    Many(Arc<[InboxId]>),
 }
 
 impl Receivers {
@@ -121,43 +126,10 @@ impl Receivers {
     }
 }
 
-/// A sender's session.
-#[derive(Clone, Debug)]
-pub(super) struct Session {
-    pub sender: Arc<str>,
-    pub key: u128,
-    pub low_water: Sequence,                 // everything below is finished for the sender
-    pub next: Sequence,                      // the first image that is not decided; >= low_water
-    pub used_ms: u64,                        // log time of the last record
-    pub images: BTreeMap<Sequence, Decided>, // those >= low_water, fewer than SESSION_WINDOW
-}
-
-/// The slips of images, by their keys and by their age.
+/// The slips of images, by their keys, their age and their place.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Slips {
     pub items: BTreeMap<u128, SlipItem>,
     pub times: BTreeSet<(u64, u128)>,
-}
-
-impl Session {
-    /// That of a link does not: the other cluster may be away for long, and must find out what was accepted.
-    pub fn expires(&self) -> bool {
-        !is_link(&self.sender) || Mutant::LinkSessionExpires.is_planted()
-    }
-
-    pub fn advance(&mut self) {
-        self.next = self.next.max(self.low_water);
-        while self.images.contains_key(&self.next) {
-            self.next.0 += 1;
-        }
-    }
-}
-
-/// What is remembered of an image.
-#[derive(Clone, Debug)]
-pub(super) struct Decided {
-    pub fingerprint: Fingerprint,
-    pub content: u64,             // see `content_of`
-    pub index: LogIndex,          // the record that decided it
-    pub refusal: Option<Refusal>, // none if it was accepted
+    pub places: BTreeSet<(InboxId, InboxSeq, u128)>,
 }

@@ -54,7 +54,7 @@ impl State {
 
     /// The log time from which an image's age counts. If that is unknown, it counts from the inbox's first rules.
     pub(super) fn waiting_since_ms(&self, inbox: InboxId, record: LogIndex) -> u64 {
-        match self.readies[&record].log_ms {
+        match self.readies.at(record).log_ms {
             0 => self.inboxes[&inbox].extra.as_ref().map_or(self.log_time_ms, |extra| extra.since_ms),
             accepted_ms => accepted_ms,
         }
@@ -72,7 +72,7 @@ impl State {
         let own = input.filter(|input| input.0 == inbox).and_then(|input| self.outs.images.get(&input));
         let (flag, most) = match own {
             Some(input) => {
-                self.lack_of_room(inbox, 0, length.saturating_sub(self.readies[&input.record].fingerprint.length))
+                self.lack_of_room(inbox, 0, length.saturating_sub(self.readies.at(input.record).fingerprint.length))
             }
             None => self.lack_of_room(inbox, 1, length),
         }?;
@@ -87,13 +87,13 @@ impl State {
     /// See `InboxStatus::is_full`.
     pub(super) fn is_full(&self, inbox: InboxId) -> bool {
         let state = &self.inboxes[&inbox];
-        self.lack_of_room(inbox, 1, state.bytes / state.images().max(1)).is_some() && !self.makes_room(inbox)
+        self.lack_of_room(inbox, 1, state.bytes / state.images.max(1)).is_some() && !self.makes_room(inbox)
     }
 
     /// The limit that so many more images and bytes would exceed, by its flag. A single image may have any size.
     fn lack_of_room(&self, inbox: InboxId, images: u64, bytes: u64) -> Option<(&'static str, u64)> {
         let (state, rules) = (&self.inboxes[&inbox], self.rules_of(inbox));
-        let (images, bytes) = (state.images() + images, state.bytes.saturating_add(bytes));
+        let (images, bytes) = (state.images + images, state.bytes.saturating_add(bytes));
         let bytes = if images > 1 { bytes } else { 0 };
         let limits = [
             ("max-images", images, rules.max_images.unwrap_or(u64::MAX)),
@@ -200,12 +200,12 @@ impl State {
         let inbox = place.0;
         let record = match self.is_out(place) {
             true => self.set_out(place, None).expect("it is there").record,
-            false => self.take_first(inbox),
+            false => self.take_first(place),
         };
         if self.enabled >= Version::EVIDENCE {
             self.withdraw_slips(inbox, place.1, record);
         }
-        self.leave_inbox(inbox, record, freed);
+        self.leave_inbox(place, freed);
         let extra = self.inbox_to_change(inbox).extra.as_mut().expect("only rules and pools delete");
         *if why == Deletion::Expired { &mut extra.expired } else { &mut extra.dropped } += 1;
         self.remember_deleted(inbox, record);
@@ -223,8 +223,7 @@ impl State {
 
     /// The oldest image that is not leased, and its record.
     fn oldest_free(&self, inbox: InboxId) -> Option<(InboxSeq, LogIndex)> {
-        let out = self.outs.after(inbox, InboxSeq(0)).find(|out| out.work.stage != Stage::Leased);
-        let fresh = || Some((self.first_fresh(inbox)?, *self.inboxes[&inbox].waiting.front()?));
-        out.map(|out| (out.place, out.record)).or_else(fresh)
+        let is_free = |place| self.outs.images.get(&(inbox, place)).is_none_or(|out| out.work.stage != Stage::Leased);
+        self.places_after(inbox, InboxSeq(0)).find(|(place, _)| is_free(*place))
     }
 }

@@ -13,6 +13,7 @@ use proto::links::{self, Link, LinkAction, LinkChange, OUTBOXES, Origin, link_of
 use proto::seals::number_of;
 
 use super::pool_items::Place;
+use super::session_rows::Retention;
 use super::{Outcome, ReadyState, State};
 use crate::seam::mutant::Mutant;
 
@@ -29,7 +30,7 @@ impl State {
 
     /// Whether another cluster sends its images in this session. Nothing is refused for good there: its queue would stop.
     pub fn is_of_link(&self, session: SessionId) -> bool {
-        self.sessions.get(&session).is_some_and(|session| links::is_link(&session.sender))
+        self.sessions.get(session).is_some_and(|session| links::is_link(&session.sender))
     }
 
     /// The inboxes that a `Ready` record names for an image of `session`: those of the receivers in their order, then the
@@ -55,9 +56,9 @@ impl State {
             }
             inboxes.push(inbox);
             if link.is_some() {
-                let sender = self.sessions.get(&session).map_or("", |session| &session.sender);
-                let outbox = *self.clients.get(&*queue_of(receiver, sender)).ok_or_else(unknown)?;
-                if self.inboxes[&outbox].waiting.len() as u64 >= OUTBOX_IMAGES_MAX {
+                let sender = self.sessions.get(session).map(|session| session.sender).unwrap_or_default();
+                let outbox = *self.clients.get(&*queue_of(receiver, &sender)).ok_or_else(unknown)?;
+                if self.inboxes[&outbox].images >= OUTBOX_IMAGES_MAX {
                     let text = format!(
                         "{OUTBOX_IMAGES_MAX} images wait for {receiver:?} already; `helio link list` shows why, and \
                          `helio link drop` deletes them"
@@ -189,9 +190,9 @@ impl State {
 
     fn forget_cluster(&mut self, cluster: ClusterId) {
         let sender = links::session_sender(cluster);
-        let ended: Vec<SessionId> =
-            self.sessions.iter().filter(|(_, session)| *session.sender == *sender).map(|(&id, _)| id).collect();
-        ended.into_iter().for_each(|session| self.end_session(session));
+        let sessions = self.sessions.by_use(Retention::Link).filter_map(|(_, id)| self.sessions.get(id));
+        let ended: Vec<SessionId> = sessions.filter(|item| *item.sender == *sender).map(|item| item.session).collect();
+        ended.into_iter().for_each(|session| _ = self.sessions.end(session));
     }
 
     /// For whom an image in an outbox is, as the other cluster calls them.

@@ -85,9 +85,9 @@ fn image_for_clients_of_a_link_is_one_entry_in_an_outbox() {
     };
     assert_eq!(queues.len(), 2, "the inbox and one outbox");
     let outbox = queues[1];
-    let entries = feed.state.entries_after(outbox, InboxSeq(0), 9);
+    let entries = feed.state.reader().entries_after(outbox, InboxSeq(0), 9);
     assert_eq!((entries.len(), &entries[0].receivers[..]), (1, &["gallery".to_owned(), "wall".to_owned()][..]));
-    assert!(feed.state.entries_after(archive, InboxSeq(0), 9)[0].receivers.is_empty());
+    assert!(feed.state.reader().entries_after(archive, InboxSeq(0), 9)[0].receivers.is_empty());
     // The bytes stay until both have it.
     let Outcome::Acked(_, freed) = feed.apply(RecordBody::Acked { upto: vec![(archive, InboxSeq(1))] }) else {
         panic!()
@@ -147,7 +147,7 @@ fn session_of_a_link_outlives_all_others_and_shows_where_its_images_come_from() 
     assert!(matches!(feed.send(session, 1, &["gallery"], Some(origin(5))), Outcome::Ready(_)));
     feed.apply(RecordBody::ExpireSessions { idle_since_ms: u64::MAX });
     assert_eq!((feed.state.next_of(other), feed.state.next_of(session)), (None, Some(Sequence(2))));
-    assert_eq!(&*feed.state.entries_after(gallery, InboxSeq(0), 1)[0].sender, "camera@east");
+    assert_eq!(&*feed.state.reader().entries_after(gallery, InboxSeq(0), 1)[0].sender, "camera@east");
     // The same bytes as another image of the sending cluster, after that was restored from an old copy.
     let names = || ["gallery"].into_iter();
     let (one, other) = (

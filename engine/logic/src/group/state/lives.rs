@@ -6,6 +6,7 @@ use proto::record::{Copies, RecordBody};
 use proto::ring::Member;
 use proto::snapshot::Down;
 
+use super::items::Holders;
 use super::{Outcome, State};
 use crate::seam::mutant::Mutant;
 
@@ -76,18 +77,22 @@ impl State {
     /// Looks at up to `count` records from `from` on whose receivers have not all acknowledged. Returns a record that removes a holder
     /// from up to `LOST_MAX` of them, if one is not needed any more; and where to continue, if records are left.
     pub fn superfluous(&self, from: LogIndex, count: usize) -> (Option<RecordBody>, Option<LogIndex>) {
+        let is_needed = |holders: &Holders, holder: &Holder| {
+            let is_over = self.is_over(holder) && self.may_lose(holders, holder);
+            !is_over && !self.is_superfluous(holders, holder)
+        };
+        let mut lists = self.readies.holders.in_use();
+        if from.0 == 0 && lists.all(|(holders, _)| holders.all().all(|holder| is_needed(holders, &holder))) {
+            return (None, None);
+        }
         let mut found: Option<Copies> = None;
         let mut next = None;
-        for (looked, (&index, ready)) in self.readies.range(from..).enumerate() {
+        for (looked, (index, ready)) in self.readies.from(from).enumerate() {
             if looked == count || found.as_ref().is_some_and(|found| found.records.len() == LOST_MAX) {
                 next = Some(index);
                 break;
             }
-            let is_needed = |holder: &Holder| {
-                let is_over = self.is_over(holder) && self.may_lose(ready, holder);
-                !is_over && !self.is_superfluous(&ready.holders, holder)
-            };
-            for holder in ready.holders.all().filter(|holder| !is_needed(holder)) {
+            for holder in ready.holders.all().filter(|holder| !is_needed(&ready.holders, holder)) {
                 let found = found.get_or_insert_with(|| Copies { holder, records: Vec::new() });
                 if found.holder == holder {
                     found.records.push(index);

@@ -17,7 +17,7 @@ pub struct Remembered {
     pub is_finished: bool,
     /// Length and checksum, unless nothing but `is_finished` is known.
     pub fingerprint: Option<Fingerprint>,
-    /// Known while a receiver waits for it.
+    /// Known while a receiver waits for it, if it is in memory.
     pub description: Option<Description>,
     /// Its records with receivers that have not acknowledged, ascending.
     pub waiting: Vec<Waiting>,
@@ -30,6 +30,8 @@ pub struct Remembered {
 pub struct Waiting {
     /// The record.
     pub index: LogIndex,
+    /// The one with its description.
+    pub described: LogIndex,
     /// Who has the bytes; nobody, if the image is damaged.
     pub holders: Vec<Holder>,
     /// Who waits, and at which place of the inbox.
@@ -46,21 +48,26 @@ impl Remembered {
 impl State {
     /// What is known of this image. Looks at all undelivered images.
     pub fn remembered(&self, image: ImageId) -> Remembered {
-        let session = self.sessions.get(&image.session);
+        let session = self.sessions.get(image.session);
         let mut found = Remembered {
-            sender: session.map(|session| session.sender.clone()),
+            sender: session.as_ref().map(|session| session.sender.clone()),
             is_finished: session.is_some_and(|session| image.sequence < session.low_water),
             ..Remembered::default()
         };
-        for (&index, ready) in self.readies.iter().filter(|(_, ready)| ready.image == image) {
+        for (index, ready) in self.readies.from(LogIndex(0)).filter(|(_, ready)| ready.image == image) {
             found.fingerprint = Some(ready.fingerprint);
-            found.description = Some(ready.description.clone());
+            found.description = self.descriptions.get(ready.described);
             found.sender.get_or_insert_with(|| ready.sender.clone());
             let inboxes = ready.receivers.as_slice().iter();
             let receivers = inboxes.filter_map(|&inbox| Some((inbox, self.place_of(inbox, index)?))).collect();
-            found.waiting.push(Waiting { index, holders: ready.holders.whole.clone(), receivers });
+            found.waiting.push(Waiting {
+                index,
+                described: ready.described,
+                holders: ready.holders.whole.clone(),
+                receivers,
+            });
         }
-        if let Some(known) = session.and_then(|session| session.images.get(&image.sequence)) {
+        if let Some(known) = self.sessions.decision(image) {
             found.fingerprint = Some(known.fingerprint);
             found.decided = Some((known.index, known.refusal));
         }
@@ -73,12 +80,7 @@ impl State {
     }
 
     /// The place of a record in an inbox, if it is not acknowledged.
-    fn place_of(&self, inbox: InboxId, index: LogIndex) -> Option<InboxSeq> {
-        if let Some(out) = self.outs.after(inbox, InboxSeq(0)).find(|out| out.record == index) {
-            return Some(out.place);
-        }
-        let inbox = self.inboxes.get(&inbox)?;
-        let place = inbox.waiting.binary_search(&index).ok()?;
-        Some(InboxSeq(inbox.acked.0 + 1 + place as u64))
+    pub fn place_of(&self, inbox: InboxId, index: LogIndex) -> Option<InboxSeq> {
+        self.places_after(inbox, InboxSeq(0)).find(|(_, record)| *record == index).map(|(place, _)| place)
     }
 }

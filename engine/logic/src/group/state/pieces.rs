@@ -7,17 +7,20 @@ use std::sync::Arc;
 use proto::checksum::crc64;
 use proto::codec::{Encoder, encode_piece};
 use proto::grants::KeyId;
-use proto::ids::{ImageId, InboxId, LogIndex, SessionId};
-use proto::snapshot::{Head, PIECE_ITEMS_MAX, Piece, UndeliveredItem};
+use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, SessionId};
+use proto::snapshot::{Head, PIECE_ITEMS_MAX, Piece};
+use proto::versions::Version;
 
 use super::State;
-use super::frozen::{Cursor, Frozen, inbox_item, session_item};
-use super::items::{Decided, ReadyState};
+use super::descriptions::Descriptions;
+use super::frozen::{Cursor, Frozen, inbox_item};
+use super::tables::{Tables, undelivered_item};
+use crate::seam::limits::{PAGE_ROWS_MAX, ROW_BYTES, SNAPSHOT_ITEM_BYTES};
 use crate::seam::mutant::Mutant;
 
 impl State {
     /// Freezes the current state, to hand it out in pieces. One snapshot at a time, and only once the cluster is
-    /// formed.
+    /// formed. Descriptions that are only on disk are empty in the pieces.
     pub fn freeze(&mut self) {
         assert!(self.frozen.is_none(), "one snapshot at a time");
         let head = Head {
@@ -38,34 +41,76 @@ impl State {
             postponed: self.postponed.of_cluster,
             chain: self.chain.last(),
             checkpoints: self.chain.checkpoints().to_vec(),
+            is_paged: false,
             reports: self.reports.iter().map(|(&node, &reported)| (node, reported)).collect(),
         };
+        self.readies.table.note_stored();
+        self.places.note_stored();
+        let mut tables = Tables {
+            readies: self.readies.clone(),
+            places: self.places.clone(),
+            sessions: self.sessions.freeze(),
+            descriptions: self.descriptions.freeze(),
+        };
+        if Mutant::SnapshotForgetsImages.is_planted() {
+            tables.sessions.decisions = Default::default();
+        }
         self.frozen = Some(Box::new(Frozen {
             upto: self.applied,
             head,
             is_torn: Mutant::SnapshotTorn.is_planted(),
-            forgets_images: Mutant::SnapshotForgetsImages.is_planted(),
             cursor: Cursor::Nothing,
             grants: Arc::clone(&self.grants),
             terms: Arc::clone(&self.terms),
             inboxes: BTreeMap::new(),
-            sessions: BTreeMap::new(),
-            images: BTreeMap::new(),
-            readies: BTreeMap::new(),
+            tables,
             outs: BTreeMap::new(),
             spent: BTreeMap::new(),
             slips: BTreeMap::new(),
         }));
     }
 
-    /// A checksum of everything that a snapshot has now, except reports of versions. Nodes that applied the same records have the same.
+    /// Freezes it for a snapshot in the format that the cluster uses. The pieces lack the tables that this returns.
+    pub(crate) fn freeze_with_pages(&mut self) -> Tables {
+        self.freeze();
+        let frozen = self.frozen.as_mut().expect("it was frozen a line above");
+        frozen.head.is_paged = self.enabled >= Version::PAGES;
+        if frozen.head.is_paged { std::mem::take(&mut frozen.tables) } else { Tables::default() }
+    }
+
+    /// About how many bytes the next snapshot writes, beside pages of descriptions.
+    pub fn snapshot_bytes(&self) -> u64 {
+        let items = (1 + self.inboxes.len() + self.outs.images.len() + self.slips.items.len()) as u64;
+        if self.enabled < Version::PAGES {
+            return SNAPSHOT_ITEM_BYTES * (items + self.sessions.len() + self.readies.len());
+        }
+        let pages = self.descriptions.pages() + self.rows() / PAGE_ROWS_MAX as u64;
+        let of_sessions = self.sessions.table.changed_rows() + self.sessions.decisions.changed_rows();
+        let changed = of_sessions + self.readies.table.changed_rows() + self.places.changed_rows();
+        SNAPSHOT_ITEM_BYTES * (items + self.numbered() + pages / 2) + 2 * ROW_BYTES * changed
+    }
+
+    /// The rows of all tables that a snapshot has.
+    pub fn rows(&self) -> u64 {
+        self.readies.len() + self.places.len() + self.sessions.len() + self.sessions.decisions.len()
+    }
+
+    /// How many values the numbers in them stand for.
+    pub(super) fn numbered(&self) -> u64 {
+        self.readies.parties.len() + self.readies.holders.len() + self.sessions.senders.len()
+    }
+
+    /// A checksum of everything but descriptions and reports of versions. Nodes that applied the same records have the same.
     pub fn digest(&self) -> u64 {
-        let mut copy = State { frozen: None, reports: BTreeMap::new(), ..self.clone() };
+        let mut copy =
+            State { frozen: None, reports: BTreeMap::new(), descriptions: Descriptions::default(), ..self.clone() };
         copy.freeze();
         let (mut encoder, mut bytes) = (Encoder::new(), Vec::new());
         while let Some(piece) = copy.take_piece() {
             bytes.extend_from_slice(encode_piece(&mut encoder, &piece));
         }
+        let sums = self.inboxes.values().map(|inbox| [inbox.last.0, inbox.images, inbox.bytes]);
+        bytes.extend(self.places.from([0, 0]).chain(sums).flatten().flat_map(u64::to_le_bytes));
         crc64(&bytes)
     }
 
@@ -90,8 +135,8 @@ impl State {
             Cursor::Nothing => (piece.head, frozen.cursor) = (Some(frozen.head.clone()), Cursor::Grants(None)),
             Cursor::Grants(after) => take_grants(frozen, after, &mut piece),
             Cursor::Inboxes(after) => self.take_inboxes(frozen, after, &mut piece),
-            Cursor::Sessions(after) => self.take_sessions(frozen, after, &mut piece),
-            Cursor::Images(after) => self.take_images(frozen, after, &mut piece),
+            Cursor::Sessions(after) => take_sessions(frozen, after, &mut piece),
+            Cursor::Images(after) => take_images(frozen, after, &mut piece),
             Cursor::Outs(after) => {
                 let last = take_changing(&self.outs.images, &mut frozen.outs, after, &mut piece.outs);
                 frozen.cursor = last.map_or(Cursor::Spent(Default::default()), Cursor::Outs);
@@ -108,7 +153,7 @@ impl State {
                 frozen.cursor = last.map_or(Cursor::Undelivered(LogIndex(0)), Cursor::Slips);
             }
             Cursor::Undelivered(after) => {
-                self.take_undelivered(frozen, after, &mut piece);
+                take_undelivered(frozen, after, &mut piece);
                 if piece.items() == 0 {
                     return None;
                 }
@@ -120,62 +165,30 @@ impl State {
     fn take_inboxes(&self, frozen: &mut Frozen, after: InboxId, piece: &mut Piece) {
         let live = self.inboxes.range((Excluded(after), Included(InboxId(frozen.upto.0))));
         piece.inboxes = take_next(live.map(|(&id, inbox)| (id, inbox_item(id, inbox))), &mut frozen.inboxes, after);
+        for item in piece.inboxes.iter_mut().filter(|_| !frozen.head.is_paged) {
+            item.last = InboxSeq(0);
+            item.bytes = 0;
+        }
         frozen.cursor = piece.inboxes.last().map_or(Cursor::Sessions(SessionId(0)), |last| Cursor::Inboxes(last.inbox));
     }
+}
 
-    fn take_sessions(&self, frozen: &mut Frozen, after: SessionId, piece: &mut Piece) {
-        let live = self.sessions.range((Excluded(after), Included(SessionId(frozen.upto.0))));
-        piece.sessions = take_next(live.map(|(&id, known)| (id, session_item(id, known))), &mut frozen.sessions, after);
-        frozen.cursor =
-            piece.sessions.last().map_or(Cursor::Images(ImageId::default()), |last| Cursor::Sessions(last.session));
-    }
+fn take_sessions(frozen: &mut Frozen, after: SessionId, piece: &mut Piece) {
+    piece.sessions = frozen.tables.sessions.after(after).take(PIECE_ITEMS_MAX).collect();
+    frozen.cursor =
+        piece.sessions.last().map_or(Cursor::Images(ImageId::default()), |last| Cursor::Sessions(last.session));
+}
 
-    fn take_images(&self, frozen: &mut Frozen, after: ImageId, piece: &mut Piece) {
-        let range = after.session..=SessionId(frozen.upto.0);
-        let live = self.sessions.range(range).flat_map(|(&session, state)| {
-            let first = if session == after.session { Excluded(after.sequence) } else { Unbounded };
-            let images = state.images.range((first, Unbounded));
-            images.map(move |(&sequence, known)| (ImageId { session, sequence }, known))
-        });
-        // Looks at no more items than it hands out, so that it never takes long.
-        let live: Vec<_> = live.take(PIECE_ITEMS_MAX).collect();
-        let kept: Vec<_> = frozen.images.range((Excluded(after), Unbounded)).take(PIECE_ITEMS_MAX).collect();
-        let mut merged: Vec<(ImageId, &Decided)> = live;
-        merged.extend(kept.into_iter().map(|(&image, known)| (image, known)));
-        merged.sort_unstable_by_key(|(image, _)| *image);
-        merged.truncate(PIECE_ITEMS_MAX);
-        piece.images = merged.iter().filter_map(|(image, known)| frozen.image_item(*image, known)).collect();
-        let last = merged.last().map(|(image, _)| *image);
-        let Some(last) = last else {
-            frozen.cursor = Cursor::Outs(Default::default());
-            return;
-        };
-        cut_upto(&mut frozen.images, &last);
-        frozen.cursor = Cursor::Images(last);
-    }
+fn take_images(frozen: &mut Frozen, after: ImageId, piece: &mut Piece) {
+    let following = frozen.tables.sessions.decided(after, SessionId(u64::MAX)).filter(|item| item.image > after);
+    piece.images = following.take(PIECE_ITEMS_MAX).collect();
+    frozen.cursor = piece.images.last().map_or(Cursor::Outs(Default::default()), |last| Cursor::Images(last.image));
+}
 
-    fn take_undelivered(&self, frozen: &mut Frozen, after: LogIndex, piece: &mut Piece) {
-        let live = self.readies.range((Excluded(after), Included(frozen.upto))).take(PIECE_ITEMS_MAX);
-        let kept = frozen.readies.range((Excluded(after), Unbounded)).take(PIECE_ITEMS_MAX);
-        // Kept copies replace the current items.
-        let merged: BTreeMap<LogIndex, &ReadyState> = live.chain(kept).map(|(&index, ready)| (index, ready)).collect();
-        let item = |(index, ready): (LogIndex, &ReadyState)| UndeliveredItem {
-            index,
-            image: ready.image,
-            fingerprint: ready.fingerprint,
-            sender: ready.sender.clone(),
-            description: ready.description.clone(),
-            receivers: ready.receivers.as_slice().to_vec(),
-            holders: ready.holders.whole.clone(),
-            coming: ready.holders.coming.clone(),
-            accepted_s: ready.accepted_s,
-            log_ms: ready.log_ms,
-        };
-        piece.undelivered = merged.into_iter().take(PIECE_ITEMS_MAX).map(item).collect();
-        if let Some(last) = piece.undelivered.last() {
-            frozen.cursor = Cursor::Undelivered(last.index);
-            cut_upto(&mut frozen.readies, &last.index);
-        }
+fn take_undelivered(frozen: &mut Frozen, after: LogIndex, piece: &mut Piece) {
+    for (index, ready) in frozen.tables.readies.from(LogIndex(after.0 + 1)).take(PIECE_ITEMS_MAX) {
+        piece.undelivered.push(undelivered_item(index, &ready, frozen.tables.descriptions.get(ready.described)));
+        frozen.cursor = Cursor::Undelivered(index);
     }
 }
 

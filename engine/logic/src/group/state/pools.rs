@@ -9,9 +9,10 @@
 //!                    v
 //!                 failed --Revive--> waiting
 //! ```
-//! Fresh images wait in the inbox's queue, and `acked` is the last place that has left it. All others are in `Outs`. An image that is
-//! gone leaves nothing.
+//! No image up to `acked` is fresh. Those that are not fresh are in `Outs`; later ones get there only when they are named by their place.
+//! An image that is gone leaves nothing.
 
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PLACES_MAX, REASON_OF_TIME, Stage, Work};
@@ -131,7 +132,7 @@ impl State {
         Outcome::Inbox(Ok(changed), freed)
     }
 
-    /// Removes an image unless no worker has seen it: naming a later image takes it out of the queue, too.
+    /// Removes an image unless no worker has seen it: before `Version::PAGES`, naming a later image took it out of the queue, too.
     fn finish_worked(&mut self, place: Place, freed: &mut Vec<Freed>) -> bool {
         let is_unseen = self.outs.images.get(&place).is_some_and(|out| out.work.is_untried());
         !(is_unseen && self.enabled >= Version::EVIDENCE) && self.finish(place, freed)
@@ -147,16 +148,18 @@ impl State {
     }
 
     fn finish_out(&mut self, place: Place, freed: &mut Vec<Freed>) -> bool {
-        let Some(out) = self.is_out(place).then(|| self.set_out(place, None)).flatten() else { return false };
-        self.leave_inbox(place.0, out.record, freed);
+        if !self.is_out(place) {
+            return false;
+        }
+        self.set_out(place, None);
+        self.leave_inbox(place, freed);
         true
     }
 
     /// Removes the first images of a pool, leased or not.
     pub(super) fn empty_pool(&mut self, inbox: InboxId, freed: &mut Vec<Freed>) {
         for _ in 0..PLACES_MAX {
-            let first = self.outs.after(inbox, InboxSeq(0)).next().map(|out| out.place);
-            let Some(place) = first.or_else(|| self.first_fresh(inbox)) else { return };
+            let Some((place, _)) = self.places_after(inbox, InboxSeq(0)).next() else { return };
             self.delete((inbox, place), Deletion::Dropped, freed);
         }
     }
@@ -165,28 +168,46 @@ impl State {
     pub(super) fn move_out(&mut self, inbox: InboxId, upto: u64) -> bool {
         for _ in 0..PLACES_MAX {
             let Some(place) = self.first_fresh(inbox).filter(|place| place.0 <= upto) else { return true };
-            let (record, work) =
-                (self.take_first(inbox), Work { stage: Stage::Waiting, attempts: 0, reason: String::new() });
-            let out = OutItem {
-                inbox,
-                place,
-                record,
-                work,
-                until_ms: 0,
-                lease: 0,
-                since_ms: 0,
-                was_failed: false,
-                worker: String::new(),
-                lapsed: 0,
-            };
-            self.set_out((inbox, place), Some(out));
+            self.take_out((inbox, place));
         }
         self.first_fresh(inbox).is_none_or(|place| place.0 > upto)
     }
 
-    pub(super) fn first_fresh(&self, inbox: InboxId) -> Option<InboxSeq> {
-        let inbox = &self.inboxes[&inbox];
-        inbox.waiting.front().map(|_| InboxSeq(inbox.acked.0 + 1))
+    /// Moves these images out of the queue. Returns whether that is done: earlier versions move all before them, too.
+    fn move_named_out(&mut self, inbox: InboxId, places: &[InboxSeq]) -> bool {
+        if self.enabled < Version::PAGES {
+            let last = places.iter().filter(|place| **place <= self.inboxes[&inbox].last).max();
+            return last.is_none_or(|last| self.move_out(inbox, last.0));
+        }
+        places.iter().for_each(|&place| self.take_out((inbox, place)));
+        true
+    }
+
+    /// Moves one image out of the queue, if it is fresh.
+    fn take_out(&mut self, (inbox, place): Place) {
+        let Some(record) = self.record_at((inbox, place)).filter(|_| !self.is_out((inbox, place))) else { return };
+        if self.first_fresh(inbox) == Some(place) {
+            self.take_first((inbox, place));
+        }
+        let work = Work { stage: Stage::Waiting, attempts: 0, reason: String::new() };
+        let out = OutItem {
+            inbox,
+            place,
+            record,
+            work,
+            until_ms: 0,
+            lease: 0,
+            since_ms: 0,
+            was_failed: false,
+            worker: String::new(),
+            lapsed: 0,
+        };
+        self.set_out((inbox, place), Some(out));
+    }
+
+    pub(super) fn first_fresh(&self, id: InboxId) -> Option<InboxSeq> {
+        let inbox = self.inboxes.get(&id).filter(|inbox| inbox.fresh() > 0)?;
+        self.places_after(id, inbox.acked).map(|(place, _)| place).find(|place| !self.is_out((id, *place)))
     }
 
     fn lease(
@@ -213,7 +234,9 @@ impl State {
             Some(out) => {
                 changed.lease_ms = out.until_ms.saturating_sub(now_ms);
                 changed.was_failed = out.was_failed;
-                let mut image = self.waiting_image(inbox, out.place, out.record);
+                // Whoever answers the worker adds the description.
+                let mut image =
+                    self.waiting_image((inbox, out.place), &self.readies.at(out.record), &Description::default());
                 // Clients of protocol 8 know a suspect image by exactly this reason.
                 image
                     .work
@@ -230,9 +253,9 @@ impl State {
     fn next_to_lease(&mut self, inbox: InboxId, worker: Option<&WorkerFacts>) -> Option<InboxSeq> {
         for _ in 0..PLACES_MAX {
             let place = self.due_for(inbox, self.log_time_ms, worker).next().or_else(|| self.first_fresh(inbox))?;
-            self.move_out(inbox, place.0);
+            self.take_out((inbox, place));
             let mut out = self.outs.images[&(inbox, place)].clone();
-            if self.readies[&out.record].holders.whole.is_empty() {
+            if self.readies.at(out.record).holders.whole.is_empty() {
                 REASON_OF_DAMAGE.clone_into(&mut out.work.reason);
             } else if out.work.attempts < self.rules_of(inbox).attempts() {
                 return Some(place);
@@ -245,7 +268,7 @@ impl State {
 
     fn named_to_lease(&mut self, changed: &mut InboxChanged, place: InboxSeq) -> Option<InboxSeq> {
         let inbox = changed.inbox;
-        changed.is_unfinished = place <= self.inboxes[&inbox].last() && !self.move_out(inbox, place.0);
+        changed.is_unfinished = !self.move_named_out(inbox, &[place]);
         let out = self.outs.images.get(&(inbox, place)).filter(|out| out.work.stage != Stage::Leased)?;
         if out.work.attempts >= self.rules_of(inbox).attempts() {
             let out = OutItem { work: Work { stage: Stage::Failed, ..out.work.clone() }, until_ms: 0, ..out.clone() };
@@ -283,8 +306,7 @@ impl State {
         freed: &mut Vec<Freed>,
     ) {
         let inbox = changed.inbox;
-        let last = places.iter().filter(|place| **place <= self.inboxes[&inbox].last()).max();
-        changed.is_unfinished = last.is_some_and(|last| !self.move_out(inbox, last.0));
+        changed.is_unfinished = !self.move_named_out(inbox, places);
         let is_withdrawal = is_received && lease == WITHDRAWAL && self.enabled >= Version::EVIDENCE;
         let lease = if is_withdrawal { 0 } else { lease };
         for &place in places {

@@ -119,7 +119,7 @@ impl Feed {
     }
 
     fn places(&self) -> Vec<u64> {
-        self.state.entries_after(self.inbox, InboxSeq(0), usize::MAX).iter().map(|entry| entry.seq.0).collect()
+        self.state.reader().entries_after(self.inbox, InboxSeq(0), usize::MAX).iter().map(|entry| entry.seq.0).collect()
     }
 
     /// The state from a snapshot that is taken while `meanwhile` changes it.
@@ -376,9 +376,10 @@ fn million_images_pass_a_stuck_one_and_leave_nothing() {
         feed.send(None);
         assert_eq!((feed.lease(place), feed.done(place)), (Some(place), 1));
     }
-    let State { outs, readies, inboxes, .. } = &feed.state;
-    assert_eq!([outs.images.len(), outs.held.len(), outs.deadlines.len(), readies.len()], [1, 0, 0, 1]);
-    assert!(outs.spent.len() <= 151 && outs.spent_times.len() <= 151 && inboxes[&feed.inbox].waiting.capacity() <= 8);
+    let State { outs, readies, places, descriptions, .. } = &feed.state;
+    assert_eq!([outs.images.len(), outs.held.len(), outs.deadlines.len(), readies.len() as usize], [1, 0, 0, 1]);
+    assert!(outs.spent.len() <= 151 && outs.spent_times.len() <= 151 && places.len() == 1);
+    assert!(descriptions.pages() == 1 && descriptions.unstored_bytes() < 100);
 }
 
 #[test]

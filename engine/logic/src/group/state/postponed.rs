@@ -49,14 +49,14 @@ impl State {
             }
             let age_ms = self.log_time_ms.saturating_sub(self.waiting_since_ms(id, record));
             let is_old = tighter.keep_ms.is_some_and(|keep_ms| age_ms.saturating_add(GRACE_MS) >= keep_ms);
-            let images = inbox.images().saturating_sub(tally.images);
+            let images = inbox.images.saturating_sub(tally.images);
             let is_full = images > images_max || images > 1 && inbox.bytes.saturating_sub(tally.bytes) > bytes_max;
             if !(is_old || tighter.is_dropping() && is_full) {
                 break;
             }
             tally.upto = place;
             tally.images = tally.images.saturating_add(1);
-            tally.bytes = tally.bytes.saturating_add(self.readies[&record].fingerprint.length);
+            tally.bytes = tally.bytes.saturating_add(self.readies.at(record).fingerprint.length);
         }
         Some(tally)
     }

@@ -45,7 +45,7 @@ impl Feed {
 
     fn left_after(&mut self, ms: u64) -> u64 {
         self.tidy_after(ms);
-        self.state.inboxes[&self.inbox].images()
+        self.state.inboxes[&self.inbox].images
     }
 
     fn would_delete(&self, change: Rules) -> u64 {

@@ -1,12 +1,11 @@
 //! Rebuilds the state from the pieces of a snapshot. They come from a disk or from another node and may be wrong: the
 //! result is a possible state or an error.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::grants::Grant;
-use proto::ids::{InboxId, LogIndex, SessionId};
-use proto::limits::SESSION_WINDOW;
+use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, SessionId};
 use proto::pools::Stage;
 use proto::postponing::ALL_INBOXES;
 use proto::snapshot::{
@@ -14,7 +13,10 @@ use proto::snapshot::{
 };
 use proto::terms::Terms;
 
-use super::items::{Decided, Extra, Pool, Session};
+use super::descriptions::Descriptions;
+use super::items::{Extra, Pool};
+use super::rebuild_pages::PagedRebuild;
+use super::tables::PageId;
 use super::{Holders, Inbox, ReadyState, Receivers, State};
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 
@@ -40,6 +42,9 @@ pub enum BadSnapshot {
         /// What is missing.
         found: u64,
     },
+    /// A root and its pages contradict each other.
+    #[error("its pages do not fit together")]
+    Pages,
     /// An impossible value.
     #[error("{list} {found} has an impossible value")]
     Value {
@@ -51,27 +56,45 @@ pub enum BadSnapshot {
 }
 
 /// A state under construction.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Rebuild {
     upto: LogIndex,
     state: State,
     has_head: bool,
-    outs: BTreeSet<(LogIndex, InboxId)>, // images of pools whose records are still to come
+    outs: BTreeMap<(LogIndex, InboxId), InboxSeq>, // images of pools whose records are still to come
+    last_session: SessionId,
+    last_image: ImageId,
+    last_record: LogIndex,
+    own: Option<(LogIndex, Descriptions)>,
+    paged: Option<PagedRebuild>,
 }
 
 impl Rebuild {
     /// Begins to rebuild the state after the record at `upto`.
     pub(crate) fn new(upto: LogIndex) -> Rebuild {
-        Rebuild { upto, state: State::default(), has_head: false, outs: BTreeSet::new() }
+        Rebuild { upto, ..Rebuild::default() }
+    }
+
+    /// If the snapshot is a root, its descriptions count only after what this earlier state has applied.
+    pub(crate) fn keep_descriptions(&mut self, earlier: &State) {
+        self.own = Some((earlier.applied, earlier.descriptions.without_rows()));
+    }
+
+    /// Takes the next page of rows, after the last piece.
+    pub(crate) fn add_page(&mut self, page: &[u8]) -> Result<PageId, BadSnapshot> {
+        self.paged.as_mut().and_then(|paged| paged.add_page(&mut self.state, page)).ok_or(BadSnapshot::Pages)
     }
 
     /// Takes the next piece.
-    pub fn add(&mut self, piece: Piece) -> Result<(), BadSnapshot> {
+    pub fn add(&mut self, mut piece: Piece) -> Result<(), BadSnapshot> {
         if piece.head.is_some() == self.has_head {
             return Err(BadSnapshot::Head);
         }
-        if let Some(head) = piece.head {
+        if let Some(head) = piece.head.take() {
             self.add_head(head);
+        }
+        if let Some(paged) = &self.paged {
+            paged.add(&mut self.state, &mut piece).ok_or(BadSnapshot::Pages)?;
         }
         piece.grants.into_iter().try_for_each(|grant| self.add_grant(grant))?;
         piece.terms.into_iter().try_for_each(|terms| self.add_terms(terms))?;
@@ -85,11 +108,13 @@ impl Rebuild {
     }
 
     /// The state, once all pieces were added.
-    pub fn finish(self) -> Result<State, BadSnapshot> {
+    pub fn finish(mut self) -> Result<State, BadSnapshot> {
         if !self.has_head {
             return Err(BadSnapshot::Head);
         }
-        if let Some((record, _)) = self.outs.first() {
+        if let Some(paged) = self.paged {
+            paged.finish(&mut self.state).ok_or(BadSnapshot::Pages)?;
+        } else if let Some((record, _)) = self.outs.keys().next() {
             return Err(BadSnapshot::Missing { list: "record", found: record.0 });
         }
         Ok(State { applied: self.upto, ..self.state })
@@ -116,7 +141,10 @@ impl Rebuild {
             postponed,
             chain,
             checkpoints,
+            is_paged,
         } = head;
+        let own = self.own.take();
+        self.paged = is_paged.then(|| PagedRebuild::new(&mut self.state, self.upto, own));
         let (voters, removed) = (voters.max(VOTERS_MIN), removed.into_iter().collect());
         let (rejoined, links) = (rejoined.into_iter().collect(), Arc::new(links));
         let gone_s = if gone_s == 0 { GONE_S } else { gone_s };
@@ -172,17 +200,18 @@ impl Rebuild {
         let (list, found) = ("inbox", item.inbox.0);
         let after = self.state.inboxes.last_key_value().map_or(0, |(id, _)| id.0);
         self.ascends(list, after, found)?;
-        let is_sane = item.acked_record <= self.upto && item.acked.0 <= self.upto.0;
+        let is_sane = item.acked_record <= self.upto && item.acked.max(item.last).0 <= self.upto.0;
         if !is_sane || self.state.clients.insert(item.name.clone(), item.inbox).is_some() {
             return Err(BadSnapshot::Value { list, found });
         }
-        let InboxItem { inbox, name, acked, acked_record, seal, extra } = item;
+        let InboxItem { inbox, name, acked, acked_record, seal, extra, last, bytes } = item;
+        let (last, bytes) = if self.paged.is_some() { (last.max(acked), bytes) } else { (acked, 0) };
         let postponed = extra.and_then(|extra| extra.postponed);
         let extra = extra.map(|ExtraItem { is_pool, rules, since_ms, expired, dropped, postponed: _ }| {
             Box::new(Extra { rules, since_ms, expired, dropped, pool: is_pool.then(Pool::default), postponed: None })
         });
-        let (waiting, seal) = (VecDeque::new(), (!seal.is_empty()).then(|| seal.into()));
-        self.state.inboxes.insert(inbox, Inbox { name, acked, acked_record, waiting, bytes: 0, seal, extra });
+        let seal = (!seal.is_empty()).then(|| seal.into());
+        self.state.inboxes.insert(inbox, Inbox { name, acked, acked_record, last, images: 0, bytes, seal, extra });
         self.state.index_rules(inbox);
         self.state.set_postponed(inbox, postponed);
         Ok(())
@@ -195,11 +224,11 @@ impl Rebuild {
         }
         let pool = self.state.inboxes.get(&item.inbox).filter(|inbox| inbox.pool().is_some());
         let pool = pool.ok_or(BadSnapshot::Missing { list: "pool", found: item.inbox.0 })?;
-        let is_sane = (1..=pool.acked.0).contains(&found)
-            && item.record <= pool.acked_record
+        let is_sane = (1..=pool.last.0).contains(&found)
+            && (item.record <= pool.acked_record) == (item.place <= pool.acked)
             && (item.work.stage == Stage::Leased) == (item.lease != 0)
             && !self.state.knows_lease(item.inbox, item.lease);
-        if !is_sane || !self.outs.insert((item.record, item.inbox)) {
+        if !is_sane || self.outs.insert((item.record, item.inbox), item.place).is_some() {
             return Err(BadSnapshot::Value { list, found });
         }
         self.state.set_out(place, Some(item));
@@ -215,45 +244,38 @@ impl Rebuild {
     }
 
     fn add_session(&mut self, item: SessionItem) -> Result<(), BadSnapshot> {
-        let after = self.state.sessions.last_key_value().map_or(0, |(id, _)| id.0);
-        self.ascends("session", after, item.session.0)?;
-        let SessionItem { session, sender, key, low_water, next, used_ms } = item;
-        if self.state.session_keys.insert(key, session).is_some() {
-            return Err(BadSnapshot::Value { list: "session", found: session.0 });
-        }
-        let images = BTreeMap::new();
-        self.state.sessions.insert(session, Session { sender, key, low_water, next, used_ms, images });
-        Ok(())
+        self.ascends("session", self.last_session.0, item.session.0)?;
+        self.last_session = item.session;
+        self.state.sessions.open(&item).ok_or(BadSnapshot::Value { list: "session", found: item.session.0 })
     }
 
     fn add_image(&mut self, item: ImageItem) -> Result<(), BadSnapshot> {
-        let (id, sequence) = (item.image.session, item.image.sequence);
-        let missing = BadSnapshot::Missing { list: "session", found: id.0 };
-        let session = self.state.sessions.get_mut(&id).ok_or(missing)?;
-        let after = session.images.last_key_value().map_or(0, |(last, _)| last.0);
-        if sequence.0 <= after || sequence < session.low_water || sequence.0 - session.low_water.0 >= SESSION_WINDOW {
-            return Err(BadSnapshot::Order { list: "image", found: sequence.0 });
+        if item.image <= self.last_image || !self.state.sessions.is_in_window(item.image) {
+            return Err(BadSnapshot::Order { list: "image", found: item.image.sequence.0 });
         }
         if item.index > self.upto {
             return Err(BadSnapshot::Order { list: "record", found: item.index.0 });
         }
-        let ImageItem { fingerprint, content, index, refusal, .. } = item;
-        session.images.insert(sequence, Decided { fingerprint, content, index, refusal });
+        self.last_image = item.image;
+        self.state.sessions.decide(&item);
         Ok(())
     }
 
     fn add_undelivered(&mut self, item: UndeliveredItem) -> Result<(), BadSnapshot> {
         let index = item.index;
-        let after = self.state.readies.last_key_value().map_or(0, |(last, _)| last.0);
-        self.ascends("record", after, index.0)?;
+        self.ascends("record", self.last_record.0, index.0)?;
+        self.last_record = index;
         let mut left = 0;
-        for id in &item.receivers {
+        for &id in &item.receivers {
             // A missing inbox was unregistered.
-            let inbox = self.state.inboxes.get_mut(id).filter(|inbox| inbox.is_queue());
-            let is_out = self.outs.remove(&(index, *id));
-            if let Some(inbox) = inbox.filter(|inbox| is_out || index > inbox.acked_record) {
-                inbox.waiting.extend((!is_out).then_some(index));
+            let Some(inbox) = self.state.inboxes.get_mut(&id).filter(|inbox| inbox.is_queue()) else { continue };
+            if let Some(place) = self.outs.remove(&(index, id)) {
+                inbox.images += 1;
                 inbox.bytes += item.fingerprint.length;
+                self.state.places.insert([id.0, place.0, index.0]);
+                left += 1;
+            } else if index > inbox.acked_record {
+                self.state.enter_inbox(id, index, item.fingerprint.length);
                 left += 1;
             }
         }
@@ -263,23 +285,17 @@ impl Rebuild {
         let ready = ReadyState {
             image: item.image,
             fingerprint: item.fingerprint,
-            sender: self.known_sender(item.image.session, item.sender),
-            description: item.description,
-            holders: self.state.holder_sets.intern(Holders { whole: item.holders, coming: item.coming }),
+            sender: item.sender,
+            described: index,
+            holders: Arc::new(Holders { whole: item.holders, coming: item.coming }),
             receivers: Receivers::new(&item.receivers),
             left,
             accepted_s: item.accepted_s,
             log_ms: item.log_ms,
         };
-        self.state.readies.insert(index, ready);
+        self.state.readies.insert(index, &ready);
+        self.state.descriptions.push(index, &item.description);
         Ok(())
-    }
-
-    /// Shares the text with the session or the last record, to save memory.
-    fn known_sender(&self, session: SessionId, sender: Arc<str>) -> Arc<str> {
-        let known = self.state.sessions.get(&session).map(|session| &session.sender);
-        let last = self.state.readies.last_key_value().map(|(_, ready)| &ready.sender);
-        known.into_iter().chain(last).find(|known| **known == sender).cloned().unwrap_or(sender)
     }
 
     fn ascends(&self, list: &'static str, after: u64, found: u64) -> Result<(), BadSnapshot> {
@@ -289,7 +305,7 @@ impl Rebuild {
 
 /// The whole state as text, to compare two that were made in different ways.
 #[cfg(test)]
-pub(super) fn picture(state: &State) -> String {
+pub(crate) fn picture(state: &State) -> String {
     let State {
         cluster,
         copies,
@@ -319,6 +335,11 @@ pub(super) fn picture(state: &State) -> String {
         postponed,
         ..
     } = state;
+    let decided: Vec<_> = sessions.decided(ImageId::default(), SessionId(u64::MAX)).collect();
+    let sessions = (sessions.after(SessionId(0)).collect::<Vec<_>>(), decided, state.oldest_use_ms());
+    let described =
+        readies.from(LogIndex(0)).map(|(index, ready)| (index, state.descriptions.get(ready.described), ready));
+    let readies = (described.collect::<Vec<_>>(), readies.bytes(), state.numbered(), &state.places);
     format!(
         "{cluster:?} {copies} {image_bytes_max} {ring:?} {rejoined:?} {links:?} {grants:?} {terms:?} {down:?} {gone_s} {voters} {removed:?} {inbox_images_max} {inbox_bytes_max} {clients:?} {inboxes:?} {sessions:?} {readies:?} \
          {enabled} {reports:?} {log_time_ms} {applied:?} {outs:?} {pools:?} {deleting:?} {postponed:?}"

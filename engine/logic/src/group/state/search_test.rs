@@ -15,7 +15,7 @@ fn all() -> Search {
 fn run(feed: &Feed, mut search: Search) -> (Vec<u64>, usize) {
     let mut places = Vec::new();
     for questions in 1.. {
-        let found = feed.state.search(&search).unwrap();
+        let found = feed.state.reader().search(&search).unwrap();
         assert!(found.images.len() <= search.limit as usize);
         places.extend(found.images.iter().map(|image| image.seq.0));
         if found.next.0 == 0 {
@@ -44,7 +44,7 @@ fn search_finds_each_image_once_from_any_place_in_both_directions() {
             assert_eq!(run(&feed, Search { is_backwards: true, ..search.clone() }).0, earlier, "{search:?}");
         }
     }
-    assert_eq!(feed.state.search(&Search { name: "b".into(), ..all() }), None);
+    assert_eq!(feed.state.reader().search(&Search { name: "b".into(), ..all() }), None);
 }
 
 #[test]

@@ -5,7 +5,6 @@
 //! accepted. What is decided is remembered until the sender's low-water mark passes it, so that a retry gets the same answer.
 //! Images with idempotency keys have a session each; there, `Ready::after` keeps the order.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::checksum::crc64;
@@ -15,13 +14,15 @@ use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex, Sequ
 use proto::limits::SESSION_WINDOW;
 use proto::links::{Origin, is_outbox};
 use proto::record::Ready;
+use proto::snapshot::{ImageItem, SessionItem};
 use proto::tracks::{TRACKS_MAX, is_track};
 use proto::versions::Version;
 
-use super::items::{Decided, Session};
 use super::links::sender_of;
+use super::session_rows::Retention;
 use super::{Holders, Inbox, Outcome, ReadyState, Receivers, State};
-use crate::seam::mutant::Mutant;
+use crate::seam::limits::EXPIRED_ROWS_MAX;
+use crate::seam::mutant::{Mutant, sized};
 
 /// How an image stands.
 #[derive(Debug, PartialEq, Eq)]
@@ -89,17 +90,17 @@ fn content_with<'a>(
 impl State {
     /// The first image of a session that is not decided.
     pub fn next_of(&self, session: SessionId) -> Option<Sequence> {
-        self.sessions.get(&session).map(|session| session.next)
+        self.sessions.get(session).map(|session| session.next)
     }
 
     /// Whether a session was opened with this key. So is one that has ended, since nobody can harm it.
     pub fn is_key_of(&self, session: SessionId, key: u128) -> bool {
-        self.sessions.get(&session).is_none_or(|session| session.key == key || Mutant::SessionOfOthers.is_planted())
+        self.sessions.get(session).is_none_or(|session| session.key == key || Mutant::SessionOfOthers.is_planted())
     }
 
     /// Who has opened a session with this key.
-    pub fn sender_of_key(&self, key: u128) -> Option<&Arc<str>> {
-        self.session_keys.get(&key).map(|session| &self.sessions[session].sender)
+    pub fn sender_of_key(&self, key: u128) -> Option<Arc<str>> {
+        self.sessions.of_key(key).map(|session| session.sender)
     }
 
     /// How an image stands that a sender asks for. Without `content` only the bytes must be the same.
@@ -110,23 +111,23 @@ impl State {
         fingerprint: Fingerprint,
         content: Option<u64>,
     ) -> Standing {
-        let Some(session) = self.sessions.get(&image.session) else {
+        let Some(session) = self.sessions.get(image.session) else {
             return Standing::Refused(Refusal::SessionUnknown);
         };
         let low_water = session.low_water.max(low_water);
         if image.sequence < low_water {
             return Standing::Refused(Refusal::AlreadyFinished);
         }
-        match session.images.get(&image.sequence) {
+        match self.sessions.decision(image) {
             None if image.sequence.0 - low_water.0 >= SESSION_WINDOW => Standing::Refused(Refusal::OutOfWindow),
             None => Standing::Open,
-            Some(Decided { refusal: Some(refusal), .. }) => Standing::Refused(*refusal),
+            Some(ImageItem { refusal: Some(refusal), .. }) => Standing::Refused(refusal),
             Some(known)
                 if known.fingerprint != fingerprint || content.is_some_and(|content| known.content != content) =>
             {
                 Standing::Refused(Refusal::DifferentBytes)
             }
-            Some(known) => match self.readies.get(&known.index) {
+            Some(known) => match self.readies.get(known.index) {
                 Some(ready) if ready.holders.whole.is_empty() => Standing::Refused(Refusal::Damaged),
                 Some(ready) => Standing::Ready { index: known.index, holders: ready.holders.whole.clone() },
                 None => Standing::Ready { index: known.index, holders: Vec::new() },
@@ -140,13 +141,13 @@ impl State {
             return false; // This node lags: the session may still open.
         }
         self.sessions
-            .get(&image.session)
-            .is_none_or(|session| image.sequence < session.low_water || session.images.contains_key(&image.sequence))
+            .get(image.session)
+            .is_none_or(|session| image.sequence < session.low_water || self.sessions.decision(image).is_some())
     }
 
     /// Whether an image that is to come after this one may be accepted: this one was, or is forgotten.
     pub fn may_follow(&self, image: ImageId) -> bool {
-        let decided = self.sessions.get(&image.session).and_then(|session| session.images.get(&image.sequence));
+        let decided = self.sessions.decision(image);
         self.is_decided(image) && decided.is_none_or(|decided| decided.refusal.is_none())
     }
 
@@ -169,20 +170,26 @@ impl State {
     }
 
     pub(super) fn open_session(&mut self, index: LogIndex, sender: &str, key: u128) -> Outcome {
-        if let Some(&known) = self.session_keys.get(&key) {
-            if *self.sessions[&known].sender != *sender {
+        if let Some(SessionItem { session, sender: known, low_water, next, .. }) = self.sessions.of_key(key) {
+            if *known != *sender {
                 return Outcome::Ignored;
             }
-            let Session { next, images, .. } = &self.sessions[&known];
-            let is_accepted = |decided: &Decided| decided.refusal.is_none() || Mutant::TrackTellsRefused.is_planted();
-            let last = images.iter().rfind(|(_, decided)| is_track(key) && is_accepted(decided));
-            return Outcome::SessionOpened(known, *next, last.map_or(Sequence(0), |(sequence, _)| *sequence));
+            let is_accepted = |decided: &ImageItem| decided.refusal.is_none() || Mutant::TrackTellsRefused.is_planted();
+            let mut decided = self.sessions.decided(ImageId { session, sequence: low_water }, session);
+            let last = decided.rfind(is_accepted).filter(|_| is_track(key));
+            return Outcome::SessionOpened(session, next, last.map_or(Sequence(0), |last| last.image.sequence));
         }
         let session = SessionId(self.id_of(index, Mutant::SessionIdTwice));
-        let (low_water, used_ms, images) = (Sequence(1), self.log_time_ms, BTreeMap::new());
-        let state = Session { sender: sender.into(), key, low_water, next: Sequence(1), used_ms, images };
-        self.sessions.insert(session, state);
-        self.session_keys.insert(key, session);
+        let first = Sequence(1);
+        let item = SessionItem {
+            session,
+            sender: sender.into(),
+            key,
+            low_water: first,
+            next: first,
+            used_ms: self.log_time_ms,
+        };
+        self.sessions.open(&item);
         Outcome::SessionOpened(session, Sequence(1), Sequence(0))
     }
 
@@ -216,32 +223,40 @@ impl State {
             _ => None,
         };
         if refusal.is_some() {
-            self.decide(record.image, Decided { fingerprint: record.fingerprint, content: 0, index, refusal });
+            self.decide(&ImageItem {
+                image: record.image,
+                fingerprint: record.fingerprint,
+                content: 0,
+                index,
+                refusal,
+            });
             slip.iter().filter(|_| refusal == Some(Refusal::Repeated)).for_each(|slip| self.leave_slip(slip));
             return Outcome::Refused;
         }
         let queues = record.receivers.iter().zip(&inboxes).filter(|(_, inbox)| inbox.is_queue());
         let queues: Vec<InboxId> = queues.map(|(id, _)| *id).collect();
-        let session =
-            self.decide(record.image, Decided { fingerprint: record.fingerprint, content, index, refusal: None });
+        let sender = self.decide(&ImageItem {
+            image: record.image,
+            fingerprint: record.fingerprint,
+            content,
+            index,
+            refusal: None,
+        });
         let state = ReadyState {
             image: record.image,
             fingerprint: record.fingerprint,
-            sender: sender_of(&session.sender, record.origin.as_ref()),
-            description: record.description.clone(),
-            holders: self.holder_sets.intern(Holders { whole: self.of_members(&record.holders), coming: Vec::new() }),
+            sender: sender_of(&sender, record.origin.as_ref()),
+            described: index,
+            holders: Arc::new(Holders { whole: self.of_members(&record.holders), coming: Vec::new() }),
             receivers: Receivers::new(&record.receivers),
             left: queues.len() as u32,
             accepted_s: u32::try_from(wall_ms / 1000).unwrap_or(u32::MAX),
             log_ms: self.acceptance_ms(),
         };
-        self.readies.insert(index, state);
+        self.readies.insert(index, &state);
+        self.descriptions.push(index, &record.description);
         slip.iter().for_each(|slip| self.leave_slip(slip));
-        for inbox in &queues {
-            let inbox = self.inboxes.get_mut(inbox).expect("looked at above");
-            inbox.waiting.push_back(index);
-            inbox.bytes += record.fingerprint.length;
-        }
+        queues.iter().for_each(|&inbox| self.enter_inbox(inbox, index, record.fingerprint.length));
         let Some(input) = record.input else { return Outcome::Ready(queues) };
         let mut freed = Vec::new();
         if !is_input_gone {
@@ -262,53 +277,40 @@ impl State {
         if self.standing(image, low_water, fingerprint, None) != Standing::Open {
             return Outcome::Ignored;
         }
-        self.decide(image, Decided { fingerprint, content: 0, index, refusal: Some(refusal) });
+        self.decide(&ImageItem { image, fingerprint, content: 0, index, refusal: Some(refusal) });
         Outcome::Refused
     }
 
     /// Notes that a record used a session. Returns whether it is open.
     fn touch_session(&mut self, id: SessionId, low_water: Sequence) -> bool {
-        let Some(session) = self.sessions.get_mut(&id) else { return false };
-        if let Some(frozen) = &mut self.frozen {
-            frozen.keep_session(id, session);
-        }
-        (session.used_ms, session.low_water) = (self.log_time_ms, session.low_water.max(low_water));
-        session.advance();
-        let finished = session.images.extract_if(..session.low_water, |_, _| true);
-        match &mut self.frozen {
-            Some(frozen) => frozen.keep_images(id, finished.collect()),
-            None => finished.for_each(drop),
+        let Some(session) = self.sessions.get(id) else { return false };
+        if session.used_ms != self.log_time_ms || session.low_water < low_water {
+            self.sessions.update(SessionItem {
+                used_ms: self.log_time_ms,
+                low_water: session.low_water.max(low_water),
+                ..session
+            });
         }
         true
     }
 
-    fn decide(&mut self, image: ImageId, decided: Decided) -> &Session {
-        let session = self.sessions.get_mut(&image.session).expect("the caller touched it");
-        session.images.insert(image.sequence, decided);
-        session.advance();
-        session
+    /// Returns the sender.
+    fn decide(&mut self, decided: &ImageItem) -> Arc<str> {
+        let session = self.sessions.get(decided.image.session).expect("the caller touched it");
+        self.sessions.decide(decided);
+        self.sessions.update(session.clone());
+        session.sender
     }
 
-    pub(super) fn end_session(&mut self, id: SessionId) {
-        if let Some(session) = self.sessions.remove(&id) {
-            self.forget_session(id, session);
-        }
-    }
-
+    /// Ends the least recently used ones first. The leader repeats the record if some are left.
     pub(super) fn expire_sessions(&mut self, idle_since_ms: u64) {
-        let expires = self.expiring();
-        let is_over = |session: &Session| session.used_ms < idle_since_ms && expires(session);
-        let expired = self.sessions.extract_if(.., |_, session| is_over(session));
-        for (id, session) in expired.collect::<Vec<_>>() {
-            self.forget_session(id, session);
-        }
-    }
-
-    fn forget_session(&mut self, id: SessionId, mut session: Session) {
-        self.session_keys.remove(&session.key);
-        if let Some(frozen) = &mut self.frozen {
-            frozen.keep_session(id, &session);
-            frozen.keep_images(id, std::mem::take(&mut session.images));
+        let mut rows_left = if self.enabled >= Version::PAGES { sized(EXPIRED_ROWS_MAX, 3) } else { usize::MAX };
+        for retention in self.expiring() {
+            while rows_left > 0 {
+                let oldest = self.sessions.by_use(retention).next();
+                let Some((_, session)) = oldest.filter(|(used_ms, _)| *used_ms < idle_since_ms) else { break };
+                rows_left = rows_left.saturating_sub(self.sessions.end(session).max(1));
+            }
         }
     }
 
@@ -317,25 +319,25 @@ impl State {
         self.log_time_ms
     }
 
-    /// The log time at which the session unused for the longest was last used, of those that expire. Looks at all sessions.
+    /// The log time at which the session unused for the longest was last used, of those that expire.
     pub fn oldest_use_ms(&self) -> Option<u64> {
-        let expires = self.expiring();
-        self.sessions.values().filter(|session| expires(session)).map(|session| session.used_ms).min()
+        self.expiring().filter_map(|retention| Some(self.sessions.by_use(retention).next()?.0)).min()
     }
 
-    /// Tells which sessions expire. An older node would let tracks expire.
-    fn expiring(&self) -> impl Fn(&Session) -> bool + use<> {
-        let tracks = self.sessions.values().filter(|session| is_track(session.key));
-        let keeps_tracks =
-            self.enabled() >= Version::TRACKS && tracks.count() <= TRACKS_MAX && !Mutant::TrackExpires.is_planted();
-        move |session| session.expires() && !(keeps_tracks && is_track(session.key))
+    /// Which sessions expire. An older node would let tracks expire.
+    fn expiring(&self) -> impl Iterator<Item = Retention> + use<> {
+        let keeps_tracks = self.enabled() >= Version::TRACKS
+            && self.sessions.tracks() <= TRACKS_MAX
+            && !Mutant::TrackExpires.is_planted();
+        let links = Mutant::LinkSessionExpires.is_planted().then_some(Retention::Link);
+        [Retention::Idle].into_iter().chain((!keeps_tracks).then_some(Retention::Durable)).chain(links)
     }
 
     /// Only a wrong decision forgets what recognises retries.
     pub(crate) fn forget_images(&mut self) {
-        for session in self.sessions.values_mut() {
-            session.images.clear();
-            session.next = session.low_water;
+        self.sessions.decisions = Default::default();
+        for session in self.sessions.after(SessionId(0)).collect::<Vec<_>>() {
+            self.sessions.update(SessionItem { next: session.low_water, ..session });
         }
     }
 }

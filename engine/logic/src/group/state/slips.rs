@@ -60,12 +60,13 @@ impl State {
         let etag = record.description.details().etag().filter(|_| record.origin.is_none())?.to_owned();
         let (id, inbox) =
             record.receivers.iter().map(|id| (*id, &self.inboxes[id])).find(|(_, inbox)| !is_outbox(&inbox.name))?;
-        let sender = self.sessions[&record.image.session].sender.to_string();
+        let sender = self.sessions.get(record.image.session)?.sender.to_string();
         let key = key_of(&sender, id, record.description.shown());
         let content = self.stable_content(record).unwrap_or(content);
-        let place = InboxSeq(if inbox.is_queue() { inbox.last().0 + 1 } else { 0 });
+        let place = InboxSeq(if inbox.is_queue() { inbox.last.0 + 1 } else { 0 });
         let slip = Slip { place, fingerprint: record.fingerprint, etag, accepted_ms };
-        let item = SlipItem { key, content, log_ms: self.log_time_ms, slip };
+        let inbox = if self.enabled >= Version::PAGES { id } else { InboxId(0) };
+        let item = SlipItem { key, content, log_ms: self.log_time_ms, slip, inbox };
         Some(NewSlip { item, sender, inbox: id, description: record.description.clone() })
     }
 
@@ -106,13 +107,12 @@ impl State {
 
     /// The image of `record` is about to leave without being received. Its slips stay, but no upload equals them any more.
     pub(super) fn withdraw_slips(&mut self, inbox: InboxId, place: InboxSeq, record: LogIndex) {
-        let Some(ready) = self.readies.get(&record).filter(|ready| ready.description.details().etag().is_some()) else {
-            return;
-        };
-        let path = ready.description.shown();
-        let keys = [path, &earlier_under(path, ready.fingerprint)].map(|path| key_of(&ready.sender, inbox, path));
+        // A slip of an earlier version does not know its inbox. Withdrawing a wrong one costs a duplicate at most.
+        let at = |inbox| self.slips.places.range((inbox, place, 0)..=(inbox, place, u128::MAX));
+        let keys: Vec<u128> = at(inbox).chain(at(InboxId(0))).map(|(.., key)| *key).collect();
         for key in keys {
-            if let Some(item) = self.slips.items.get(&key).filter(|item| item.slip.place == place).cloned() {
+            let item = self.slips.items[&key].clone();
+            if item.slip.fingerprint == self.readies.at(record).fingerprint {
                 self.set_slip(key, Some(SlipItem { content: WITHDRAWN, ..item }));
             }
         }
@@ -129,11 +129,13 @@ impl State {
     }
 
     pub(super) fn set_slip(&mut self, key: u128, item: Option<SlipItem>) {
-        let Slips { items, times } = &mut self.slips;
+        let Slips { items, times, places } = &mut self.slips;
         let former = items.remove(&key);
         former.iter().for_each(|former| _ = times.remove(&(former.log_ms, key)));
+        former.iter().for_each(|former| _ = places.remove(&(former.inbox, former.slip.place, key)));
         self.frozen.iter_mut().for_each(|frozen| frozen.keep_slip(key, former.as_ref()));
         times.extend(item.iter().map(|item| (item.log_ms, key)));
+        places.extend(item.iter().map(|item| (item.inbox, item.slip.place, key)));
         items.extend(item.map(|item| (key, item)));
     }
 

@@ -42,7 +42,7 @@ impl Feed {
     /// Returns how many images are left.
     fn discard(&mut self, place: u64, lease: u64) -> u64 {
         self.change(InboxId(2), InboxAction::Discard { places: vec![InboxSeq(place)], is_received: true, lease });
-        self.state.inboxes[&InboxId(2)].images()
+        self.state.inboxes[&InboxId(2)].images
     }
 
     fn apply(&mut self, body: RecordBody) -> Outcome {

@@ -1,0 +1,34 @@
+//! What a root uses of the page files. The next snapshot writes only the pages that it does not find here.
+
+use std::collections::BTreeMap;
+
+use proto::checksum::crc32;
+use proto::pages::PageRef;
+
+use super::layout::piece_bytes;
+use crate::group::state::PageId;
+use crate::seam::io::PageFile;
+
+/// See the top of this file. It belongs to the state that was written or loaded, and to no other.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    pub(super) rows: BTreeMap<PageId, PageRef>,
+    pub(super) used_bytes: BTreeMap<PageFile, u64>, // what its pages would take if they were written again
+}
+
+impl Catalog {
+    /// The root lists a page, and needs so many of its bytes.
+    pub(super) fn count(&mut self, page: &PageRef, bytes: u64) {
+        *self.used_bytes.entry(PageFile::of(page)).or_default() += piece_bytes(bytes as usize) as u64;
+    }
+
+    /// The files that the root needs.
+    pub fn files(&self) -> impl Iterator<Item = PageFile> {
+        self.used_bytes.keys().copied()
+    }
+}
+
+/// Whether these are the bytes of that page.
+pub(super) fn is_page(page: &PageRef, bytes: &[u8]) -> bool {
+    bytes.len() == page.length as usize && crc32(bytes) == page.checksum
+}

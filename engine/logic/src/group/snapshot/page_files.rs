@@ -1,0 +1,182 @@
+//! The page files of this node: reads a page from whichever copy is intact, chooses the files whose pages the next snapshot carries
+//! over, and removes those that nothing uses.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto::ids::{Address, LogIndex};
+use proto::pages::PageRef;
+
+use super::catalog::{Catalog, is_page};
+use super::writer::Base;
+use crate::seam::context::Context;
+use crate::seam::io::{DiskError, Effect, PageFile, SnapshotFile, Ticket};
+use crate::seam::limits::PAGE_FILE_BYTES;
+use crate::seam::mutant::{Mutant, sized};
+
+/// A smaller file counts as one of this size, so that small ones do not pile up.
+const FILE_BYTES_MIN: u64 = 256 << 10;
+/// Files that one snapshot carries over.
+const CARRIED_MAX: usize = 16;
+/// It takes no further one when it has so many bytes to write.
+const CARRIED_BYTES: u64 = PAGE_FILE_BYTES / 4;
+
+/// Why a page is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// For a query; the descriptions begin at this record.
+    Describe(LogIndex),
+    /// The same for the snapshot that waits for this ticket.
+    Carry(LogIndex, Ticket),
+    /// For a node that receives a snapshot.
+    Send(Address),
+}
+
+/// A read, and the page if a copy had it.
+pub(super) type PageRead = (Purpose, PageRef, Option<Vec<u8>>);
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(super) struct PageFiles {
+    lengths: BTreeMap<PageFile, u64>,
+    bytes: u64,                  // their sum
+    used_bytes: u64,             // of that, by `catalog`
+    damaged: BTreeSet<PageFile>, // in at least one copy
+    catalog: Arc<Catalog>,       // of the state, even if its root is damaged
+    reads: BTreeMap<Ticket, (Purpose, PageRef, u8)>,
+}
+
+impl PageFiles {
+    pub fn new(found: &BTreeMap<SnapshotFile, u64>, catalog: Catalog) -> PageFiles {
+        let mut files = PageFiles::default();
+        let mut lengths = BTreeMap::new();
+        for (file, &length) in found {
+            let SnapshotFile::Pages(file, _) = *file else { continue };
+            lengths.insert(file, length);
+            files.damaged.extend(file.copies().iter().any(|copy| found.get(copy) != Some(&length)).then_some(file));
+        }
+        files.add(lengths, catalog);
+        files
+    }
+
+    /// A snapshot of the state has written these.
+    pub fn add(&mut self, lengths: BTreeMap<PageFile, u64>, catalog: Catalog) {
+        self.bytes += lengths.values().sum::<u64>();
+        self.lengths.extend(lengths);
+        self.used_bytes = catalog.used_bytes.values().sum();
+        self.catalog = Arc::new(catalog);
+    }
+
+    /// On disk, with their copies.
+    pub fn bytes(&self) -> u64 {
+        2 * self.bytes
+    }
+
+    /// The most that a snapshot writes to carry pages over.
+    pub fn carried_bytes_max(&self) -> u64 {
+        2 * self.used_bytes.min(PAGE_FILE_BYTES)
+    }
+
+    pub fn has(&self, file: PageFile) -> bool {
+        self.lengths.contains_key(&file)
+    }
+
+    /// The files from this one on.
+    pub fn from(&self, first: PageFile) -> impl Iterator<Item = PageFile> {
+        self.lengths.range(first..).map(|(file, _)| *file)
+    }
+
+    pub fn note_damaged(&mut self, file: PageFile) {
+        if self.has(file) && self.damaged.insert(file) {
+            tracing::error!(
+                index = file.index.0,
+                part = file.part,
+                "a page file is damaged and will be replaced. Check the disk"
+            );
+        }
+    }
+
+    /// Whether further snapshots would replace a damaged file, or give much space back. `has_shrunk`: the state since the last one.
+    pub fn needs_tidying(&self, has_shrunk: bool) -> bool {
+        let needed = if has_shrunk { 0 } else { 2 * self.used_bytes };
+        !self.damaged.is_empty() || self.bytes > needed + sized(CARRIED_BYTES, 32 << 10)
+    }
+
+    /// For the state's snapshot at this index.
+    pub fn base(&self, index: LogIndex) -> Base {
+        let mut candidates = Vec::new();
+        for (&file, &used) in &self.catalog.used_bytes {
+            let is_sparse = 2 * used < self.lengths[&file].max(sized(FILE_BYTES_MIN, 0));
+            let is_sound = !self.damaged.contains(&file);
+            candidates.extend((is_sparse || !is_sound).then_some((is_sound, used, file)));
+        }
+        candidates.sort_unstable();
+        let mut carried = BTreeSet::new();
+        let mut bytes = 0;
+        for (_, used, file) in candidates.into_iter().take(CARRIED_MAX) {
+            carried.extend((bytes < CARRIED_BYTES).then_some(file));
+            bytes += used;
+        }
+        Base { catalog: Arc::clone(&self.catalog), carried, foreign_after: None, first_part: self.first_part(index) }
+    }
+
+    /// A damaged root is made again under its index, while its page files are still in use.
+    pub fn first_part(&self, index: LogIndex) -> u32 {
+        self.from(PageFile { index, part: 0 }).filter(|file| file.index == index).last().map_or(0, |file| file.part + 1)
+    }
+
+    /// Removes the files that neither the state, nor a read, nor a root uses.
+    pub fn sweep(&mut self, cx: &mut Context<'_>, has_root: impl Fn(&PageFile) -> bool) {
+        let is_used = |file: &PageFile| {
+            self.catalog.used_bytes.contains_key(file)
+                || has_root(file) && !Mutant::PagesOfOlderRootGo.is_planted()
+                || self.reads.values().any(|(_, page, _)| PageFile::of(page) == *file)
+        };
+        for (file, length) in self.lengths.extract_if(.., |file, _| !is_used(file)) {
+            self.bytes -= length;
+            self.damaged.remove(&file);
+            cx.out.extend(file.copies().map(|file| Effect::SnapshotRemove { file }));
+        }
+    }
+
+    pub fn reads(&self) -> usize {
+        self.reads.len()
+    }
+
+    pub fn is_reading(&self, ticket: Ticket) -> bool {
+        self.reads.contains_key(&ticket)
+    }
+
+    /// Does nothing if the same read is under way.
+    pub fn read(&mut self, cx: &mut Context<'_>, purpose: Purpose, page: PageRef) {
+        if !self.reads.values().any(|read| (read.0, read.1) == (purpose, page)) {
+            self.read_copy(cx, (purpose, page, 0));
+        }
+    }
+
+    /// `None` while the other copy is tried.
+    pub fn on_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        ticket: Ticket,
+        result: Result<Vec<u8>, DiskError>,
+    ) -> Option<PageRead> {
+        let (purpose, page, copy) = self.reads.remove(&ticket)?;
+        match result {
+            Ok(bytes) if is_page(&page, &bytes) => return Some((purpose, page, Some(bytes))),
+            Err(DiskError::Refused) => {}
+            Ok(_) | Err(_) => self.note_damaged(PageFile::of(&page)),
+        }
+        if copy == 0 {
+            self.read_copy(cx, (purpose, page, 1));
+        }
+        (copy == 1).then_some((purpose, page, None))
+    }
+
+    fn read_copy(&mut self, cx: &mut Context<'_>, (purpose, page, copy): (Purpose, PageRef, u8)) {
+        let ticket = cx.tickets.next();
+        self.reads.insert(ticket, (purpose, page, copy));
+        let file = SnapshotFile::Pages(PageFile::of(&page), copy);
+        cx.out.push(Effect::SnapshotRead { ticket, file, offset: page.offset.into(), length: page.length });
+    }
+}

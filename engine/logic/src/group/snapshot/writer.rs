@@ -1,0 +1,264 @@
+//! Turns a frozen state into the files of a snapshot, step by step.
+//!
+//! ```text
+//! small items, numbered values -> root
+//! descriptions, then rows      -> page files, unless a page is stored already; where each is -> root
+//! page files durable -> root durable -> descriptions may leave memory
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use proto::checksum::crc32;
+use proto::codec::{Encoder, encode_piece};
+use proto::ids::LogIndex;
+use proto::pages::{DescribedItem, PageRef};
+use proto::snapshot::{PIECE_ITEMS_MAX, Piece};
+
+use super::catalog::Catalog;
+use super::layout::{HEADER_BYTES, PIECE_HEADER_BYTES, SnapshotHeader, header_of_pages, put_piece, seed_of};
+use crate::group::log::SnapshotMark;
+use crate::group::state::{State, Tables, TextPage, Texts, texts_of};
+use crate::seam::io::{PageFile, SnapshotFile};
+use crate::seam::limits::PAGE_FILE_BYTES;
+use crate::seam::mutant::{Mutant, sized};
+
+/// Bytes that are gathered for one write. This also bounds the work of a step.
+const WRITE_BYTES: usize = 128 << 10;
+
+/// What has to happen next. Each must be complete before the next one begins.
+#[derive(Debug)]
+pub enum Step {
+    /// As `Effect::SnapshotWrite`: the file, the offset and the bytes.
+    Write(SnapshotFile, u64, Vec<u8>),
+    /// As `Effect::SnapshotFinish`.
+    Finish(SnapshotFile),
+    /// Call `supply` with this page of descriptions, which begins at that record.
+    Fetch(LogIndex, PageRef),
+    /// Call `finish`.
+    Done,
+}
+
+/// What a snapshot builds on.
+#[derive(Debug, Default)]
+pub struct Base {
+    /// That of the state's last snapshot.
+    pub catalog: Arc<Catalog>,
+    /// Files whose pages are to be written again.
+    pub carried: BTreeSet<PageFile>,
+    /// The stored descriptions after this record are in the files of another node.
+    pub foreign_after: Option<LogIndex>,
+    /// Earlier parts of this index are in use.
+    pub first_part: u32,
+}
+
+/// A durable snapshot.
+#[derive(Debug, Default)]
+pub struct Written {
+    /// Its place in the log.
+    pub mark: SnapshotMark,
+    /// Of its root.
+    pub bytes: u64,
+    /// The page files that it has written, with their lengths.
+    pub files: BTreeMap<PageFile, u64>,
+    /// For the next one.
+    pub catalog: Catalog,
+}
+
+/// See the top of this file.
+pub struct Writer {
+    header: SnapshotHeader,
+    base: Base,
+    tables: Tables,
+    root: Output,
+    pages: Option<(PageFile, Output)>,
+    listed: Piece, // pages that are not in `root` yet
+    fetching: Option<(LogIndex, TextPage, PageRef)>,
+    described: Vec<DescribedItem>, // the pages of descriptions that were written
+    steps: VecDeque<Step>,
+    written: Written,
+    encoder: Encoder,
+}
+
+/// The pieces of a file, and of its copy if it has one.
+struct Output {
+    files: Vec<SnapshotFile>,
+    seed: u32,
+    number: u64, // of the next piece
+    offset: u64, // of `gathered`
+    gathered: Vec<u8>,
+}
+
+impl Writer {
+    /// Freezes the state, which must be that at `mark`.
+    pub fn new(state: &mut State, mark: SnapshotMark, base: Base) -> Writer {
+        let header = SnapshotHeader { mark, cluster: state.cluster() };
+        Writer {
+            header,
+            base,
+            tables: state.freeze_with_pages(),
+            root: Output::new(vec![SnapshotFile::Root(mark.index)], &header.encode()),
+            pages: None,
+            listed: Piece::default(),
+            fetching: None,
+            described: Vec::new(),
+            steps: VecDeque::new(),
+            written: Written { mark, ..Written::default() },
+            encoder: Encoder::new(),
+        }
+    }
+
+    /// The next step. The state may have applied further records.
+    pub fn step(&mut self, state: &mut State) -> Step {
+        loop {
+            if let Some(step) = self.steps.pop_front() {
+                return step;
+            }
+            if let Some((first, _, page)) = self.fetching {
+                return Step::Fetch(first, page);
+            }
+            if self.written.bytes > 0 {
+                return Step::Done;
+            }
+            if Mutant::SettledBeforeRoot.is_planted() {
+                self.described.drain(..).for_each(|item| state.descriptions.settle(&item));
+            }
+            self.advance(state);
+        }
+    }
+
+    /// Answers `Step::Fetch`. Without a usable page, this returns false and the root lists it where it was.
+    pub fn supply(&mut self, bytes: Option<&[u8]>) -> bool {
+        let (first, page, stored) = self.fetching.take().expect("a page was asked for");
+        let texts = bytes.and_then(texts_of);
+        match &texts {
+            Some(texts) => self.write_descriptions(first, page.last, texts),
+            None => self.keep_descriptions(first, &page, stored),
+        }
+        texts.is_some()
+    }
+
+    /// Answers `Step::Done`.
+    pub fn finish(self, state: &mut State) -> Written {
+        self.described.iter().for_each(|item| state.descriptions.settle(item));
+        self.written
+    }
+
+    /// The files that it may have begun.
+    pub(super) fn files(&self) -> impl Iterator<Item = SnapshotFile> {
+        self.root.files.iter().copied().chain(self.written.files.keys().flat_map(|file| file.copies()))
+    }
+
+    fn advance(&mut self, state: &mut State) {
+        if self.listed.items() == PIECE_ITEMS_MAX {
+            let listed = std::mem::take(&mut self.listed);
+            return self.put_piece(&listed);
+        }
+        if let Some(piece) = state.take_piece().or_else(|| self.tables.take_numbered()) {
+            return self.put_piece(&piece);
+        }
+        if let Some((first, page)) = self.tables.take_descriptions() {
+            return self.add_descriptions(first, page);
+        }
+        let Base { catalog, carried, .. } = &self.base;
+        let is_wanted = |id| catalog.rows.get(&id).is_none_or(|page| carried.contains(&PageFile::of(page)));
+        let Some((id, bytes)) = self.tables.take_rows(&is_wanted) else { return self.end() };
+        let page = match bytes {
+            Some(bytes) => self.put_page(&bytes),
+            None => catalog.rows[&id],
+        };
+        self.written.catalog.rows.insert(id, page);
+        self.written.catalog.count(&page, page.length.into());
+        self.listed.pages.push(page);
+    }
+
+    fn add_descriptions(&mut self, first: LogIndex, page: TextPage) {
+        let is_foreign = self.base.foreign_after.is_some_and(|own| first > own);
+        match (page.stored, &page.texts) {
+            (Some(stored), _) if !is_foreign && !self.base.carried.contains(&PageFile::of(&stored)) => {
+                self.keep_descriptions(first, &page, stored);
+            }
+            (_, Some(texts)) => self.write_descriptions(first, page.last, texts),
+            (stored, None) => self.fetching = Some((first, page, stored.expect("it is not in memory"))),
+        }
+    }
+
+    fn keep_descriptions(&mut self, first: LogIndex, &TextPage { last, count, rows, .. }: &TextPage, page: PageRef) {
+        self.written.catalog.count(&page, u64::from(page.length) * u64::from(rows) / u64::from(count.max(rows)));
+        self.listed.described.push(DescribedItem { first, last, count, page });
+    }
+
+    fn write_descriptions(&mut self, first: LogIndex, last: LogIndex, texts: &Texts) {
+        let (bytes, count) = self.tables.page_of(texts, first, last);
+        let item = DescribedItem { first, last, count, page: self.put_page(&bytes) };
+        self.written.catalog.count(&item.page, bytes.len() as u64);
+        self.listed.described.push(item);
+        self.described.push(item);
+    }
+
+    fn put_piece(&mut self, piece: &Piece) {
+        if piece.head.is_some() || piece.items() > 0 {
+            self.root.put(Some(encode_piece(&mut self.encoder, piece)), &mut self.steps);
+        }
+    }
+
+    fn put_page(&mut self, bytes: &[u8]) -> PageRef {
+        if self.pages.as_ref().is_some_and(|(_, output)| output.length() >= sized(PAGE_FILE_BYTES, 4096)) {
+            self.end_pages();
+        }
+        let (file, output) = self.pages.get_or_insert_with(|| {
+            let file = PageFile {
+                index: self.header.mark.index,
+                part: self.base.first_part + self.written.files.len() as u32,
+            };
+            self.written.files.insert(file, 0);
+            (file, Output::new(file.copies().to_vec(), &header_of_pages(file, self.header.cluster)))
+        });
+        let offset = output.length() as u32 + PIECE_HEADER_BYTES as u32;
+        output.put(Some(bytes), &mut self.steps);
+        PageRef { index: file.index, part: file.part, offset, length: bytes.len() as u32, checksum: crc32(bytes) }
+    }
+
+    fn end_pages(&mut self) {
+        if let Some((file, mut output)) = self.pages.take() {
+            self.written.files.insert(file, output.end(&mut self.steps));
+        }
+    }
+
+    fn end(&mut self) {
+        let listed = std::mem::take(&mut self.listed);
+        self.put_piece(&listed);
+        if !Mutant::RootBeforePages.is_planted() {
+            self.end_pages();
+        }
+        self.written.bytes = self.root.end(&mut self.steps);
+        self.end_pages();
+    }
+}
+
+impl Output {
+    fn new(files: Vec<SnapshotFile>, header: &[u8; HEADER_BYTES]) -> Output {
+        Output { files, seed: seed_of(header), number: 0, offset: 0, gathered: header.to_vec() }
+    }
+
+    fn length(&self) -> u64 {
+        self.offset + self.gathered.len() as u64
+    }
+
+    fn put(&mut self, payload: Option<&[u8]>, steps: &mut VecDeque<Step>) {
+        put_piece(self.seed, self.number, payload, &mut self.gathered);
+        self.number += 1;
+        if payload.is_none() || self.gathered.len() >= sized(WRITE_BYTES, 1024) {
+            steps.extend(self.files.iter().map(|&file| Step::Write(file, self.offset, self.gathered.clone())));
+            self.offset = self.length();
+            self.gathered.clear();
+        }
+    }
+
+    /// Returns the length of the file.
+    fn end(&mut self, steps: &mut VecDeque<Step>) -> u64 {
+        self.put(None, steps);
+        steps.extend(self.files.iter().copied().map(Step::Finish));
+        self.offset
+    }
+}

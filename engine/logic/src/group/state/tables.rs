@@ -1,0 +1,124 @@
+//! The large parts of the state as they were at one index, handed out page by page. The first byte of a page tells its kind.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto::description::Description;
+use proto::ids::LogIndex;
+use proto::pages::{HoldersItem, PartiesItem};
+use proto::snapshot::{PIECE_ITEMS_MAX, Piece, UndeliveredItem};
+
+use super::descriptions::{Descriptions, TextPage};
+use super::image_rows::{self, ImageRows, PARTIES, Parties};
+use super::items::{Holders, ReadyState};
+use super::session_rows::SessionRows;
+use super::texts::Texts;
+use crate::seam::table::Table;
+
+const DESCRIPTIONS: u8 = 1;
+pub(super) const IMAGES: u8 = 2;
+pub(super) const PLACES: u8 = 3;
+pub(super) const SESSIONS: u8 = 4;
+pub(super) const DECISIONS: u8 = 5;
+
+/// The kind of a page of rows, and its stamp. In one state, it always stands for the same content.
+pub(crate) type PageId = (u8, u64);
+
+/// See the top of this file. Take the descriptions before the rows.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tables {
+    pub(super) readies: ImageRows,
+    pub(super) places: Table<2, 3>,
+    pub(super) sessions: SessionRows,
+    pub(super) descriptions: Descriptions,
+}
+
+impl Tables {
+    /// The next piece with what the numbers in the rows stand for.
+    pub fn take_numbered(&mut self) -> Option<Piece> {
+        let mut piece = Piece::default();
+        for _ in 0..PIECE_ITEMS_MAX {
+            if let Some((number, sender)) = self.sessions.senders.take_first() {
+                piece.senders.push(PartiesItem { number, sender, receivers: Vec::new() });
+            } else if let Some((number, (sender, receivers))) = self.readies.parties.take_first() {
+                piece.parties.push(PartiesItem { number, sender, receivers: receivers.to_vec() });
+            } else if let Some((number, Holders { whole, coming })) = self.readies.holders.take_first() {
+                piece.holders.push(HoldersItem { number, whole, coming });
+            } else {
+                break;
+            }
+        }
+        (piece.items() > 0).then_some(piece)
+    }
+
+    pub fn take_descriptions(&mut self) -> Option<(LogIndex, TextPage)> {
+        self.descriptions.take_page()
+    }
+
+    /// A page with the descriptions of this range that are still needed, and their count.
+    pub fn page_of(&self, texts: &Texts, first: LogIndex, last: LogIndex) -> (Vec<u8>, u32) {
+        let needed = texts.only(self.readies.described(first, last));
+        ([&[DESCRIPTIONS], needed.bytes()].concat(), needed.count())
+    }
+
+    /// The next page of rows. Its bytes are made only if they are wanted.
+    pub fn take_rows(&mut self, is_wanted: &dyn Fn(PageId) -> bool) -> Option<(PageId, Option<Vec<u8>>)> {
+        take_page(IMAGES, &mut self.readies.table, is_wanted)
+            .or_else(|| take_page(PLACES, &mut self.places, is_wanted))
+            .or_else(|| take_page(SESSIONS, &mut self.sessions.table, is_wanted))
+            .or_else(|| take_page(DECISIONS, &mut self.sessions.decisions, is_wanted))
+    }
+}
+
+fn take_page<const K: usize, const N: usize>(
+    kind: u8,
+    table: &mut Table<K, N>,
+    is_wanted: &dyn Fn(PageId) -> bool,
+) -> Option<(PageId, Option<Vec<u8>>)> {
+    let page = table.take_page()?;
+    let id = (kind, page.stamp);
+    Some((id, is_wanted(id).then(|| [vec![kind], page.encode()].concat())))
+}
+
+/// The descriptions in a stored page.
+pub(crate) fn texts_of(page: &[u8]) -> Option<Texts> {
+    Texts::decode(page.strip_prefix(&[DESCRIPTIONS])?)
+}
+
+/// The images that pages tell of without their root. Some may have been received since. What `pieces` do not tell is empty.
+pub fn images_in(pages: impl Iterator<Item = Vec<u8>>, pieces: &[Piece]) -> Vec<UndeliveredItem> {
+    let mut rows = Table::<1, 12>::default();
+    let mut descriptions = BTreeMap::new();
+    for page in pages {
+        descriptions.extend(texts_of(&page).iter().flat_map(Texts::all));
+        let found = page.strip_prefix(&[IMAGES]).and_then(|bytes| Table::<1, 12>::default().push_page(bytes));
+        found.into_iter().flat_map(|(_, rows)| rows).for_each(|row| _ = rows.insert(row));
+    }
+    let items = pieces.iter().flat_map(|piece| &piece.parties);
+    let mut parties: BTreeMap<u64, Parties> =
+        items.map(|item| (item.number, (item.sender.clone(), item.receivers[..].into()))).collect();
+    let item = |row: image_rows::ImageRow| {
+        let ready = image_rows::decode(row, parties.entry(row[PARTIES]).or_default(), Arc::default());
+        undelivered_item(LogIndex(row[0]), &ready, descriptions.get(&ready.described).cloned())
+    };
+    rows.from([0]).map(item).collect()
+}
+
+pub(super) fn undelivered_item(
+    index: LogIndex,
+    ready: &ReadyState,
+    description: Option<Description>,
+) -> UndeliveredItem {
+    UndeliveredItem {
+        index,
+        image: ready.image,
+        fingerprint: ready.fingerprint,
+        sender: ready.sender.clone(),
+        description: description.unwrap_or_default(),
+        receivers: ready.receivers.as_slice().to_vec(),
+        holders: ready.holders.whole.clone(),
+        coming: ready.holders.coming.clone(),
+        accepted_s: ready.accepted_s,
+        log_ms: ready.log_ms,
+    }
+}

@@ -1,0 +1,192 @@
+//! One page of a table: rows of integers, each column as a base and the fewest bytes that fit.
+//!
+//! ```text
+//! stored   0   2   rows
+//!          2   1   columns, c; a reader takes those that are missing for zeros
+//!          3   9c  for each column: its base (8), and the bytes of a value (1)
+//!          ...     the rows; each value less its base, little-endian
+//! ```
+
+use std::ops::Range;
+
+use crate::seam::limits::PAGE_ROWS_MAX;
+
+/// Follows the rows, so that every value can be loaded as eight bytes.
+const PADDING: usize = 8;
+/// Unused bytes that are never worth giving back.
+const SPARE_BYTES: usize = 128;
+
+/// See the top of this file.
+#[derive(Clone)]
+pub struct Page<const N: usize> {
+    /// No other content of a page of this table has it.
+    pub stamp: u64,
+    bases: [u64; N],
+    widths: [u8; N],
+    offsets: [u8; N],
+    stride: usize,
+    rows: usize,
+    bytes: Vec<u8>,
+}
+
+impl<const N: usize> Page<N> {
+    pub(super) fn pack(rows: &[[u64; N]], stamp: u64) -> Page<N> {
+        Page::pack_below(rows, stamp, [0; N])
+    }
+
+    /// A column that has fallen below its former base gets room to fall further, as far as that is free.
+    fn pack_below(rows: &[[u64; N]], stamp: u64, former: [u64; N]) -> Page<N> {
+        let mut bases = [u64::MAX; N];
+        let mut tops = [0; N];
+        for row in rows {
+            for column in 0..N {
+                bases[column] = bases[column].min(row[column]);
+                tops[column] = tops[column].max(row[column]);
+            }
+        }
+        let mut widths = [0; N];
+        for column in 0..N {
+            let span = tops[column] - bases[column];
+            widths[column] = 8 - (span.leading_zeros() / 8) as u8;
+            if bases[column] < former[column] {
+                bases[column] = bases[column].saturating_sub((mask(widths[column]) - span) / 2);
+            }
+        }
+        let mut page = Page::zeroed(bases, widths, rows.len());
+        page.stamp = stamp;
+        rows.iter().enumerate().for_each(|(at, row)| page.write(at, row));
+        page
+    }
+
+    fn zeroed(bases: [u64; N], widths: [u8; N], rows: usize) -> Page<N> {
+        const { assert!(N < 32) };
+        let mut stride = 0;
+        let offsets = widths.map(|width| {
+            stride += width;
+            stride - width
+        });
+        let stride = usize::from(stride);
+        Page { stamp: 0, bases, widths, offsets, stride, rows, bytes: vec![0; rows * stride + PADDING] }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.rows
+    }
+
+    /// The first `K` columns of a row.
+    pub(super) fn row<const K: usize>(&self, at: usize) -> [u64; K] {
+        let mut row = [0; K];
+        for (column, value) in row.iter_mut().enumerate() {
+            let word = self.bytes[self.start(at, column)..].first_chunk().expect("the padding follows");
+            *value = self.bases[column].wrapping_add(u64::from_le_bytes(*word) & mask(self.widths[column]));
+        }
+        row
+    }
+
+    pub(super) fn rows(&self, range: Range<usize>) -> impl DoubleEndedIterator<Item = [u64; N]> {
+        range.map(|at| self.row(at))
+    }
+
+    pub(super) fn unpack(&self) -> Vec<[u64; N]> {
+        self.rows(0..self.rows).collect()
+    }
+
+    /// As `binary_search`.
+    pub(super) fn find<const K: usize>(&self, key: [u64; K]) -> Result<usize, usize> {
+        let mut range = 0..self.rows;
+        // Most keys are new, or the newest.
+        let mut at = self.rows.saturating_sub(1);
+        while !range.is_empty() {
+            match self.row(at).cmp(&key) {
+                std::cmp::Ordering::Less => range.start = at + 1,
+                std::cmp::Ordering::Equal => return Ok(at),
+                std::cmp::Ordering::Greater => range.end = at,
+            }
+            at = range.start.midpoint(range.end);
+        }
+        Err(range.start)
+    }
+
+    pub(super) fn set(&mut self, at: usize, row: &[u64; N]) {
+        let fits = |column: usize| {
+            row[column].checked_sub(self.bases[column]).is_some_and(|rest| rest <= mask(self.widths[column]))
+        };
+        if (0..N).all(fits) {
+            return self.write(at, row);
+        }
+        let mut rows = self.unpack();
+        rows[at] = *row;
+        *self = Page::pack_below(&rows, self.stamp, self.bases);
+    }
+
+    pub(super) fn insert(&mut self, at: usize, row: &[u64; N]) {
+        let length = self.bytes.len();
+        if self.bytes.capacity() < length + self.stride {
+            self.bytes.reserve_exact(self.stride + SPARE_BYTES.max(length / 8));
+        }
+        self.bytes.resize(length + self.stride, 0);
+        self.bytes.copy_within(at * self.stride..length - PADDING, (at + 1) * self.stride);
+        self.rows += 1;
+        self.set(at, row);
+    }
+
+    /// Another row must remain.
+    pub(super) fn remove(&mut self, at: usize) {
+        self.bytes.drain(at * self.stride..(at + 1) * self.stride);
+        self.rows -= 1;
+        if self.bytes.len() + SPARE_BYTES < self.bytes.capacity() / 4 * 3 {
+            *self = Page::pack(&self.unpack(), self.stamp);
+        }
+    }
+
+    /// The page as it is stored.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(3 + 9 * N + self.bytes.len());
+        bytes.extend((self.rows as u16).to_le_bytes());
+        bytes.push(N as u8);
+        for (base, width) in self.bases.iter().zip(self.widths) {
+            bytes.extend(base.to_le_bytes());
+            bytes.push(width);
+        }
+        bytes.extend_from_slice(&self.bytes[..self.rows * self.stride]);
+        bytes
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Page<N>> {
+        let (&[low, high, columns], mut rest) = bytes.split_first_chunk()?;
+        let rows = usize::from(u16::from_le_bytes([low, high]));
+        let mut bases = [0; N];
+        let mut widths = [0; N];
+        for column in 0..usize::from(columns) {
+            let (&[base @ .., width], following) = rest.split_first_chunk::<9>()?;
+            *bases.get_mut(column)? = u64::from_le_bytes(base);
+            *widths.get_mut(column)? = Some(width).filter(|width| *width <= 8)?;
+            rest = following;
+        }
+        let stride: usize = widths.into_iter().map(usize::from).sum();
+        if !(1..=PAGE_ROWS_MAX).contains(&rows) || rest.len() != rows * stride {
+            return None;
+        }
+        let mut page = Page::zeroed(bases, widths, rows);
+        page.bytes[..rest.len()].copy_from_slice(rest);
+        Some(page)
+    }
+
+    fn start(&self, at: usize, column: usize) -> usize {
+        at * self.stride + usize::from(self.offsets[column])
+    }
+
+    fn write(&mut self, at: usize, row: &[u64; N]) {
+        for (column, value) in row.iter().enumerate() {
+            let start = self.start(at, column);
+            let word = self.bytes[start..].first_chunk_mut().expect("the padding follows");
+            let others = u64::from_le_bytes(*word) & !mask(self.widths[column]);
+            *word = (others | (value - self.bases[column])).to_le_bytes();
+        }
+    }
+}
+
+/// The largest value of so many bytes.
+fn mask(width: u8) -> u64 {
+    !u64::MAX.unbounded_shl(8 * u32::from(width))
+}

@@ -1,0 +1,29 @@
+//! Samples of what `Version::PAGES` adds.
+
+use crate::ids::{Holder, InboxId, LogIndex};
+use crate::pages::{DescribedItem, HoldersItem, PageRef, PartiesItem};
+use crate::peer::PeerMessage;
+use crate::snapshot::Piece;
+
+const PAGE: PageRef = PageRef { index: LogIndex(900), part: 2, offset: 544, length: 3, checksum: u32::MAX - 1 };
+
+pub(super) fn peer_messages() -> Vec<PeerMessage> {
+    vec![
+        PeerMessage::PageAsk { page: PAGE },
+        PeerMessage::Page { page: PAGE, data: vec![1, 2, 3] },
+        PeerMessage::DescriptionsAsk { records: vec![LogIndex(7), LogIndex(9)] },
+        PeerMessage::Descriptions { data: vec![4, 5] },
+    ]
+}
+
+pub(super) fn piece(whole: Vec<Holder>) -> Piece {
+    let parties = PartiesItem { number: 7, sender: "camera".into(), receivers: vec![InboxId(2), InboxId(3)] };
+    Piece {
+        senders: vec![PartiesItem { receivers: Vec::new(), ..parties.clone() }],
+        parties: vec![parties],
+        holders: vec![HoldersItem { number: 1, whole, coming: Vec::new() }],
+        described: vec![DescribedItem { first: LogIndex(7), last: LogIndex(9), count: 2, page: PAGE }],
+        pages: vec![PAGE],
+        ..Piece::default()
+    }
+}
