@@ -178,7 +178,7 @@ impl Core {
             beginning: Beginning::Forms,
             version: Version::OWN,
         };
-        let start = ShardStart { files: Vec::new(), room: Room { free_bytes: 0, files: u64::MAX }, group: None };
+        let start = ShardStart { files: Vec::new(), room: Room { free_bytes: 0 }, group: None };
         let mut effects = Vec::new();
         let shard = Shard::new(config, start, NOW, &mut effects).map_err(|error| error.text)?;
         let mut core = Core { shard, effects };

@@ -3,9 +3,9 @@
 //!
 //! ```text
 //! 0  magic "HELIOCHK"    8 version u32    12 core u16    14 open u8    16 file id u64    24 node id u64
-//! 32 signature u64       40 zero          508 CRC-32 of bytes 0..508
+//! 32 signature u64       40 slots u32     44 their CRC-32              48 zero           508 CRC-32 of bytes 0..508
 //! ```
-//! All little-endian.
+//! All little-endian. A closed file with a list has version 3. Any other has version 2, and zeros from 40 on.
 
 use logic::seam::io::FileId;
 use proto::ids::{CoreId, NodeId};
@@ -13,6 +13,7 @@ use proto::limits::SECTOR_BYTES;
 
 const MAGIC: &[u8; 8] = b"HELIOCHK";
 const VERSION: u32 = 2;
+const VERSION_WITH_LIST: u32 = 3;
 const CRC_AT: usize = SECTOR_BYTES - 4;
 
 /// Where a chunk file belongs.
@@ -28,6 +29,8 @@ pub struct ChunkFileHeader {
     pub signature: u64,
     /// It gets new chunks, which only the slots in front of them tell. The table is complete once it is closed.
     pub is_open: bool,
+    /// If it has a list in the place of the table: the number of its slots, and their checksum.
+    pub list: Option<(u32, u32)>,
 }
 
 /// Why a sector is not a valid header.
@@ -54,6 +57,11 @@ impl ChunkFileHeader {
         sector[16..24].copy_from_slice(&self.file.0.to_le_bytes());
         sector[24..32].copy_from_slice(&self.node.0.to_le_bytes());
         sector[32..40].copy_from_slice(&self.signature.to_le_bytes());
+        if let Some((count, checksum)) = self.list {
+            sector[8..12].copy_from_slice(&VERSION_WITH_LIST.to_le_bytes());
+            sector[40..44].copy_from_slice(&count.to_le_bytes());
+            sector[44..48].copy_from_slice(&checksum.to_le_bytes());
+        }
         let crc = crc32fast::hash(&sector[..CRC_AT]);
         sector[CRC_AT..].copy_from_slice(&crc.to_le_bytes());
         sector
@@ -61,12 +69,13 @@ impl ChunkFileHeader {
 
     /// Decodes a sector.
     pub fn decode(sector: &[u8; SECTOR_BYTES]) -> Result<ChunkFileHeader, ChunkHeaderError> {
-        let crc = u32::from_le_bytes(sector[CRC_AT..].try_into().expect("four bytes"));
-        let version = u32::from_le_bytes(sector[8..12].try_into().expect("four bytes"));
+        let word = |at: usize| u32::from_le_bytes(sector[at..at + 4].try_into().expect("four bytes"));
+        let crc = word(CRC_AT);
+        let version = word(8);
         if &sector[..8] != MAGIC || crc != crc32fast::hash(&sector[..CRC_AT]) {
             return Err(ChunkHeaderError::Damaged);
         }
-        if version != VERSION {
+        if version != VERSION && version != VERSION_WITH_LIST {
             return Err(ChunkHeaderError::Version { found: version });
         }
         Ok(ChunkFileHeader {
@@ -75,6 +84,7 @@ impl ChunkFileHeader {
             node: NodeId(u64::from_le_bytes(sector[24..32].try_into().expect("eight bytes"))),
             signature: u64::from_le_bytes(sector[32..40].try_into().expect("eight bytes")),
             is_open: sector[14] != 0,
+            list: (version == VERSION_WITH_LIST).then(|| (word(40), word(44))),
         })
     }
 }
@@ -86,8 +96,14 @@ mod tests {
 
     #[test]
     fn a_header_is_read_back_and_any_flipped_bit_is_noticed() {
-        let header =
-            ChunkFileHeader { node: NodeId(3), core: CoreId(1), file: FileId(42), signature: 9, is_open: true };
+        let header = ChunkFileHeader {
+            node: NodeId(3),
+            core: CoreId(1),
+            file: FileId(42),
+            signature: 9,
+            is_open: false,
+            list: Some((7, 8)),
+        };
         let sector = header.encode();
         assert_eq!(ChunkFileHeader::decode(&sector), Ok(header));
         for bit in 0..SECTOR_BYTES * 8 {
@@ -100,9 +116,15 @@ mod tests {
 
     #[test]
     fn an_intact_header_of_another_version_is_not_damaged() {
-        let mut sector =
-            ChunkFileHeader { node: NodeId(3), core: CoreId(1), file: FileId(42), signature: 9, is_open: true }
-                .encode();
+        let mut sector = ChunkFileHeader {
+            node: NodeId(3),
+            core: CoreId(1),
+            file: FileId(42),
+            signature: 9,
+            is_open: true,
+            list: None,
+        }
+        .encode();
         sector[8] = 1;
         let crc = crc32fast::hash(&sector[..CRC_AT]);
         sector[CRC_AT..].copy_from_slice(&crc.to_le_bytes());

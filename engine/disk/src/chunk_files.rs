@@ -10,7 +10,7 @@
 //! - A chunk file appears under its name only when it is complete: allocated, its header and slot table durable.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs::File;
 use std::io;
@@ -25,7 +25,7 @@ use glommio::io::{DmaBuffer, DmaFile, ReadResult};
 use logic::image::store::layout::{
     DATA_OFFSET, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES, TABLE_OFFSET, drive_of, first_file,
 };
-use logic::image::store::slot::{Slot, damaged_slots, signature_at};
+use logic::image::store::slot::{Slot, damaged_slots, entries_in, signature_at, slots_in, table_of};
 use logic::seam::io::{DiskError, DriveId, Extent, FileId, Room};
 use logic::seam::start::ChunkFileStart;
 use proto::ids::CoreId;
@@ -40,6 +40,7 @@ use crate::direct_io;
 use crate::error::{Outcome, from_glommio, is_device_fault, outcome};
 use crate::machine;
 use crate::new_file::{self, NewFile};
+use crate::open_files::OpenFiles;
 use crate::reading;
 use crate::repair::{Repair, lengthen};
 
@@ -127,7 +128,9 @@ struct Inner {
     dir: DataDirView,
     core: CoreId,
     pool: BufferPool,
-    open: RefCell<BTreeMap<FileId, Rc<DmaFile>>>,
+    known: RefCell<BTreeSet<FileId>>,
+    open: RefCell<OpenFiles>,
+    opening: BTreeMap<DriveId, Budget>, // one file at a time, so that many reads of it share a descriptor
     io: BTreeMap<DriveId, Budget>,
     complained: Cell<Option<Instant>>,
 }
@@ -149,11 +152,11 @@ impl ChunkFiles {
             .map(move |file| sync(&dir.chunk_path(core, file)).and_then(|()| load_file(&dir, core, file, 0))))
     }
 
-    /// Restores the length of a file, writes its slot table and closes it, durably. Idempotent. Blocking; call it before `start`.
+    /// Restores the length of a file, writes its slot table and closes it, durably. Idempotent. Blocking; call it before the file is used.
     pub fn mend(dir: &DataDir, core: CoreId, found: &ChunkFileStart) -> Result<(), ChunkOpenError> {
         let path = dir.view().chunk_path(core, found.file);
         let (node, file, signature) = (dir.view().node(), found.file, found.signature);
-        let header = ChunkFileHeader { node, core, file, signature, is_open: false }.encode();
+        let header = ChunkFileHeader { node, core, file, signature, is_open: false, list: None }.encode();
         mend(&path, &header, &found.table).map_err(failed(&path, "repair it"))
     }
 
@@ -167,42 +170,51 @@ impl ChunkFiles {
         files.map(move |file| load_file(dir, core, file?, SKIPS_MAX))
     }
 
-    /// Opens every chunk file of the core on this executor.
-    pub async fn start(dir: &DataDir, core: CoreId, pool: BufferPool) -> io::Result<ChunkFiles> {
-        let files = ChunkFiles::new(dir, core, pool);
-        for file in dir.view().chunk_files(core)? {
-            files.add(file).await?;
-        }
-        Ok(files)
-    }
-
     /// Without any open file.
     #[must_use]
     pub fn new(dir: &DataDir, core: CoreId, pool: BufferPool) -> ChunkFiles {
         let dir = dir.view().clone();
         let io = dir.drives().map(|(drive, _)| (drive, Budget::new(IO_UNITS_MAX))).collect();
-        let inner = Inner { dir, core, pool, open: RefCell::default(), io, complained: Cell::default() };
+        let opening = dir.drives().map(|(drive, _)| (drive, Budget::new(1))).collect();
+        let open_max = descriptors::chunk_files_max(descriptors::limit().unwrap_or(0), dir.cores());
+        let open = RefCell::new(OpenFiles::new(open_max as usize));
+        let inner =
+            Inner { dir, core, pool, known: RefCell::default(), open, opening, io, complained: Cell::default() };
         ChunkFiles { inner: Rc::new(inner) }
     }
 
-    /// Opens a file that exists. After an error it cannot be written, but reads still try it.
-    pub async fn add(&self, file: FileId) -> io::Result<()> {
+    /// A file was found. `missing` checks it from now on.
+    pub fn add(&self, file: FileId) {
+        self.inner.known.borrow_mut().insert(file);
+    }
+
+    /// Removes a closed file that nobody reads.
+    pub async fn remove(&self, file: FileId) -> io::Result<()> {
+        self.inner.known.borrow_mut().remove(&file);
+        let opened = self.inner.open.borrow_mut().remove(file);
+        close(opened).await?;
+        let path = self.path(file);
+        new_file::blocking(move || std::fs::remove_file(path)).await
+    }
+
+    async fn open_to_write(&self, file: FileId) -> io::Result<()> {
         let opened = Rc::new(direct_io::open(&self.path(file), libc::O_DSYNC).await?);
-        self.inner.open.borrow_mut().insert(file, opened);
-        Ok(())
+        self.add(file);
+        let evicted = self.inner.open.borrow_mut().keep_writable(file, opened);
+        close(evicted).await
     }
 
     /// Creates a chunk file, open, which must not exist. Without disk space or a descriptor, no partial file is left.
     pub async fn create(&self, file: FileId, signature: u64) -> Outcome<()> {
         let inner = &*self.inner;
         let path = inner.dir.chunk_path(inner.core, file);
-        let header = inner.header(file, signature, true);
+        let header = inner.header(file, signature).encode();
         let new = NewFile { bytes: FILE_BYTES, zeroed_bytes: DATA_OFFSET, header: &header, spare: None };
         match outcome(new_file::make(&path, new).await)? {
             Ok(()) => {}
             Err(error) => return Ok(Err(error)),
         }
-        self.add(file).await.map(Ok)
+        self.open_to_write(file).await.map(Ok)
     }
 
     /// Writes chunks next to each other into an extent that they fill, each with its slot in front. Durable when it returns.
@@ -225,25 +237,30 @@ impl ChunkFiles {
 
     /// Notes durably that a file gets new chunks.
     pub async fn open(&self, file: FileId, signature: u64) -> io::Result<()> {
-        self.write_header(file, signature, true).await
+        self.open_to_write(file).await?;
+        self.write_header(self.inner.header(file, signature)).await
     }
 
     /// Writes the slot table of a file, which gets no new chunks, and then notes that it is complete.
-    pub async fn close_file(&self, file: FileId, signature: u64, table: &[u8]) -> io::Result<()> {
-        assert_eq!(table.len(), TABLE_BYTES, "the whole table");
+    pub async fn close_file(&self, file: FileId, signature: u64, table: &[u8], is_list: bool) -> io::Result<()> {
+        assert!(table.len() == TABLE_BYTES || is_list && table.len() < TABLE_BYTES, "a table of {} bytes", table.len());
         let opened = self.inner.file(file)?;
         for (number, piece) in table.chunks(TABLE_PIECE_BYTES).enumerate() {
             let buffer = direct_io::padded(piece);
             let _unit = self.inner.turn(file).await;
             direct_io::write(&opened, buffer, TABLE_OFFSET + (number * TABLE_PIECE_BYTES) as u64).await?;
         }
-        self.write_header(file, signature, false).await
+        let list = is_list.then(|| ((table.len() / SLOT_BYTES) as u32, crc32fast::hash(table)));
+        self.write_header(ChunkFileHeader { is_open: false, list, ..self.inner.header(file, signature) }).await?;
+        self.inner.open.borrow_mut().remove(file);
+        let evicted = self.inner.open.borrow_mut().keep_readable(file, opened);
+        close(evicted).await
     }
 
-    async fn write_header(&self, file: FileId, signature: u64, is_open: bool) -> io::Result<()> {
-        let opened = self.inner.file(file)?;
+    async fn write_header(&self, header: ChunkFileHeader) -> io::Result<()> {
+        let opened = self.inner.file(header.file)?;
         // The header has its block to itself.
-        let block = direct_io::padded(&self.inner.header(file, signature, is_open)[..]);
+        let block = direct_io::padded(&header.encode()[..]);
         direct_io::write(&opened, block, 0).await
     }
 
@@ -290,11 +307,8 @@ impl ChunkFiles {
     /// Closes every file. Without it, descriptors stay open when the executor ends before the process does.
     pub async fn close(self) -> io::Result<()> {
         let open = std::mem::take(&mut *self.inner.open.borrow_mut());
-        for file in open.into_values() {
-            // A file still in use is closed by the drop of its last user.
-            if let Ok(file) = Rc::try_unwrap(file) {
-                file.close().await.map_err(from_glommio)?;
-            }
+        for file in open.into_all() {
+            close(Some(file)).await?;
         }
         Ok(())
     }
@@ -305,38 +319,43 @@ impl ChunkFiles {
         self.inner.dir.chunk_path(self.inner.core, file)
     }
 
-    /// A folder or open file of this core on a drive that has lost its name. Writes to it still succeed, and end with the process.
+    /// A folder or file of this core on a drive that has lost its name. Writes to it still succeed, and end with the process.
     /// Each call checks a few files from `next` on, and advances that.
     pub async fn missing(&self, drive: DriveId, next: &mut FileId) -> Option<PathBuf> {
         let dir = &self.inner.dir;
         let from = first_file(drive).max(*next);
         let files: Vec<FileId> = {
-            let open = self.inner.open.borrow();
-            open.range(from..)
-                .map(|(file, _)| *file)
-                .take_while(|file| drive_of(*file) == drive)
-                .take(CHECKED_FILES_MAX)
-                .collect()
+            let known = self.inner.known.borrow();
+            known.range(from..).copied().take_while(|file| drive_of(*file) == drive).take(CHECKED_FILES_MAX).collect()
         };
         *next = files.get(CHECKED_FILES_MAX - 1).copied().unwrap_or_default();
         let folders = dir.core_dirs(self.inner.core).filter(|(other, _)| *other == drive).map(|(_, path)| path);
-        let mut paths: Vec<PathBuf> = folders.chain(files.into_iter().map(|file| self.path(file))).collect();
+        let mut paths: Vec<PathBuf> = folders.chain(files.iter().map(|file| self.path(*file))).collect();
         paths.extend((drive == DriveId(0)).then(|| dir.log_dir()));
-        executor::blocking(move || paths.into_iter().find(|path| matches!(path.try_exists(), Ok(false)))).await
+        let path =
+            executor::blocking(move || paths.into_iter().find(|path| matches!(path.try_exists(), Ok(false)))).await?;
+        let was_removed = |file: &FileId| self.path(*file) == path && !self.inner.known.borrow().contains(file);
+        (!files.iter().any(was_removed)).then_some(path)
     }
 
     /// Room for new files on a drive.
     pub async fn room(&self, drive: DriveId) -> io::Result<Room> {
         let dir = self.inner.dir.clone();
-        let files = self.inner.open.borrow().len() as u64;
-        executor::blocking(move || room(&dir, dir.drive_path(drive), files)).await
+        executor::blocking(move || room(dir.drive_path(drive))).await
     }
 }
 
-/// Room on a drive for new files of a core that already has `files`. The drives share the descriptors equally. Blocking.
-pub fn room(dir: &DataDirView, drive: &Path, files: u64) -> io::Result<Room> {
-    let left = descriptors::chunk_files_max(descriptors::limit()?, dir.cores()).saturating_sub(files);
-    Ok(Room { free_bytes: machine::free_bytes(drive)?, files: left.div_ceil(dir.drives().count() as u64) })
+/// Room for new files on a drive. Blocking.
+pub fn room(drive: &Path) -> io::Result<Room> {
+    Ok(Room { free_bytes: machine::free_bytes(drive)? })
+}
+
+/// A file that is still in use is closed by the drop of its last user.
+async fn close(file: Option<Rc<DmaFile>>) -> io::Result<()> {
+    match file.and_then(Rc::into_inner) {
+        Some(file) => file.close().await.map_err(from_glommio),
+        None => Ok(()),
+    }
 }
 
 impl Inner {
@@ -347,23 +366,32 @@ impl Inner {
 
     async fn read(&self, extent: Extent) -> io::Result<ReadResult> {
         let _unit = self.turn(extent.file).await;
-        let file = match self.file(extent.file) {
-            Ok(file) => file,
-            Err(_) => {
-                let opened = Rc::new(direct_io::open_to_read(&self.dir.chunk_path(self.core, extent.file)).await?);
-                self.open.borrow_mut().entry(extent.file).or_insert(opened).clone()
-            }
+        let known = self.open.borrow_mut().readable(extent.file);
+        let file = match known {
+            Some(file) => file,
+            None => self.open_to_read(extent.file).await?,
         };
         direct_io::read(&file, offset_of(extent), extent.blocks as usize * BLOCK_BYTES).await
     }
 
-    fn header(&self, file: FileId, signature: u64, is_open: bool) -> Box<[u8; SECTOR_BYTES]> {
-        ChunkFileHeader { node: self.dir.node(), core: self.core, file, signature, is_open }.encode()
+    async fn open_to_read(&self, file: FileId) -> io::Result<Rc<DmaFile>> {
+        let _alone = self.opening[&drive_of(file)].acquire(1).await;
+        if let Some(opened) = self.open.borrow_mut().readable(file) {
+            return Ok(opened);
+        }
+        let opened = Rc::new(direct_io::open_to_read(&self.dir.chunk_path(self.core, file)).await?);
+        let evicted = self.open.borrow_mut().keep_readable(file, opened.clone());
+        close(evicted).await.map(|()| opened)
+    }
+
+    /// That of an open file.
+    fn header(&self, file: FileId, signature: u64) -> ChunkFileHeader {
+        ChunkFileHeader { node: self.dir.node(), core: self.core, file, signature, is_open: true, list: None }
     }
 
     fn file(&self, file: FileId) -> io::Result<Rc<DmaFile>> {
         let open = self.open.borrow();
-        open.get(&file).cloned().ok_or_else(|| {
+        open.writable(file).ok_or_else(|| {
             let path = self.dir.chunk_path(self.core, file);
             io::Error::new(io::ErrorKind::NotFound, format!("{} is not open", path.display()))
         })
@@ -417,10 +445,8 @@ pub(crate) fn load_file(
     let opened = reading::open(&path).map_err(failed(&path, "open it"))?;
     let length = opened.metadata().map_err(failed(&path, "find its length"))?.len();
     let mut sector = Box::new([0; SECTOR_BYTES]);
-    let mut table = vec![0; TABLE_BYTES];
+    read_ahead(&opened, false);
     read_skipping(&opened, length, &mut sector[..], 0, &mut skips).map_err(failed(&path, "read its header"))?;
-    read_skipping(&opened, length, &mut table, TABLE_OFFSET, &mut skips)
-        .map_err(failed(&path, "read its slot table"))?;
     let mut repairs = Vec::new();
     let header = match ChunkFileHeader::decode(&sector) {
         Ok(found) if (found.node, found.core, found.file) == (dir.node(), core, file) => Some(found),
@@ -434,25 +460,30 @@ pub(crate) fn load_file(
     if length < FILE_BYTES {
         repairs.push(Repair::ChunkFileLength { path: path.clone(), found: length });
     }
-    let is_complete = |header: &ChunkFileHeader| !header.is_open && damaged_slots(&table, file, header.signature) == 0;
+    let list = header.and_then(|header| header.list);
+    let mut table = vec![0; list.map_or(TABLE_BYTES, |(count, _)| count.min(FILE_BLOCKS) as usize * SLOT_BYTES)];
+    read_skipping(&opened, length, &mut table, TABLE_OFFSET, &mut skips)
+        .map_err(failed(&path, "read its slot table"))?;
+    let damaged_in = |header: &ChunkFileHeader| match list {
+        Some((_, checksum)) if checksum == crc32fast::hash(&table) => 0,
+        Some(_) => (table.len() / SLOT_BYTES - slots_in(&table, file, header.signature).count()).max(1),
+        None => damaged_slots(&table, file, header.signature),
+    };
+    let is_complete = |header: &ChunkFileHeader| !header.is_open && damaged_in(header) == 0;
     if let Some(header) = header.filter(|header| is_complete(header) && length == FILE_BYTES) {
         let start = ChunkFileStart { file, signature: header.signature, table };
         return Ok(FoundChunkFile { start, repairs, damaged_slots: 0, is_open: false });
     }
+    read_ahead(&opened, true);
     let front = read_fronts(&opened, length, &mut skips).map_err(failed(&path, "read it"))?;
-    let signature = header.map_or_else(|| most_frequent_signature(file, [&table, &front]), |header| header.signature);
+    let signature = header.map_or_else(|| most_frequent_signature(file, &table, &front), |header| header.signature);
     // The table of an open file is of an earlier time.
-    let damaged_slots =
-        if header.is_some_and(|header| header.is_open) { 0 } else { damaged_slots(&table, file, signature) };
-    for (block, (slot, in_front)) in table.chunks_exact_mut(SLOT_BYTES).zip(front.chunks_exact(SLOT_BYTES)).enumerate()
-    {
-        let is_slot = |bytes: &[u8]| Slot::decode(bytes, file, block as u32, signature).is_some();
-        if is_slot(in_front) {
-            slot.copy_from_slice(in_front);
-        } else if !is_slot(slot) {
-            slot.fill(0);
-        }
-    }
+    let damaged_slots = header.filter(|header| !header.is_open).map_or(0, |header| damaged_in(&header));
+    let in_front = front
+        .chunks_exact(SLOT_BYTES)
+        .zip(0..)
+        .filter_map(|(bytes, block)| Slot::decode(bytes, file, block, signature));
+    let table = table_of(slots_in(&table, file, signature).chain(in_front), signature);
     let start = ChunkFileStart { file, signature, table };
     Ok(FoundChunkFile { start, repairs, damaged_slots, is_open: true })
 }
@@ -470,14 +501,12 @@ fn read_fronts(file: &File, length: u64, skips: &mut u32) -> io::Result<Vec<u8>>
 }
 
 /// The signature of a file whose header is damaged, as its slots have it.
-fn most_frequent_signature(file: FileId, tables: [&[u8]; 2]) -> u64 {
+fn most_frequent_signature(file: FileId, table: &[u8], front: &[u8]) -> u64 {
     let mut counts: BTreeMap<u64, u32> = BTreeMap::new();
-    for table in tables {
-        let slots = table.chunks_exact(SLOT_BYTES).zip(0..);
-        slots.filter_map(|(slot, block)| signature_at(slot, file, block)).for_each(|found| {
-            *counts.entry(found).or_default() += 1;
-        });
-    }
+    let slots = entries_in(table).chain(front.chunks_exact(SLOT_BYTES).zip(0..));
+    slots
+        .filter_map(|(slot, block)| signature_at(slot, file, block))
+        .for_each(|found| *counts.entry(found).or_default() += 1);
     counts.into_iter().max_by_key(|&(_, count)| count).map_or(0, |(signature, _)| signature)
 }
 
@@ -513,6 +542,14 @@ fn mend(path: &Path, header: &[u8; SECTOR_BYTES], table: &[u8]) -> io::Result<()
     // The whole block, or the kernel would read it first, and it may be unreadable.
     file.write_all_at(&[&header[..], &[0; BLOCK_BYTES - SECTOR_BYTES]].concat(), 0)?;
     file.sync_all()
+}
+
+/// The kernel would read far more than a header and a list. It is only a hint, so a failure does not matter.
+#[allow(unsafe_code)]
+fn read_ahead(file: &File, is_wanted: bool) {
+    let advice = if is_wanted { libc::POSIX_FADV_NORMAL } else { libc::POSIX_FADV_RANDOM };
+    // SAFETY: the descriptor is open as long as `file` is borrowed; the call takes no memory of ours.
+    unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, advice) };
 }
 
 #[allow(unsafe_code)]

@@ -20,7 +20,7 @@ fn open(path: &Path) -> DataDir {
 
 async fn start(dir: &DataDir) -> (ChunkFiles, BufferPool) {
     let pool = BufferPool::new(16 << 20);
-    (ChunkFiles::start(dir, CORE, pool.clone()).await.unwrap(), pool)
+    (ChunkFiles::new(dir, CORE, pool.clone()), pool)
 }
 
 fn pattern(bytes: &mut [u8], seed: usize) {
@@ -108,8 +108,7 @@ fn load(dir: &DataDir) -> Vec<FoundChunkFile> {
 }
 
 fn slots_of(found: &FoundChunkFile) -> Vec<Slot> {
-    let slots = found.start.table.chunks_exact(SLOT_BYTES).zip(0..);
-    slots.filter_map(|(bytes, block)| Slot::decode(bytes, found.start.file, block, found.start.signature)).collect()
+    slots_in(&found.start.table, found.start.file, found.start.signature).collect()
 }
 
 #[test]
@@ -135,7 +134,7 @@ fn next_process_finds_the_chunks_of_an_open_file_in_front_of_them_and_those_of_a
         let chunk = Rc::new(pool.take(9000).await);
         files.write(larger.extent, vec![(chunk, larger.encode(SIGNATURE))]).await.unwrap();
         assert_eq!(slots_of(&load(&dir)[0])[0], larger);
-        files.close_file(FILE, SIGNATURE, &vec![0; TABLE_BYTES]).await.unwrap();
+        files.close_file(FILE, SIGNATURE, &vec![0; TABLE_BYTES], false).await.unwrap();
     })
     .unwrap();
     assert_eq!((slots_of(&load(&dir)[0]), load(&dir)[0].is_open), (vec![], false));
@@ -184,7 +183,7 @@ fn chunk_keeps_its_address_from_the_buffer_to_the_disk_and_many_are_written_at_o
             assert_eq!(read.bytes().as_ptr() as usize % SECTOR_BYTES, 0);
         }
         let room = files.room(DriveId(0)).await.unwrap();
-        assert!(room.free_bytes > 0 && room.files > 0, "{room:?}");
+        assert!(room.free_bytes > 0, "{room:?}");
     })
     .unwrap();
 }
@@ -276,4 +275,59 @@ fn a_chunk_file_of_another_version_is_refused() {
     });
     let error = ChunkFiles::load(&dir, CORE).unwrap().next().unwrap().unwrap_err();
     assert!(matches!(error, ChunkOpenError::Version { found: 9, .. }), "{error}");
+}
+
+#[test]
+fn list_is_read_alone_and_no_damage_to_it_or_cut_while_it_is_written_loses_a_chunk() {
+    for damage in ["none", "zeros", "header", "still open"] {
+        let (_temp, dir, written) = changed(|_| {});
+        let list = written.map(|slot| slot.encode(SIGNATURE)).concat();
+        executor::run("list", async {
+            let (files, _) = start(&dir).await;
+            files.open(FILE, SIGNATURE).await.unwrap();
+            files.close_file(FILE, SIGNATURE, &list, true).await.unwrap();
+            assert!(files.read(written[2].extent).await.is_ok());
+            if damage == "still open" {
+                files.open(FILE, SIGNATURE).await.unwrap();
+            }
+        })
+        .unwrap();
+        let path = dir.view().chunk_path(CORE, FILE);
+        let zero = |offset| File::options().write(true).open(&path).unwrap().write_all_at(&[0; 200], offset).unwrap();
+        match damage {
+            "none" => assert_eq!((&load(&dir)[0].start.table, load(&dir)[0].is_open), (&list, false)),
+            "header" => {
+                zero(0);
+                check_repaired(&dir, &[Repair::ChunkFileHeader { path }], 0, &written);
+            }
+            _ => {
+                zero(TABLE_OFFSET);
+                check_repaired(&dir, &[], if damage == "zeros" { 2 } else { 0 }, &written);
+            }
+        }
+    }
+}
+
+#[test]
+fn core_reads_more_files_than_it_may_have_open_and_misses_none_that_it_removed() {
+    let temp = test_dir();
+    let dir = open(temp.path());
+    executor::run("few", async {
+        let (files, _) = start(&dir).await;
+        files.inner.open.replace(OpenFiles::new(2));
+        for file in (1..=4).map(FileId) {
+            files.create(file, SIGNATURE).await.unwrap().unwrap();
+            files.close_file(file, SIGNATURE, &[], true).await.unwrap();
+        }
+        for file in [1, 2, 3, 4, 1, 3].map(FileId) {
+            assert!(files.read(Extent { file, block: 0, blocks: 1 }).await.is_ok());
+            let targets =
+                fs::read_dir("/proc/self/fd").unwrap().flatten().filter_map(|entry| entry.path().read_link().ok());
+            let folder = files.path(file).parent().unwrap().canonicalize().unwrap();
+            assert_eq!(targets.filter(|target| target.starts_with(&folder)).count(), 2);
+        }
+        files.remove(FileId(3)).await.unwrap();
+        assert_eq!((load(&dir).len(), files.missing(DriveId(0), &mut FileId(0)).await), (3, None));
+    })
+    .unwrap();
 }

@@ -2,7 +2,7 @@
 //!
 //! A process without free descriptors cannot make its vote or its log durable, and ends (promise P6). So connections must never
 //! take the last one. Files get half of the limit, clients at most a quarter; links from peers and links to peers share the
-//! rest equally. Existing chunk files are always opened, and connections share what is left.
+//! rest equally. Chunk files are opened when they are needed, so their number does not matter.
 
 use std::io;
 
@@ -13,8 +13,10 @@ const BASE: u64 = 16;
 const PER_CORE: u64 = 6;
 /// For files that are open only for a moment: votes, snapshots, directories.
 const PASSING: u64 = 64;
-/// With fewer spare descriptors than this, clients and new chunk files soon run out of them.
+/// With fewer spare descriptors than this, clients soon run out of them.
 const SPARE: u64 = 512;
+/// Chunk files that a core keeps open.
+const CHUNK_FILES_MAX: u64 = 256;
 /// What to do when the limit is too low.
 pub(crate) const REMEDY: &str = "raise it with `ulimit -n 65536` or `LimitNOFILE=65536`";
 
@@ -62,34 +64,34 @@ fn read() -> io::Result<libc::rlimit> {
 /// Maximum open chunk files of each of `cores` cores under a limit.
 #[must_use]
 pub fn chunk_files_max(limit: u64, cores: u16) -> u64 {
-    (limit / 2).saturating_sub(needed(cores, 0) + PASSING) / u64::from(cores)
+    (limit / 2).saturating_sub(needed(cores) + PASSING).min(CHUNK_FILES_MAX * u64::from(cores)) / u64::from(cores)
 }
 
-/// Connections that a node with so many chunk files may accept, if it wants `wanted` clients. At least one of each
+/// Connections that a node may accept, if it wants `wanted` clients. At least one of each
 /// kind, so that the node can still be reached.
 #[must_use]
-pub fn connections(limit: u64, cores: u16, chunk_files: u64, wanted: u32) -> Connections {
-    let files = (limit / 2).max(needed(cores, chunk_files) + PASSING);
+pub fn connections(limit: u64, cores: u16, wanted: u32) -> Connections {
+    let files = (limit / 2).max(needed(cores) + PASSING);
     let rest = limit.saturating_sub(files);
     let clients = (rest / 2).clamp(1, u64::from(wanted).max(1));
     Connections { clients, peers: (rest.saturating_sub(clients) / 2).max(1) }
 }
 
 /// Judges whether a node can start under the limit, and serve so many clients.
-pub(crate) fn judge(limit: u64, cores: u16, chunk_files: u64, clients: u32) -> Option<Finding> {
-    let needed = needed(cores, chunk_files);
+pub(crate) fn judge(limit: u64, cores: u16, clients: u32) -> Option<Finding> {
+    let needed = needed(cores);
     if limit < needed {
         let what = format!(
-            "the limit of open files is {limit}; {cores} cores with {chunk_files} chunk files need {needed} before any \
+            "the limit of open files is {limit}; {cores} cores need {needed} before any \
              client connects"
         );
         return Some(Finding::refusal(what, REMEDY));
     }
-    let fitting = connections(limit, cores, chunk_files, clients).clients;
+    let fitting = connections(limit, cores, clients).clients;
     if limit < needed + SPARE {
         let what = format!(
-            "the limit of open files is {limit}, of which {cores} cores with {chunk_files} chunk files need {needed}: few are \
-             left for clients and further chunk files (one for each 64 MiB of images)"
+            "the limit of open files is {limit}, of which {cores} cores need {needed}: few are \
+             left for clients and chunk files"
         );
         return Some(Finding::warning(what, REMEDY));
     }
@@ -100,6 +102,6 @@ pub(crate) fn judge(limit: u64, cores: u16, chunk_files: u64, clients: u32) -> O
     })
 }
 
-fn needed(cores: u16, chunk_files: u64) -> u64 {
-    BASE + PER_CORE * u64::from(cores) + chunk_files
+fn needed(cores: u16) -> u64 {
+    BASE + PER_CORE * u64::from(cores)
 }

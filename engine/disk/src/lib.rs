@@ -36,6 +36,7 @@ pub mod memory;
 mod new_file;
 #[cfg(test)]
 mod no_descriptor_test;
+mod open_files;
 mod page_folder;
 mod reading;
 pub mod repair;

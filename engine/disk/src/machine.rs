@@ -7,13 +7,12 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use proto::ids::CoreId;
 use proto::limits::BLOCK_BYTES;
 
 use executor::MEMLOCK_BYTES_MIN;
 
 use crate::descriptors;
-use crate::dir::{DataDirView, chunk_files_in};
+use crate::dir::DataDirView;
 use crate::error::is_no_space;
 pub use crate::finding::{Finding, Severity};
 
@@ -28,7 +27,7 @@ const CORES_PER_CPU_MAX: usize = 4;
 pub fn check(data_dir: &Path, cores: u16, bytes_needed: u64, clients: u32) -> Vec<Finding> {
     let view = DataDirView::open(data_dir).ok();
     let mut findings: Vec<Finding> = check_memlock(cores).into_iter().collect();
-    findings.extend(check_descriptors(cores, view.as_ref().map_or(0, chunk_file_count), clients));
+    findings.extend(check_descriptors(cores, clients));
     if let Err(error) = executor::probe() {
         // Its text names the remedy.
         findings.push(Finding { severity: Severity::Refusal, text: error.to_string() });
@@ -55,16 +54,9 @@ pub fn check_cpus(cores: u16, cpus: usize, is_made: bool) -> Option<Finding> {
     Some(Finding::warning(format!("{cores} cores will wait for each other, {allowed}"), remedy))
 }
 
-/// Chunk files of all cores.
-#[must_use]
-pub fn chunk_file_count(dir: &DataDirView) -> u64 {
-    let folders = (0..dir.cores()).flat_map(|core| dir.core_dirs(CoreId(core)));
-    folders.map(|(drive, folder)| chunk_files_in(drive, &folder).map_or(0, |files| files.len() as u64)).sum()
-}
-
-fn check_descriptors(cores: u16, chunk_files: u64, clients: u32) -> Option<Finding> {
+fn check_descriptors(cores: u16, clients: u32) -> Option<Finding> {
     match descriptors::limit() {
-        Ok(limit) => descriptors::judge(limit, cores, chunk_files, clients),
+        Ok(limit) => descriptors::judge(limit, cores, clients),
         Err(error) => {
             let what = format!("the limit of open files cannot be read: {error}");
             Some(Finding::warning(what, "check that `ulimit -n` says at least 1024"))
@@ -312,25 +304,23 @@ mod tests {
     }
 
     #[test]
-    fn descriptors_are_counted_for_the_cores_and_their_chunk_files() {
-        let judge = |limit, cores, chunk_files| descriptors::judge(limit, cores, chunk_files, 100);
-        check_finding(judge(1024, 4, 0), None);
-        check_finding(judge(39, 4, 0), Some((Severity::Refusal, "need 40")));
-        check_finding(judge(551, 4, 0), Some((Severity::Warning, "need 40")));
-        check_finding(judge(1024, 4, 500), Some((Severity::Warning, "500 chunk files need 540")));
-        check_finding(judge(1024, 170, 0), Some((Severity::Refusal, "need 1036")));
+    fn descriptors_are_counted_for_the_cores() {
+        let judge = |limit, cores| descriptors::judge(limit, cores, 100);
+        check_finding(judge(1024, 4), None);
+        check_finding(judge(39, 4), Some((Severity::Refusal, "need 40")));
+        check_finding(judge(551, 4), Some((Severity::Warning, "need 40")));
+        check_finding(judge(1024, 170), Some((Severity::Refusal, "need 1036")));
         check_finding(
-            descriptors::judge(1024, 4, 0, 4096),
+            descriptors::judge(1024, 4, 4096),
             Some((Severity::Warning, "256 clients may connect at a time, not 4096")),
         );
-        let connections = |limit, chunk_files| {
-            let fitting = descriptors::connections(limit, 4, chunk_files, 4096);
+        let connections = |limit| {
+            let fitting = descriptors::connections(limit, 4, 4096);
             (fitting.clients, fitting.peers)
         };
-        assert_eq!(connections(1024, 0), (256, 128), "a quarter, an eighth");
-        assert_eq!(connections(1 << 20, 0), (4096, (1 << 18) - 2048), "links get what clients do not need");
-        assert_eq!(connections(1024, 800), (60, 30), "of what the files leave");
-        assert_eq!(connections(100, 90), (1, 1));
+        assert_eq!(connections(1024), (256, 128), "a quarter, an eighth");
+        assert_eq!(connections(1 << 20), (4096, (1 << 18) - 2048), "links get what clients do not need");
+        assert_eq!(connections(100), (1, 1));
         assert_eq!(descriptors::chunk_files_max(1024, 4), 102);
         assert_eq!(descriptors::chunk_files_max(100, 4), 0);
     }

@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::process::Command;
 
 use logic::image::store::layout::FILE_BYTES;
-use logic::seam::io::{DiskError, DriveId, FileId, SegmentId, SnapshotFile};
+use logic::seam::io::{DiskError, FileId, SegmentId, SnapshotFile};
 use proto::ids::{CoreId, LogIndex, NodeId};
 
 use crate::buffers::BufferPool;
@@ -50,10 +50,8 @@ fn under_low_limit() {
         let files = LogFiles::open(&dir).unwrap();
         executor::run("low", async {
             let device = LogDevice::start(method, files, 1 << 20).await.unwrap();
-            let chunks = ChunkFiles::start(&dir, CoreId(0), BufferPool::new(0)).await.unwrap();
+            let chunks = ChunkFiles::new(&dir, CoreId(0), BufferPool::new(0));
             let snapshots = SnapshotFiles::new(&dir);
-            let files_before = chunks.room(DriveId(0)).await.unwrap().files;
-            assert_eq!(files_before, LIMIT / 2 - 22 - 64);
 
             let mut taken = Vec::new();
             while let Ok(file) = File::open("/dev/null") {
@@ -72,7 +70,6 @@ fn under_low_limit() {
             assert_eq!(device.prepare(SegmentId(1), Box::new([1; 512])).await.unwrap(), Ok(()));
             assert_eq!(snapshots.write(SnapshotFile::Root(LogIndex(5)), 0, vec![1; 512]).await.unwrap(), Ok(()));
             assert_eq!(snapshots.finish(SnapshotFile::Root(LogIndex(5))).await.unwrap(), Ok(()));
-            assert_eq!(chunks.room(DriveId(0)).await.unwrap().files, files_before - 1);
             assert_eq!(fs::metadata(dir.view().chunk_path(CoreId(0), FileId(1))).unwrap().len(), FILE_BYTES);
             chunks.close().await.unwrap();
             device.close().await.unwrap();

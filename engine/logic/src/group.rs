@@ -388,7 +388,8 @@ impl Group {
                 if let Some(standing) = self.consensus().map(RaftManager::state) {
                     self.reports.on_applied(standing.applied, standing.last);
                 }
-                self.reports.ask(cx, self.config.cores, (from, conn, request));
+                let is_walking = self.running().is_some_and(|running| running.claims.is_walking());
+                self.reports.ask(cx, self.config.cores, (from, conn, request), is_walking);
             }
             (Phase::Running(running), note) => running.on_note(cx, from, note),
             (_, CoreNote::InboxSubscribe { conn, .. }) => {

@@ -58,9 +58,10 @@ impl RecoveredStore {
         drives: Vec<DriveStart>,
         now: Now,
     ) -> RecoveredStore {
-        let (space, slots) = Drives::recover(files, drives, config.reserve_bytes);
-        let chunks = Chunks::new(space, config.cache_bytes);
-        RecoveredStore { holder: Holder::new(chunks, slots, config, now) }
+        let chunks = Chunks::new(Drives::new(drives, config.reserve_bytes), config.cache_bytes);
+        let mut holder = Holder::new(chunks, config, now);
+        files.into_iter().for_each(|found| holder.on_file_found(found, now));
+        RecoveredStore { holder }
     }
 }
 
@@ -284,7 +285,8 @@ impl Stages {
             Input::DriveFailed { drive } => {
                 self.holder.on_drive_failed(cx, drive).into_iter().for_each(|write| self.lag.forget(write));
             }
-            Input::FileFound(found) => self.holder.chunks.space.on_file_found(found),
+            Input::FileFound(found) => self.holder.on_file_found(found, cx.now),
+            Input::FileRemoved { file } => self.holder.chunks.space.on_file_removed(file),
             Input::DriveScanned { drive, scanned } => self.holder.on_scanned(cx, drive, scanned),
             Input::BookmarkFound(bytes) => self.resume(cx, &bytes),
             Input::LogFlushed { .. }
@@ -539,9 +541,9 @@ impl Stages {
             CoreNote::View(_) => unreachable!("taken by Shard::step"),
             CoreNote::Claims(claims) => claims.into_iter().for_each(|claim| self.holder.on_claim(cx, claim)),
             CoreNote::Free { image, index } => self.holder.on_free(cx, image, index),
-            CoreNote::ClaimsAsk => cx.tell(from, CoreNote::ClaimsTaken),
+            CoreNote::ClaimsAsk => self.holder.on_claims_ask(cx),
             CoreNote::ClaimsComplete => {
-                self.holder.on_claims_complete();
+                self.holder.on_claims_complete(cx);
                 let images = self.holder.next_unclaimed();
                 if Mutant::FreeUnclaimed.is_planted() {
                     self.holder.on_finished(cx, &images);
@@ -615,6 +617,7 @@ impl Stages {
                 self.holder.on_verified(cx, slot, read.map(drop));
                 read.into_iter().for_each(|body| cx.release(body.buf));
             }
+            ReadPurpose::Move => self.holder.on_move_read(cx, slot, read),
             ReadPurpose::Repair => self.holder.on_repair_read(cx, slot, read),
             ReadPurpose::Deliver { object, offset } => {
                 self.delivery.on_read(cx, &mut self.holder, (object, offset), read.ok());

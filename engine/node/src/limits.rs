@@ -48,8 +48,14 @@ pub const WAITING_MESSAGES_MAX: usize = 16 << 10;
 pub const SPACE_INTERVAL_US: u64 = 1_000_000;
 /// A further drive hangs when its reads, or its writes, are under way and none has ended for this long.
 pub const DRIVE_HANGS_US: u64 = 10_000_000;
-/// Chunk files that a scan after the start reads ahead, and passes on in a tick.
-pub const SCAN_FILES_AHEAD: usize = 8;
+/// Bytes of slot tables that a core reads before it starts. It reads the others while it runs.
+pub const START_TABLE_BYTES: usize = 32 << 20;
+/// Bytes of them that a scan after the start passes on at once.
+pub const SCAN_BATCH_BYTES: usize = 1 << 20;
+/// Such batches that it reads ahead.
+pub const SCAN_BATCHES_AHEAD: usize = 8;
+/// Least time between two of them.
+pub const SCAN_REST: Duration = Duration::from_millis(10);
 /// Longest time that a node may take to stop. A node that takes longer reports an error: something in it waits for ever.
 pub const STOP_SECONDS_MAX: u64 = 5;
 /// Time to send the last replies when the node stops.

@@ -177,8 +177,7 @@ fn check_machine(config: &NodeConfig, cores: u16, is_new: bool) -> Result<(), No
 fn connections(config: &NodeConfig, dir: &DataDir) -> Result<Connections, NodeError> {
     let limit = descriptors::limit()
         .map_err(|error| NodeError::Machine { text: format!("the limit of open files cannot be read: {error}") })?;
-    let (cores, chunk_files) = (dir.view().cores(), machine::chunk_file_count(dir.view()));
-    let fitting = descriptors::connections(limit, cores, chunk_files, config.connections_max);
+    let fitting = descriptors::connections(limit, dir.view().cores(), config.connections_max);
     Ok(Connections { peers: fitting.peers.min(PEER_CONNECTIONS_MAX), ..fitting })
 }
 

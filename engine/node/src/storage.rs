@@ -146,13 +146,25 @@ pub(crate) fn file_open(core: &Rc<Core>, file: FileId, signature: u64) {
 }
 
 /// `Effect::FileClose`.
-pub(crate) fn file_close(core: &Rc<Core>, file: FileId, signature: u64, table: Vec<u8>) {
+pub(crate) fn file_close(core: &Rc<Core>, file: FileId, signature: u64, table: Vec<u8>, is_list: bool) {
     let own = core.clone();
     core.operate("closing of a chunk file", async move {
         let _operation = own.drives[&drive_of(file)].writing.begin();
-        match own.chunks.close_file(file, signature, &table).await {
+        match own.chunks.close_file(file, signature, &table, is_list).await {
             Ok(()) => own.inputs.push(Input::FileClosed { file }),
             Err(error) => failed_in(&own, file, "close a chunk file", &error),
+        }
+    });
+}
+
+/// `Effect::FileRemove`.
+pub(crate) fn file_remove(core: &Rc<Core>, file: FileId) {
+    let own = core.clone();
+    core.operate("removal of a chunk file", async move {
+        let _operation = own.drives[&drive_of(file)].writing.begin();
+        match own.chunks.remove(file).await {
+            Ok(()) => own.inputs.push(Input::FileRemoved { file }),
+            Err(error) => failed_in(&own, file, "remove an empty chunk file", &error),
         }
     });
 }
@@ -256,7 +268,6 @@ pub(crate) async fn write_bookmarks(core: Rc<Core>) {
 
 /// Measures the free space of a drive regularly, and checks that its files are still there.
 pub(crate) async fn watch_space(core: Rc<Core>, drive: DriveId) {
-    let mut lacks_descriptors = false;
     let mut next = FileId::default();
     while !core.writes.is_retired(drive) {
         let due_us = core.clock.now().mono_us + SPACE_INTERVAL_US;
@@ -265,18 +276,7 @@ pub(crate) async fn watch_space(core: Rc<Core>, drive: DriveId) {
             return drives::fail(&core, drive, &format!("{} was deleted, moved or unmounted", path.display()));
         }
         match core.chunks.room(drive).await {
-            Ok(room) => {
-                let has_none = room.files == 0;
-                if has_none && !lacks_descriptors && drive == DriveId(0) {
-                    tracing::warn!(
-                        core = core.me.core.0,
-                        "no more chunk files can be opened, and images are refused once the existing files are full: raise \
-                         the limit of open files with `ulimit -n` or `LimitNOFILE=`"
-                    );
-                }
-                lacks_descriptors = has_none;
-                core.inputs.push(Input::Space { drive, room });
-            }
+            Ok(room) => core.inputs.push(Input::Space { drive, room }),
             Err(error) if drive != DriveId(0) && is_device_fault(&error) => {
                 drives::fail(&core, drive, &format!("cannot read its free space: {error}"));
             }

@@ -19,7 +19,7 @@ pub fn run(path: &Path) {
         let files = LogFiles::open(&dir).unwrap();
         executor::run("full", async {
             let device = LogDevice::start(method, files, 1 << 20).await.unwrap();
-            let chunks = ChunkFiles::start(&dir, CoreId(0), BufferPool::new(0)).await.unwrap();
+            let chunks = ChunkFiles::new(&dir, CoreId(0), BufferPool::new(0));
             assert_eq!(chunks.create(FileId(1), 5).await.unwrap(), Err(DiskError::NoSpace));
             let mut made = 0;
             while device.prepare(SegmentId(made + 1), Box::new([1; 512])).await.unwrap().is_ok() {

@@ -62,7 +62,7 @@ pub fn check(data: &[u8]) {
 }
 
 fn recover(files: &[ChunkFileStart]) -> (Space, Vec<Slot>) {
-    let room = Room { free_bytes: (FILES_MAX + 1) * FILE_BYTES, files: FILES_MAX - files.len() as u64 };
+    let room = Room { free_bytes: (FILES_MAX + 1 - files.len() as u64) * FILE_BYTES };
     let (mut space, used) = Space::recover(files.iter().cloned(), room, FILE_BYTES);
     // No block is used twice, and the rest is free.
     let mut blocks: BTreeMap<FileId, Vec<(u32, u32)>> = BTreeMap::new();
@@ -145,7 +145,7 @@ impl Store {
             match step {
                 FileStep::Create(file) if script.below(8) == 7 => {
                     self.space.on_file_created(file, Err(DiskError::Refused));
-                    self.space.on_room(Room { free_bytes: u64::MAX, files: FILES_MAX - self.disk.len() as u64 });
+                    self.space.on_room(Room { free_bytes: (FILES_MAX + 1 - self.disk.len() as u64) * FILE_BYTES });
                     return;
                 }
                 FileStep::Create(file) => {
@@ -157,6 +157,7 @@ impl Store {
                     self.disk.get_mut(&file).expect("it was made").is_open = true;
                     self.space.on_file_opened(file);
                 }
+                FileStep::List(..) | FileStep::Remove(_) => unreachable!("no time passes"),
                 FileStep::Close(file, table) => {
                     let closed = self.disk.get_mut(&file).expect("it was made");
                     (closed.is_open, closed.table) = (false, table);

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use logic::group::log::layout::SEGMENT_FIRST;
 use logic::group::log::vote::Vote;
 use logic::group::log::{EntryKind, ROUNDS_BYTES, Reader};
-use logic::image::store::layout::{SLOT_BYTES, TABLE_BYTES};
-use logic::image::store::slot::{Slot, damaged_slots};
+use logic::image::store::layout::{FILE_BLOCKS, SLOT_BYTES, TABLE_BYTES};
+use logic::image::store::slot::{Slot, damaged_slots, slots_in, table_of};
 use logic::seam::io::{Extent, FileId, LogFile, LogWrite, SegmentId};
 use logic::seam::start::{ChunkFileStart, GroupStart};
 use proto::checksum::{CRC64_EMPTY, crc64_combine};
@@ -75,7 +75,7 @@ pub struct CoreDisk {
 impl CoreDisk {
     /// A new file.
     pub fn create(&mut self, file: FileId, signature: u64) {
-        self.files.insert(file, ChunkFile { signature, is_open: true, table: vec![0; TABLE_BYTES] });
+        self.files.insert(file, ChunkFile { signature, is_open: true, table: Vec::new() });
     }
 
     /// The file gets new chunks.
@@ -89,13 +89,23 @@ impl CoreDisk {
         (closed.is_open, closed.table) = (false, table);
     }
 
+    /// The file is gone with all its bytes.
+    pub fn remove(&mut self, file: FileId) {
+        assert!(!self.files.remove(&file).expect("the file was made").is_open, "{file:?} is removed while it is open");
+        self.overwrite(Extent { file, block: 0, blocks: FILE_BLOCKS });
+    }
+
     /// What a process finds when it first reads a file. It closes the file.
     pub fn scan(&mut self, file: FileId) -> ChunkFileStart {
         let found = self.files.get_mut(&file).expect("the file was listed");
-        if found.is_open || damaged_slots(&found.table, file, found.signature) > 0 {
-            for (&(_, block), slot) in self.fronts.range((file, 0)..=(file, u32::MAX)) {
-                found.table[block as usize * SLOT_BYTES..][..SLOT_BYTES].copy_from_slice(&slot.encode(found.signature));
-            }
+        let listed = || slots_in(&found.table, file, found.signature);
+        let is_damaged = || match found.table.len() {
+            TABLE_BYTES => damaged_slots(&found.table, file, found.signature) > 0,
+            bytes => listed().count() * SLOT_BYTES < bytes,
+        };
+        if found.is_open || is_damaged() {
+            let in_front = self.fronts.range((file, 0)..=(file, u32::MAX)).map(|(_, slot)| *slot);
+            found.table = table_of(listed().chain(in_front), found.signature);
             found.is_open = false;
         }
         ChunkFileStart { file, signature: found.signature, table: found.table.clone() }

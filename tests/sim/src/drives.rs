@@ -9,6 +9,7 @@ use logic::seam::start::{DriveStart, ShardConfig, StartError};
 use logic::shard::{RecoveredGroup, RecoveredStore, Shard};
 use proto::ids::{Address, CoreId, NodeId, ObjectId};
 use proto::peer::PeerMessage;
+use proto::versions::Version;
 
 use crate::faults::Fault;
 use crate::node::{Done, Node};
@@ -59,7 +60,7 @@ impl Node {
             let (found, scanned) = self.scan(core, drive, now_us);
             files.extend(found);
             inputs.push(Input::DriveScanned { drive, scanned });
-            let room = Room { free_bytes: self.room(), files: u64::MAX };
+            let room = Room { free_bytes: self.room() };
             starts.push(DriveStart { drive, path: format!("/{}", drive.0), id: drive.0.to_string(), room });
         }
         let group = (core == CoreId(0)).then(|| {
@@ -80,7 +81,12 @@ impl Node {
         }
         let disk = &mut self.cores[usize::from(core.0)];
         let list = || disk.files.keys().copied().filter(|file| drive_of(*file) == drive).collect();
+        // Some processes leave their files for later, as if there were many.
+        let is_lazy = self.start.is_multiple_of(3) && !self.drives.unread.contains_key(&(core, drive));
         let unread = self.drives.unread.entry((core, drive)).or_insert_with(list);
+        if let Some(&last) = unread.last().filter(|_| is_lazy) {
+            return (Vec::new(), Scanned::Loading { last });
+        }
         let found = unread.extract_if(.., |_| reads).map(|file| disk.scan(file)).collect();
         (found, unread.last().map_or(Scanned::All, |&last| Scanned::Partly { last }))
     }
@@ -170,9 +176,13 @@ impl World {
         let node = &self.nodes[&at.node];
         let disk = &node.cores[usize::from(at.core.0)];
         match *effect {
+            Effect::FileClose { is_list: true, .. } if self.checks.state().enabled() < Version::PAGES => {
+                panic!("{at} writes a list too early")
+            }
             Effect::FileCreate { file } if disk.files.contains_key(&file) => panic!("{at} creates {file:?} again"),
             Effect::ChunkWrite { extent: Extent { file, .. }, .. }
             | Effect::FileCreate { file }
+            | Effect::FileRemove { file }
             | Effect::FileOpen { file, .. }
             | Effect::FileClose { file, .. } => {
                 assert!(!node.is_retired(at.core, file), "{at} writes to a drive that has failed")

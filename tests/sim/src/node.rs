@@ -46,6 +46,7 @@ pub(crate) enum Done {
     File { file: FileId },
     Scan { drive: DriveId },
     FileOpen { file: FileId },
+    FileRemove { file: FileId },
     FileClose { file: FileId, table: Vec<u8> },
     Flush { ticket: Ticket, drop_from: Option<SegmentId>, writes: Vec<LogWrite> },
     Retire { end: SegmentId },
@@ -410,6 +411,7 @@ impl World {
                 }
                 Done::File { file } if happens => core.create(file, self.random.draw()),
                 Done::FileOpen { file } if happens => core.open(file),
+                Done::FileRemove { file } if happens => core.remove(file),
                 Done::FileClose { file, table } if happens => core.close(file, table),
                 Done::Flush { writes, drop_from, .. } => {
                     let gone = node.group.segments.keys().rev().copied();
@@ -567,6 +569,11 @@ impl World {
                 chunks.into_iter().for_each(|(slot, facts)| core.write(slot, facts));
                 Input::ChunkWritten { ticket }
             }
+            Done::FileRemove { file } => {
+                core.remove(file);
+                node.free_bytes = node.free_bytes.saturating_add(FILE_BYTES);
+                Input::FileRemoved { file }
+            }
             Done::FileOpen { file } => {
                 core.open(file);
                 Input::FileOpened { file }
@@ -679,7 +686,7 @@ impl Node {
 }
 
 fn room(free_bytes: u64) -> Room {
-    Room { free_bytes, files: u64::MAX }
+    Room { free_bytes }
 }
 
 fn is_refused(read: Ticket) -> bool {

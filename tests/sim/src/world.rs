@@ -360,7 +360,7 @@ impl World {
             Event::Input { to, input, start } => self.on_arrival(to, start, *input),
             Event::Done { at, done, .. } => self.finish(at, done),
             Event::Space { node, .. } => {
-                let room = Room { free_bytes: self.nodes[&node].room(), files: u64::MAX };
+                let room = Room { free_bytes: self.nodes[&node].room() };
                 for core in 0..self.plan.cores {
                     for drive in (0..self.plan.drives()).map(DriveId) {
                         self.input(Address { node, core: CoreId(core) }, Input::Space { drive, room });
@@ -602,6 +602,7 @@ impl World {
                 assert_eq!(block, extent.block + extent.blocks, "the chunks fill their extent");
                 Done::ChunkWrite { ticket, chunks, dues }
             }
+            Effect::FileRemove { file } => Done::FileRemove { file },
             Effect::FileOpen { file, .. } => Done::FileOpen { file },
             Effect::FileClose { file, table, .. } => Done::FileClose { file, table },
             Effect::ChunkRead { ticket, extent, .. } => Done::ChunkRead { ticket, extent },

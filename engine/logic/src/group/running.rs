@@ -60,7 +60,7 @@ pub(super) struct Running {
     pub reach: Reach,
     pub histories: Histories,
     led_us: Option<u64>, // when it last had contact with a leader, or began to run
-    claims: Claims,
+    pub claims: Claims,
     revoking: Revoking,
     is_removed: bool, // this node: its process ends
 }

@@ -119,7 +119,7 @@ fn greeted() -> Home {
 fn greeted_with(files: Vec<ChunkFileStart>, cache_bytes: u64) -> Home {
     let address = Address { node: NodeId(1), core: CoreId(1) };
     let config = ShardConfig { address, cache_bytes, ..config(NodeId(1), 2) };
-    let start = ShardStart { files, room: Room { free_bytes: 0, files: u64::MAX }, group: None };
+    let start = ShardStart { files, room: Room { free_bytes: 0 }, group: None };
     let shard = Shard::new(config, start, NOW, &mut Vec::new()).unwrap();
     let mut home = Home { shard, name: names().next().unwrap(), effects: Vec::new() };
     home.note(view(vec![Member { cores: 2, ..Member::new(NodeId(1)) }]));

@@ -11,7 +11,10 @@
 //! Only what is not whole is dropped when nobody continues it.
 
 mod faults;
+mod moves;
 mod object;
+mod packed;
+mod packing;
 mod repair;
 mod repair_queue;
 mod scrub;
@@ -28,8 +31,11 @@ use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Fingerprint, ImageId, LogIndex, NodeId, ObjectId, Sequence};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::peer::{LeaderRequest, PeerMessage};
+use proto::versions::Version;
 
+use self::moves::Moves;
 use self::object::{Chunk, Object};
+use self::packed::Packed;
 pub(crate) use self::repair::is_of_repair;
 use self::repair_queue::Repairs;
 use self::scrub::Scrub;
@@ -38,7 +44,7 @@ use crate::image::store::chunks::{ChunkId, Chunks, ReadPurpose, Unread};
 use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::seam::context::Context;
-use crate::seam::io::{Body, Claim, Now, Ticket};
+use crate::seam::io::{Body, ChunkFileStart, Claim, CoreNote, Now, Ticket};
 use crate::seam::limits::{HOLDER_LOOK_US, RECEIVING_MAX, REPAIR_AFTER_US, UNCLAIMED_MAX};
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::Purpose;
@@ -47,7 +53,12 @@ use crate::seam::start::ShardConfig;
 /// The objects on one core's disk.
 pub(crate) struct Holder {
     pub chunks: Chunks,
-    objects: BTreeMap<ObjectId, Object>,
+    packed: Packed,
+    objects: BTreeMap<ObjectId, Object>, // those that are not packed
+    to_pack: Vec<ObjectId>,              // perhaps, with the next turn
+    sweep: Option<ImageId>,              // where it continues
+    moves: Moves,
+    owes_claims_answer: bool,
     undecided: BTreeSet<ObjectId>, // the objects without a claim
     receiving: usize,              // objects that set space aside
     image_bytes: u64,              // payload of all chunks
@@ -69,10 +80,15 @@ impl fmt::Debug for Holder {
 }
 
 impl Holder {
-    /// Takes over what was found on disk. Claims follow.
-    pub fn new(chunks: Chunks, mut found: Vec<Slot>, config: &ShardConfig, now: Now) -> Holder {
-        let mut holder = Holder {
+    /// The files that were found on disk follow, and then the claims.
+    pub fn new(chunks: Chunks, config: &ShardConfig, now: Now) -> Holder {
+        Holder {
             chunks,
+            packed: Packed::default(),
+            to_pack: Vec::new(),
+            sweep: None,
+            moves: Moves::default(),
+            owes_claims_answer: false,
             objects: BTreeMap::new(),
             undecided: BTreeSet::new(),
             receiving: 0,
@@ -85,20 +101,13 @@ impl Holder {
             spares: Spares::default(),
             bad_before: Vec::new(),
             scrub: Scrub::new(config.scrub_pass_us, now),
-        };
-        found.sort_unstable_by_key(|slot| (slot.object, slot.chunk, slot.birth));
-        let mut objects = Vec::with_capacity(found.len());
-        for slots in found.chunk_by(|one, next| one.object == next.object) {
-            let mut object = Object::new(slots[0].object, now.mono_us);
-            for slot in slots.iter().rev() {
-                holder.image_bytes += holder.spares.place(&mut holder.chunks, &mut object, *slot);
-            }
-            objects.push((slots[0].object, object));
         }
-        drop(found); // The maps can use its memory.
-        holder.undecided = objects.iter().map(|(object, _)| *object).collect();
-        holder.objects = objects.into_iter().collect();
-        holder
+    }
+
+    /// A file was read, at the start or later.
+    pub fn on_file_found(&mut self, found: ChunkFileStart, now: Now) {
+        let slots = self.chunks.space.take_over(found);
+        self.take_over(slots, now);
     }
 
     /// An ingest sends a chunk.
@@ -116,6 +125,7 @@ impl Holder {
         if u64::from(body.length) != chunk_length(object.fingerprint.length, offset) {
             return cx.release(body.buf);
         }
+        self.unpack(object.image, cx.now);
         if let Err((refusal, text)) = self.begin(cx, object, leaves) {
             cx.release(body.buf);
             return refuse(cx, from, object, refusal, text);
@@ -139,6 +149,7 @@ impl Holder {
 
     /// An ingest asks how much is here.
     pub fn on_ask(&mut self, cx: &mut Context<'_>, from: Address, object: ObjectId) {
+        self.unpack(object.image, cx.now);
         if let Some(known) = self.objects.get_mut(&object) {
             (known.touched_us, known.ingest, known.is_asked) = (cx.now.mono_us, Some(from), true);
             self.verify(cx, object);
@@ -161,9 +172,11 @@ impl Holder {
     /// Asks for what the inputs so far made due.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
         self.repair_after_rest(cx);
+        self.pack();
+        self.move_chunks(cx);
         self.chunks.turn(cx);
-        if self.claims_complete {
-            self.scrub.turn(cx, &self.objects, &mut self.chunks);
+        if self.claims_complete && !self.repairs.is_crowded() {
+            self.scrub.turn(cx, (&self.objects, &self.packed), &mut self.chunks);
         }
         if Mutant::ConfirmBeforeSync.is_planted() {
             self.chunks.under_way().into_iter().for_each(|(id, slot)| self.confirm(cx, id, slot));
@@ -171,13 +184,13 @@ impl Holder {
     }
 
     fn confirm(&mut self, cx: &mut Context<'_>, ChunkId { object, number }: ChunkId, slot: Slot) {
-        let chunk = self.objects.get_mut(&object).map(|known| &mut known.chunks[number as usize]);
-        match chunk {
-            Some(chunk @ Chunk::InFlight) => *chunk = Chunk::Durable(slot),
-            Some(Chunk::Durable(known)) if *known == slot => return, // Only a wrong decision confirms twice.
-            // Dropped meanwhile, and perhaps begun again.
-            _ => return self.chunks.free(slot.extent),
+        match self.chunk(ChunkId { object, number }) {
+            Some(Chunk::InFlight) => {}
+            Some(Chunk::Durable(known)) if known == slot => return, // Only a wrong decision confirms twice.
+            // Moved; or dropped meanwhile, and perhaps begun again.
+            _ => return self.on_copy(cx, slot),
         }
+        self.objects.get_mut(&object).expect("it is being written").chunks[number as usize] = Chunk::Durable(slot);
         // A drive may take writes and read nothing. There a repair counts only when it was read back.
         if self.chunks.space.fails_reads(&slot) && self.repairs.bad.contains(&object) {
             self.chunks.space.note_unreadable(&slot);
@@ -247,12 +260,26 @@ impl Holder {
 
     /// A record names this core as holder of these bytes.
     pub fn on_claim(&mut self, cx: &mut Context<'_>, claim: Claim) {
-        let Claim { image, fingerprint, index, is_coming } = claim;
-        let (object, now_us) = (ObjectId { image, fingerprint }, cx.now.mono_us);
+        if !self.claim_packed(claim) {
+            self.unpack(claim.image, cx.now);
+            self.claim_object(claim, cx.now.mono_us);
+        }
+    }
+
+    fn was_bad(&self, image: ImageId) -> bool {
+        self.bad_before.iter().any(|range| range.contains(&image))
+    }
+
+    fn claim_object(&mut self, Claim { image, fingerprint, index, is_coming }: Claim, now_us: u64) {
+        let object = ObjectId { image, fingerprint };
+        let was_bad = self.was_bad(image);
         let known = self.objects.entry(object).or_insert_with(|| Object::new(object, now_us));
+        if (known.claim, known.is_coming) == (index, is_coming) {
+            return; // A walk repeats it.
+        }
+        self.to_pack.push(object);
         (known.claim, known.is_whole, known.is_coming) = (index, false, is_coming);
         // A new copy may count already, by a record that is not applied yet. So what was found of it is kept, and read again.
-        let was_bad = self.bad_before.iter().any(|range| range.contains(&image));
         for chunk in known.chunks.iter_mut().filter(|_| !is_coming && !was_bad) {
             if let Chunk::Found(slot) | Chunk::Doubted(slot) = *chunk {
                 *chunk = Chunk::Durable(slot);
@@ -276,6 +303,7 @@ impl Holder {
 
     /// The record does not name this core any more, or nobody waits for its image.
     pub fn on_free(&mut self, cx: &mut Context<'_>, image: ImageId, index: LogIndex) {
+        self.unpack(image, cx.now);
         let claimed = self.of_image(image).find(|(_, known)| known.claim == index).map(|(object, _)| object);
         if let Some(object) = claimed {
             self.drop_object(cx, object);
@@ -283,8 +311,17 @@ impl Holder {
     }
 
     /// All claims of the records applied at start were told.
-    pub fn on_claims_complete(&mut self) {
+    pub fn on_claims_complete(&mut self, cx: &mut Context<'_>) {
         self.claims_complete = true;
+        self.sweep(cx);
+    }
+
+    /// Core 0 has more claims. They wait until the files are read, or their chunks would seem to be missing.
+    pub fn on_claims_ask(&mut self, cx: &mut Context<'_>) {
+        self.owes_claims_answer = self.chunks.space.is_loading();
+        if !self.owes_claims_answer {
+            cx.tell(CoreId(0), CoreNote::ClaimsTaken);
+        }
     }
 
     /// The next images of which no record is known here, at most `UNCLAIMED_MAX`. After the last one it begins again.
@@ -312,10 +349,11 @@ impl Holder {
 
     /// The chunk of a claimed or whole object as it lies on disk. A home may know of its record before this core does.
     pub fn slot(&self, object: ObjectId, offset: u64) -> Option<Slot> {
-        let known = self.objects.get(&object).filter(|known| known.claim != LogIndex(0) || known.is_whole)?;
-        match known.chunks.get((offset / CHUNK_BYTES_MAX as u64) as usize)? {
-            Chunk::Durable(slot) => Some(*slot),
-            Chunk::Found(slot) | Chunk::Doubted(slot) if !known.is_coming => Some(*slot),
+        let known = self.objects.get(&object);
+        match self.chunk(ChunkId { object, number: (offset / CHUNK_BYTES_MAX as u64) as u32 })? {
+            _ if known.is_some_and(|known| known.claim == LogIndex(0) && !known.is_whole) => None,
+            Chunk::Durable(slot) => Some(slot),
+            Chunk::Found(slot) | Chunk::Doubted(slot) if known.is_some_and(|known| !known.is_coming) => Some(slot),
             _ => None,
         }
     }
@@ -335,22 +373,32 @@ impl Holder {
     }
 
     fn chunk(&self, id: ChunkId) -> Option<Chunk> {
-        self.objects.get(&id.object)?.chunks.get(id.number as usize).copied()
+        match self.objects.get(&id.object) {
+            Some(known) => known.chunks.get(id.number as usize).copied(),
+            None => self.packed_chunk(id),
+        }
     }
 
     /// Uploads, claimed images, image bytes.
     pub fn counts(&self) -> (u64, u64, u64) {
         let claimed = self.objects.len() - self.undecided.len();
-        (self.receiving as u64, claimed as u64, self.image_bytes)
+        (self.receiving as u64, claimed as u64 + self.packed.claimed(), self.image_bytes)
     }
 
     /// Time passes: repairs, reads again, drops what nobody continues.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.repair(cx);
-        self.chunks.check_drives(cx);
-        self.scrub.on_tick(cx.now, self.objects.len(), self.image_bytes);
+        self.chunks.space.rescan(cx);
+        if !self.repairs.is_crowded() {
+            self.chunks.probe(cx);
+        }
+        if self.claims_complete {
+            self.sweep(cx);
+            self.chunks.space.on_tick(cx.view.enabled >= Version::PAGES);
+        }
+        self.scrub.on_tick(cx.now, self.objects.len() + self.packed.claimed() as usize, self.image_bytes);
         self.chunks.expire_cached(cx);
-        let hopeless = self.chunks.take_hopeless(cx);
+        let hopeless = self.chunks.take_hopeless(cx, |id| self.moves.has(id));
         self.refuse_for_space(cx, hopeless);
         let now_us = cx.now.mono_us;
         if now_us < self.look_us || !self.claims_complete || !cx.view.contact {
@@ -454,6 +502,9 @@ impl Holder {
         let length = object.fingerprint.length;
         let blocks = blocks_of_image(length);
         if !self.chunks.space.has_room_for(blocks) {
+            if !self.claims_complete {
+                return Err((Refusal::NotReady, "the node does not know its free space yet; try again".to_owned()));
+            }
             let room = self.chunks.space.room_bytes();
             let text = format!("no space: the image has {length} bytes, node {} has room for {room}", cx.me.node);
             return Err((Refusal::NoSpace, text));
@@ -518,6 +569,7 @@ impl Holder {
     fn refuse_for_space(&mut self, cx: &mut Context<'_>, chunks: Vec<ChunkId>) {
         for id in chunks {
             let object = id.object;
+            self.moves.take(id);
             if !matches!(self.chunk(id), Some(Chunk::InFlight)) {
                 continue;
             }

@@ -154,12 +154,10 @@ pub enum DiskError {
 }
 
 /// Room for new chunk files of a core.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Room {
     /// Free bytes on the filesystem of the drive.
     pub free_bytes: u64,
-    /// Number of files for which there are descriptors left.
-    pub files: u64,
 }
 
 /// A chunk file as found.
@@ -169,7 +167,7 @@ pub struct ChunkFileStart {
     pub file: FileId,
     /// Of its slots.
     pub signature: u64,
-    /// The slots in it: `layout::TABLE_BYTES` bytes. It is closed.
+    /// The slots in it: a whole table, or a list. It is closed.
     pub table: Vec<u8>,
 }
 
@@ -180,6 +178,11 @@ pub enum Scanned {
     All,
     /// Some cannot be read.
     Partly {
+        /// The last of those.
+        last: FileId,
+    },
+    /// The start has left some for `Effect::DriveScan`, because there are many.
+    Loading {
         /// The last of those.
         last: FileId,
     },
@@ -290,6 +293,11 @@ pub enum Input {
     },
     /// Completion of `Effect::FileClose`.
     FileClosed {
+        /// Which file.
+        file: FileId,
+    },
+    /// Completion of `Effect::FileRemove`.
+    FileRemoved {
         /// Which file.
         file: FileId,
     },
@@ -473,10 +481,17 @@ pub enum Effect {
         file: FileId,
         /// Its signature.
         signature: u64,
-        /// The whole table.
+        /// The slots.
         table: Vec<u8>,
+        /// They are a list, not a whole table. Programs before `Version::PAGES` cannot read that.
+        is_list: bool,
     },
-    /// Tries again to read the chunk files that the start could not.
+    /// Removes a closed chunk file. That need not become durable.
+    FileRemove {
+        /// Which file.
+        file: FileId,
+    },
+    /// Reads the chunk files that the start did not.
     DriveScan {
         /// Which drive.
         drive: DriveId,
@@ -651,7 +666,7 @@ pub enum CoreNote {
     ClaimsAsk,
     /// To core 0: the answer.
     ClaimsTaken,
-    /// From core 0, once after start: the claims of all recovered records were sent.
+    /// From core 0, after a start or a received snapshot: all claims were sent.
     ClaimsComplete,
     /// To core 0, after start and with each report: stored images that no claim names.
     Unclaimed {

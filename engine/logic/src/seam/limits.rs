@@ -176,6 +176,12 @@ pub const PROBE_READS: usize = 16;
 pub const YIELDED_US: u64 = 60_000_000;
 /// Images whose bytes are fetched again at the same time.
 pub const REPAIRS_MAX: usize = 32;
+/// Images that a core keeps ready for repair. Further ones stay packed until their turn.
+pub const LACKING_MAX: usize = 65_536;
+/// Packed chunks that a core looks through per tick for those that need attention.
+pub const SWEEP_LOOKS_MAX: usize = 32_768;
+/// Images that it unpacks per tick.
+pub const SWEEP_IMAGES_MAX: usize = 1024;
 /// Records per tick in which a leader looks for holders of former lives.
 pub const FORMER_LOOKS_MAX: usize = 4096;
 /// Images per tick that are checked for whether their repair can begin.

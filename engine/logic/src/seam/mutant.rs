@@ -252,6 +252,8 @@ mutants! {
     QueryWithoutBarrier = "query-without-barrier",
     /// A core hears that an image is decided before a walk has told its claim (P1).
     DecidedDuringWalk = "decided-during-walk",
+    /// A move ends without a look at whether its chunk is still there (P3).
+    MoveUnchecked = "move-unchecked",
     /// A root becomes durable before its pages (P4).
     RootBeforePages = "root-before-pages",
     /// Descriptions leave memory before their snapshot is durable (P4).

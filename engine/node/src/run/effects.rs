@@ -61,7 +61,10 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         Effect::ChunkRead { ticket, extent, length } => reads.push(ChunkRead { ticket, extent, length }),
         Effect::FileCreate { file } => storage::file_create(core, file),
         Effect::FileOpen { file, signature } => storage::file_open(core, file, signature),
-        Effect::FileClose { file, signature, table } => storage::file_close(core, file, signature, table),
+        Effect::FileClose { file, signature, table, is_list } => {
+            storage::file_close(core, file, signature, table, is_list)
+        }
+        Effect::FileRemove { file } => storage::file_remove(core, file),
         Effect::DriveScan { drive, skips_errors } => drives::scan(core, drive, skips_errors),
         Effect::BookmarkWrite(bytes) => core.bookmark.set(Some(bytes)),
         Effect::LogFlush { ticket, drop_from, writes } => storage::log_flush(core, ticket, drop_from, writes),

@@ -244,7 +244,7 @@ async fn recover(
     let shard = Shard::of(config, recovered_store, group);
     // A start that is refused changes nothing, so the files are repaired only now.
     let chunks = ChunkFiles::new(dir, core, pools.of_reads().clone());
-    store.open(&chunks).await?;
+    store.open(&chunks)?;
     let repairs = store.repairs.iter().chain(found.iter().flat_map(GroupFound::repairs));
     repairs.for_each(|repair| tracing::warn!("repaired: {repair}"));
     // A new node reports its own state.

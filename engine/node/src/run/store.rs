@@ -1,6 +1,7 @@
-//! Reads and opens the chunk files of a core at its start. A drive that fails does not stop that, unless the data directory fails a write.
+//! Reads the first chunk files of a core at its start, and leaves the others to a scan.
+//! A drive that fails does not stop that, unless the data directory fails a write.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use disk::chunk_files::{self, ChunkOpenError};
@@ -9,12 +10,13 @@ use disk::error::is_device_fault;
 use disk::{ChunkFiles, DataDir, DataDirView, Repair};
 
 use logic::image::store::layout::drive_of;
-use logic::seam::io::{ChunkFileStart, DriveId, FileId, Input, Now, Room};
+use logic::seam::io::{ChunkFileStart, DriveId, FileId, Input, Now, Room, Scanned};
 use logic::seam::start::{DriveStart, ShardConfig};
 use logic::shard::RecoveredStore;
 
 use crate::core::Core;
 use crate::error::NodeError;
+use crate::limits::START_TABLE_BYTES;
 use crate::storage::drives;
 
 /// The chunk files of a core as found.
@@ -25,6 +27,8 @@ pub(super) struct StoreFound {
     files: Vec<FileId>,        // those that were read
     open: Vec<ChunkFileStart>, // whose tables are to be written
     bookmark: Option<Vec<u8>>,
+    read_bytes: usize,
+    loading: BTreeSet<DriveId>, // they have files that were not tried
 }
 
 impl StoreFound {
@@ -41,7 +45,7 @@ impl StoreFound {
             let scan = found.scans.entry(drive).or_insert(ChunkScan::new(dir.clone(), core, drive));
             listed.extend(scan.unread().map_err(refusal)?);
         }
-        let drives = drive_starts(dir.view(), listed.len() as u64)?;
+        let drives = drive_starts(dir.view())?;
         let mut bad = None;
         // One after the other: all tables together may need more memory than there is.
         let files = listed.into_iter().map_while(|file| found.read_file(file).map_err(|error| bad = Some(error)).ok());
@@ -50,26 +54,24 @@ impl StoreFound {
     }
 
     fn read_file(&mut self, file: FileId) -> Result<Option<ChunkFileStart>, ChunkOpenError> {
+        if self.read_bytes >= START_TABLE_BYTES {
+            self.loading.insert(drive_of(file));
+            return Ok(None);
+        }
         let Some(found) = self.scan(drive_of(file)).read(file, false)? else { return Ok(None) };
+        self.read_bytes += drives::weight(&found.start);
         self.files.push(file);
         self.repairs.extend(found.repairs);
         self.open.extend(found.is_open.then(|| found.start.clone()));
         Ok(Some(found.start))
     }
 
-    /// Repairs the files, and opens them.
-    pub(super) async fn open(&mut self, chunks: &ChunkFiles) -> Result<(), NodeError> {
+    /// Repairs the files, and makes them known.
+    pub(super) fn open(&mut self, chunks: &ChunkFiles) -> Result<(), NodeError> {
         for found in std::mem::take(&mut self.open) {
             self.scan(drive_of(found.file)).mend(&found).map_err(refusal)?;
         }
-        for file in std::mem::take(&mut self.files) {
-            let Err(error) = chunks.add(file).await else { continue };
-            let error = ChunkOpenError::System { path: chunks.path(file), action: "open the chunk file", error };
-            if !error.is_device_fault() {
-                return Err(refusal(error));
-            }
-            self.scan(drive_of(file)).write_error = Some(error);
-        }
+        self.files.drain(..).for_each(|file| chunks.add(file));
         self.scan(DriveId(0)).write_error.take().map_or(Ok(()), |error| Err(refusal(error)))
     }
 
@@ -87,7 +89,11 @@ impl StoreFound {
             if let Some(error) = &scan.write_error {
                 drives::fail(core, drive, &error.to_string());
             }
-            inputs.push(Input::DriveScanned { drive, scanned: scan.scanned() });
+            let scanned = match scan.scanned() {
+                Scanned::Partly { last } if self.loading.contains(&drive) => Scanned::Loading { last },
+                scanned => scanned,
+            };
+            inputs.push(Input::DriveScanned { drive, scanned });
             inputs.extend(core.writes.is_retired(drive).then_some(Input::DriveFailed { drive }));
             core.drives[&drive].scan.set(Some(scan));
         }
@@ -103,12 +109,11 @@ fn refusal(error: ChunkOpenError) -> NodeError {
     NodeError::Data { text: error.to_string() }
 }
 
-/// The drives of a core that has so many chunk files.
-fn drive_starts(dir: &DataDirView, files: u64) -> Result<Vec<DriveStart>, NodeError> {
+fn drive_starts(dir: &DataDirView) -> Result<Vec<DriveStart>, NodeError> {
     let starts = dir.drives().map(|(drive, path)| {
-        let room = match chunk_files::room(dir, path, files) {
+        let room = match chunk_files::room(path) {
             Ok(room) => room,
-            Err(error) if is_device_fault(&error) => Room { free_bytes: 0, files: 0 },
+            Err(error) if is_device_fault(&error) => Room { free_bytes: 0 },
             Err(error) => {
                 return Err(NodeError::Data {
                     text: format!("{}: free space cannot be read: {error}", path.display()),

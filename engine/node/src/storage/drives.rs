@@ -1,4 +1,4 @@
-//! Drives that fail: retires them, stops waiting for those that hang, and reads the files that the start could not.
+//! Drives that fail: retires them, stops waiting for those that hang, and reads the files that the start did not.
 
 use std::rc::Rc;
 use std::sync::mpsc::{self, SyncSender, TryRecvError};
@@ -11,7 +11,7 @@ use logic::seam::io::{ChunkFileStart, DiskError, DriveId, Input, Scanned, Ticket
 
 use crate::core::Core;
 use crate::core::buffers::BufferUse;
-use crate::limits::{DRIVE_HANGS_US, SCAN_FILES_AHEAD};
+use crate::limits::{DRIVE_HANGS_US, SCAN_BATCH_BYTES, SCAN_BATCHES_AHEAD, SCAN_REST};
 
 /// A write or sync has failed. That ends the node if the drive is its data directory, and retires any other drive.
 pub(crate) fn fail(core: &Core, drive: DriveId, why: &str) {
@@ -64,7 +64,7 @@ pub(crate) fn on_tick(core: &Core) {
 
 /// What the thread of a scan reports.
 enum Step {
-    Found(ChunkFileStart),
+    Found(Vec<ChunkFileStart>),
     WriteFailed(String),
     Done(Box<ChunkScan>),
 }
@@ -73,7 +73,7 @@ enum Step {
 pub(crate) fn scan(core: &Rc<Core>, drive: DriveId, skips_errors: bool) {
     let mut scan = core.drives[&drive].scan.take().expect("logic asks for one scan at a time");
     let is_retired = core.writes.is_retired(drive);
-    let (steps, reported) = mpsc::sync_channel(SCAN_FILES_AHEAD);
+    let (steps, reported) = mpsc::sync_channel(SCAN_BATCHES_AHEAD);
     let spawned = thread::Builder::new().name("drive-scan".to_owned()).spawn(move || {
         if let Err(error) = read_files(&mut scan, skips_errors, is_retired, &steps) {
             tracing::error!("{error}");
@@ -90,11 +90,13 @@ pub(crate) fn scan(core: &Rc<Core>, drive: DriveId, skips_errors: bool) {
         let next = || Some(reported.try_recv()).filter(|step| !matches!(step, Err(TryRecvError::Empty)));
         loop {
             match own.ticked.until(next).await.expect("the thread reports its end") {
-                Step::Found(found) => {
-                    if let Err(error) = own.chunks.add(found.file).await {
-                        fail(&own, drive, &format!("cannot open {}: {error}", own.chunks.path(found.file).display()));
+                Step::Found(batch) => {
+                    for found in batch {
+                        own.chunks.add(found.file);
+                        own.inputs.push(Input::FileFound(found));
                     }
-                    own.inputs.push(Input::FileFound(found));
+                    // Logic takes them in before the next ones come, and the core does its other work in between.
+                    glommio::timer::sleep(SCAN_REST).await;
                 }
                 Step::WriteFailed(why) => fail(&own, drive, &why),
                 Step::Done(scan) => return end_scan(&own, drive, *scan),
@@ -123,6 +125,7 @@ fn read_files(
     steps: &SyncSender<Step>,
 ) -> Result<(), ChunkOpenError> {
     let mut result = Ok(());
+    let mut batch = Vec::new();
     for file in scan.unread()? {
         let found = scan.read(file, skips_errors).unwrap_or_else(|error| {
             result = Err(error);
@@ -135,11 +138,22 @@ fn read_files(
         {
             scan.write_error = Some(error);
         }
+        found.repairs.iter().for_each(|repair| tracing::warn!("repaired: {repair}"));
         // First, so that logic never writes to this file.
         let failure = scan.write_error.as_ref().map(|error| Step::WriteFailed(error.to_string()));
-        if failure.into_iter().chain([Step::Found(found.start)]).any(|step| steps.send(step).is_err()) {
+        batch.push(found.start);
+        let is_full = batch.iter().map(weight).sum::<usize>() >= SCAN_BATCH_BYTES;
+        let full = is_full.then(|| Step::Found(std::mem::take(&mut batch)));
+        if failure.into_iter().chain(full).any(|step| steps.send(step).is_err()) {
             break;
         }
     }
+    // Nobody listens if the node has ended.
+    let _ = steps.send(Step::Found(batch));
     result
+}
+
+/// The work of reading a file, as bytes of a table. Opening it counts, too.
+pub(crate) fn weight(found: &ChunkFileStart) -> usize {
+    found.table.len() + (32 << 10)
 }

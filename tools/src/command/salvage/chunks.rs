@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use client::ImageSource;
 use disk::chunk_file_header::ChunkFileHeader;
 use logic::image::store::layout::{DATA_OFFSET, FILE_BLOCKS, SLOT_BYTES, TABLE_BYTES, TABLE_OFFSET};
-use logic::image::store::slot::{Slot, signature_at};
+use logic::image::store::slot::{Slot, entries_in, signature_at};
 use logic::seam::io::FileId;
 use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::{Fingerprint, ObjectId};
@@ -119,7 +119,7 @@ impl Chunks {
             Slot::decode(bytes, id, block, signature)
         };
         let mut outcome = files::fill(&file, TABLE_OFFSET, buffer);
-        let table = buffer.chunks(SLOT_BYTES).zip(0..).filter_map(|(bytes, block)| decode(bytes, block));
+        let table = entries_in(buffer).filter_map(|(bytes, block)| decode(bytes, block));
         table.for_each(|slot| self.add(&path, &slot));
         let piece = &mut buffer[..PIECE_BYTES];
         let mut extent_end = 0;

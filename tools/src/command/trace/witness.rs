@@ -226,7 +226,7 @@ impl Witness {
             };
             let path = view.chunk_path(core, start.file);
             // The code that runs when a node starts decides which slots count.
-            let (_, slots) = Space::recover([start], Room { free_bytes: 0, files: 0 }, 0);
+            let (_, slots) = Space::recover([start], Room { free_bytes: 0 }, 0);
             found.chunks.extend(slots.iter().filter(|slot| slot.object.image == image).map(|slot| chunk(slot, &path)));
         }
         found.chunks.sort_by_key(|chunk| chunk.number);

@@ -51,11 +51,23 @@ impl Reports {
         self.unchecked.retain(|&index| applied < index && index <= last);
     }
 
-    /// A client of `core` asks for the status of the node. All cores report first.
-    pub fn ask(&mut self, cx: &mut Context<'_>, cores: u16, (core, conn, request): (CoreId, ConnId, RequestId)) {
+    /// A client of `core` asks for the status of the node. All cores report first. Claims that they have not heard count as a repair.
+    pub fn ask(
+        &mut self,
+        cx: &mut Context<'_>,
+        cores: u16,
+        (core, conn, request): (CoreId, ConnId, RequestId),
+        lack_claims: bool,
+    ) {
         let missing: BTreeSet<CoreId> = (0..cores).map(CoreId).collect();
         missing.iter().for_each(|&core| cx.tell(core, CoreNote::ReportAsk));
-        self.asked.push(Asked { core, conn, request, missing, unchecked: self.unchecked.len() as u64 });
+        self.asked.push(Asked {
+            core,
+            conn,
+            request,
+            missing,
+            unchecked: self.unchecked.len() as u64 + u64::from(lack_claims),
+        });
     }
 
     /// A core has reported. Answers the clients that waited only for this report. `status` gives the rest of the node's

@@ -2,13 +2,12 @@
 //!
 //! Only wrong bytes free a slot. A claimed object is repaired; of an undecided one, the sender sends the chunks again.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use proto::error::Refusal;
-use proto::ids::{LogIndex, ObjectId};
+use proto::ids::{ImageId, LogIndex, ObjectId};
 
-use super::object::{Chunk, Object};
+use super::object::Chunk;
 use super::{Holder, refuse};
 use crate::image::store::chunks::{ChunkId, Unread};
 use crate::image::store::slot::Slot;
@@ -30,6 +29,8 @@ impl Holder {
             // Nothing would try a spare again, so it would be reported for ever.
             return self.chunks.space.forget_unreadable(slot.extent);
         }
+        self.unpack(object.image, cx.now);
+        self.to_pack.push(object);
         match read {
             Ok(()) => return self.spares.free(&mut self.chunks, id),
             Err(Unread::Refused) => return,
@@ -54,6 +55,7 @@ impl Holder {
         let (tickets, unwritten): (Vec<Ticket>, Vec<ChunkId>) = self.chunks.retire(drive).into_iter().unzip();
         let mut hit = BTreeSet::new();
         for id in unwritten {
+            self.moves.take(id);
             if matches!(self.chunk(id), Some(Chunk::InFlight)) {
                 self.vacate(id);
                 self.chunks.uncache(cx, id.object);
@@ -71,6 +73,7 @@ impl Holder {
             }
         }
         hit.into_iter().for_each(|object| self.store_again(cx, object));
+        self.sweep = Some(ImageId::default());
         tickets
     }
 
@@ -85,24 +88,18 @@ impl Holder {
         }
     }
 
-    /// Takes over the chunks in files that the start could not read.
+    /// An attempt to read the files of a drive has ended.
     pub fn on_scanned(&mut self, cx: &mut Context<'_>, drive: DriveId, scanned: Scanned) {
-        let mut found = self.chunks.space.on_scanned(drive, scanned, cx.now.mono_us);
-        found.sort_unstable_by_key(|slot| Reverse(slot.birth));
-        for slot in found {
-            let known = self.objects.entry(slot.object).or_insert_with(|| {
-                self.undecided.insert(slot.object);
-                Object::new(slot.object, cx.now.mono_us)
-            });
-            self.image_bytes += self.spares.place(&mut self.chunks, known, slot);
-            self.repairs.hopeless.remove(&slot.object);
+        self.chunks.space.on_scanned(drive, scanned, cx.now.mono_us);
+        if self.owes_claims_answer {
+            self.on_claims_ask(cx);
         }
     }
 
     /// For the node's status.
     pub fn store_status(&self) -> StoreStatus {
         let space = &self.chunks.space;
-        let hidden = if space.may_hide_chunks() { self.repairs.lacking.len() } else { 0 };
+        let hidden = if space.may_hide_chunks() && !space.is_loading() { self.repairs() as usize } else { 0 };
         let unreadable = space.unreadable_objects().max(hidden) as u64;
         StoreStatus {
             drives: space.statuses(),
@@ -124,7 +121,7 @@ impl Holder {
 
     /// Continues where an earlier process ended.
     pub fn resume(&mut self, bookmark: &Bookmark, now: Now) {
-        self.scrub.resume(bookmark.images, now, &self.objects);
+        self.scrub.resume(bookmark.images, now);
         if !Mutant::ForgetBadCopies.is_planted() {
             self.bad_before.clone_from(&bookmark.bad);
         }

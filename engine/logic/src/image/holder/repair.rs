@@ -36,7 +36,8 @@ pub(crate) fn is_of_repair(request: RequestId) -> bool {
 impl Holder {
     /// Claimed objects that are not known to be whole on drives that work.
     pub fn repairs(&self) -> u64 {
-        self.repairs.lacking.len() as u64
+        let may_be_more = self.sweep.is_some() && self.chunks.space.has_retired();
+        self.repairs.lacking.len() as u64 + self.packed.deferred() + u64::from(may_be_more)
     }
 
     /// Core 0 tells what the fetching must leave room for.
@@ -261,6 +262,7 @@ impl Holder {
             return;
         }
         self.repairs.end(object);
+        self.to_pack.push(object);
         if known.sum() != Some(object.fingerprint) {
             // Some chunk is not what was accepted, and only all of them together tell.
             for chunk in &mut known.chunks {
@@ -307,6 +309,7 @@ impl Holder {
             self.repairs.copied.retain(|object| {
                 let known = objects.get_mut(object).expect("it leaves both at once");
                 known.is_coming = !records.contains(&known.claim);
+                self.to_pack.extend((!known.is_coming).then_some(*object));
                 known.is_coming
             });
         }

@@ -7,7 +7,8 @@ use proto::ids::{Address, Fingerprint, ObjectId, RequestId};
 
 use super::throttle::Throttle;
 use crate::image::store::chunks::ChunkId;
-use crate::seam::limits::{FETCH_AGAIN_US, REPAIR_LOOKS_MAX, REPAIRS_MAX};
+use crate::seam::limits::{FETCH_AGAIN_US, LACKING_MAX, REPAIR_LOOKS_MAX, REPAIRS_MAX};
+use crate::seam::mutant::sized;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
@@ -47,6 +48,16 @@ impl Repairs {
     /// Requests are numbered from a random start, so that an answer to an earlier process is ignored.
     pub fn new(entropy: u64, bytes_per_second: u64) -> Repairs {
         Repairs { last_request: entropy >> 1, throttle: Throttle::new(bytes_per_second), ..Repairs::default() }
+    }
+
+    /// Whether so many wait that nobody should look for more.
+    pub fn is_crowded(&self) -> bool {
+        self.lacking.len() >= sized(LACKING_MAX, 8)
+    }
+
+    /// Whether anything is still to be done about an object.
+    pub fn concerns(&self, object: ObjectId) -> bool {
+        self.lacking.contains_key(&object) || self.copied.contains(&object)
     }
 
     /// Whether another chunk may be fetched now.

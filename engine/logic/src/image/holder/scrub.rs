@@ -3,12 +3,12 @@
 //! A pass reads as fast as it must to end in time, a few chunks at once. Its work is counted in bytes, plus `OBJECT_COST` for each image.
 
 use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Unbounded};
 
 use proto::ids::{ImageId, LogIndex, ObjectId};
 use proto::limits::CHUNK_BYTES_MAX;
 
 use super::object::{Chunk, Object};
+use super::packed::Packed;
 use crate::image::store::chunks::{Chunks, ReadPurpose};
 use crate::image::store::slot::Slot;
 use crate::seam::bookmark::Progress;
@@ -36,14 +36,14 @@ pub(crate) struct Scrub {
     pass_us: u64, // time between the beginnings of two passes, at least; 0 if there are none
     next: Now,    // when the next pass begins
     pass: Option<Pass>,
-    reads: Vec<(ObjectId, u32)>, // under way, the oldest first
-    reading: u64,                // bytes
-    late_us: u64,                // how long a pass takes, if that is longer than `pass_us`; else 0
+    reads: Vec<(ImageId, u32)>, // under way, the oldest first
+    reading: u64,               // bytes
+    late_us: u64,               // how long a pass takes, if that is longer than `pass_us`; else 0
 }
 
 #[derive(Debug)]
 struct Pass {
-    at: (ObjectId, u32), // the next chunk
+    at: (ImageId, u32), // the next chunk
     begun_us: u64,
     rate: u64,    // work per second; it never falls
     paid_us: u64, // the work so far was due by then
@@ -66,24 +66,16 @@ impl Scrub {
     /// For the bookmark.
     pub(super) fn progress(&self) -> Progress<(ImageId, u32)> {
         let at = self.reads.first().or(self.pass.as_ref().map(|pass| &pass.at));
-        Progress { due_ms: self.next.wall_ms, at: at.map(|(object, number)| (object.image, *number)) }
+        Progress { due_ms: self.next.wall_ms, at: at.copied() }
     }
 
     /// Continues where an earlier process ended.
-    pub(super) fn resume(
-        &mut self,
-        progress: Progress<(ImageId, u32)>,
-        now: Now,
-        objects: &BTreeMap<ObjectId, Object>,
-    ) {
+    pub(super) fn resume(&mut self, progress: Progress<(ImageId, u32)>, now: Now) {
         self.next = progress.due(now, self.pass_us);
-        let Some((image, number)) = progress.at.filter(|_| self.pass_us > 0) else { return };
-        let first = ObjectId { image, ..ObjectId::default() };
-        let object = objects.range(first..).next().map(|(object, _)| *object).filter(|object| object.image == image);
+        let Some(at) = progress.at.filter(|_| self.pass_us > 0) else { return };
         let begun_us = now.mono_us;
         let sample = Sample { begun_us, total: u64::MAX, done: 0 };
-        self.pass =
-            Some(Pass { at: (object.unwrap_or(first), number), begun_us, rate: RATE_MIN, paid_us: begun_us, sample });
+        self.pass = Some(Pass { at, begun_us, rate: RATE_MIN, paid_us: begun_us, sample });
     }
 
     /// Seconds that a pass takes, if that is longer than it should; else 0.
@@ -97,36 +89,39 @@ impl Scrub {
     }
 
     /// Reads the chunks that are due.
-    pub(super) fn turn(&mut self, cx: &mut Context<'_>, objects: &BTreeMap<ObjectId, Object>, chunks: &mut Chunks) {
+    pub(super) fn turn(
+        &mut self,
+        cx: &mut Context<'_>,
+        (objects, packed): (&BTreeMap<ObjectId, Object>, &Packed),
+        chunks: &mut Chunks,
+    ) {
         let now_us = cx.now.mono_us;
         for _ in 0..LOOKS_MAX {
             let has_room =
                 self.reads.len() < READS_MAX && self.reading < READING_BYTES_MAX * chunks.space.count() as u64;
             let Some(pass) = self.pass.as_mut().filter(|pass| has_room && pass.paid_us <= now_us) else { return };
-            let (object, number) = pass.at;
-            let known = objects.get(&object).filter(|known| known.claim != LogIndex(0));
-            let Some(chunk) = known.and_then(|known| known.chunks.get(number as usize)) else {
-                let Some((&next, _)) = objects.range((Excluded(object), Unbounded)).next() else {
-                    return self.end(now_us);
-                };
-                pass.at = (next, 0);
+            let row = packed.from(pass.at).next();
+            let row =
+                row.map(|row| ((row.image, row.chunk), (row.claim != LogIndex(0)).then(|| row.slot(&chunks.space))));
+            let next = row.into_iter().chain(next_of(objects, pass.at)).min_by_key(|(at, slot)| (*at, slot.is_none()));
+            let Some(((image, number), slot)) = next else { return self.end(now_us) };
+            pass.at = (image, number + 1);
+            if number == 0 {
                 pass.pay(now_us, OBJECT_COST);
-                continue;
-            };
-            pass.at = (object, number + 1);
-            if let Chunk::Durable(slot) = chunk {
+            }
+            if let Some(slot) = slot {
                 let cost = u64::from(slot.length);
                 pass.pay(now_us, cost);
-                self.reads.push((object, number));
+                self.reads.push((image, number));
                 self.reading += cost;
-                chunks.read(cx, *slot, ReadPurpose::Scrub);
+                chunks.read(cx, slot, ReadPurpose::Scrub);
             }
         }
     }
 
     /// A chunk was read for the pass.
     pub fn on_read(&mut self, slot: &Slot) {
-        self.reads.retain(|read| *read != (slot.object, slot.chunk));
+        self.reads.retain(|read| *read != (slot.object.image, slot.chunk));
         self.reading -= u64::from(slot.length);
     }
 
@@ -178,6 +173,17 @@ impl Pass {
         self.paid_us = self.paid_us.max(now_us.saturating_sub(CATCH_UP_US)) + scale(work, 1_000_000, self.rate);
         self.sample.done += work;
     }
+}
+
+/// The first chunk from `at` on, with its slot if that is to be read.
+fn next_of(objects: &BTreeMap<ObjectId, Object>, at: (ImageId, u32)) -> Option<((ImageId, u32), Option<Slot>)> {
+    let mut following = objects.range(ObjectId { image: at.0, ..ObjectId::default() }..);
+    following.find_map(|(object, known)| {
+        let number = if object.image == at.0 { at.1 } else { 0 };
+        let chunk = known.chunks.get(number as usize)?;
+        let is_due = known.claim != LogIndex(0) && matches!(chunk, Chunk::Durable(_));
+        Some(((object.image, number), chunk.slot().filter(|_| is_due)))
+    })
 }
 
 /// `value * times / by`, without overflow. A `by` of 0 counts as 1.

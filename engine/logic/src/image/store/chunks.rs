@@ -59,6 +59,8 @@ pub(crate) enum ReadPurpose {
     Verify,
     /// To try a chunk again, or to move it to another drive.
     Repair,
+    /// To drain its file.
+    Move,
     /// To learn how much of a drive fails.
     Probe,
 }
@@ -159,9 +161,8 @@ impl Chunks {
         abandoned
     }
 
-    /// Time passes: looks at the drives that fail.
-    pub fn check_drives(&mut self, cx: &mut Context<'_>) {
-        self.space.rescan(cx);
+    /// Time passes: learns more about the drives that fail.
+    pub fn probe(&mut self, cx: &mut Context<'_>) {
         for slot in self.space.take_probes() {
             self.read(cx, slot, ReadPurpose::Probe);
         }
@@ -180,8 +181,12 @@ impl Chunks {
                 FileStep::Create(file) => Effect::FileCreate { file },
                 FileStep::Open(file) => Effect::FileOpen { file, signature: self.space.signature(file) },
                 FileStep::Close(file, table) => {
-                    Effect::FileClose { file, signature: self.space.signature(file), table }
+                    Effect::FileClose { file, signature: self.space.signature(file), table, is_list: false }
                 }
+                FileStep::List(file, table) => {
+                    Effect::FileClose { file, signature: self.space.signature(file), table, is_list: true }
+                }
+                FileStep::Remove(file) => Effect::FileRemove { file },
             });
         }
     }
@@ -294,12 +299,15 @@ impl Chunks {
         }
     }
 
-    /// Chunks that wait for a file that cannot be made now. Smaller ones may still have room.
-    pub fn take_hopeless(&mut self, cx: &mut Context<'_>) -> Vec<ChunkId> {
+    /// Chunks that wait for a file that cannot be made now. Smaller ones may still have room. While a file is drained, only its own
+    /// chunks give up.
+    pub fn take_hopeless(&mut self, cx: &mut Context<'_>, is_moved: impl Fn(ChunkId) -> bool) -> Vec<ChunkId> {
         let Some(blocks) = self.space.give_up() else { return Vec::new() };
-        let (hopeless, waiting) = std::mem::take(&mut self.waiting)
-            .into_iter()
-            .partition::<VecDeque<_>, _>(|(_, body)| blocks_for(body.length) >= blocks);
+        let is_draining = self.space.draining().is_some();
+        let (hopeless, waiting) =
+            std::mem::take(&mut self.waiting).into_iter().partition::<VecDeque<_>, _>(|(id, body)| {
+                blocks_for(body.length) >= blocks && (!is_draining || is_moved(*id))
+            });
         self.waiting = waiting;
         release(cx, &hopeless.iter().map(|(_, body)| body.buf).collect::<Vec<_>>());
         hopeless.into_iter().map(|(id, _)| id).collect()

@@ -1,6 +1,5 @@
 //! What a core knows about one of its drives. `drives` chooses among them, and `faults` handles those that fail.
 
-use crate::image::store::slot::Slot;
 use crate::image::store::space::Space;
 use crate::seam::io::{DriveId, Extent, FileId};
 
@@ -53,7 +52,7 @@ pub(super) struct Rescan {
     pub due_us: Option<u64>, // `None` during a scan
     pub wait_us: u64,
     pub order: Order,
-    pub found: Vec<Slot>, // by the scan under way
+    pub is_loading: bool, // none has failed: the start left them for later
 }
 
 /// How far an operator's order to give up these files is carried out.

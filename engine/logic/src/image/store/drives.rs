@@ -27,37 +27,68 @@ pub(crate) struct Drives {
 }
 
 impl Drives {
-    /// Takes over the files found on the drives; both are ascending. Returns the slots in use.
-    pub fn recover(
-        files: impl IntoIterator<Item = ChunkFileStart>,
-        found: Vec<DriveStart>,
-        reserve_bytes: u64,
-    ) -> (Drives, Vec<Slot>) {
-        let mut files = files.into_iter().peekable();
-        let (mut drives, mut used, mut next_birth) = (Vec::new(), Vec::new(), 0);
+    /// Drives without files, ascending.
+    pub fn new(found: Vec<DriveStart>, reserve_bytes: u64) -> Drives {
+        let mut drives = Vec::new();
         for DriveStart { drive: id, path, id: marker_id, room } in found {
-            let own = std::iter::from_fn(|| files.next_if(|start| drive_of(start.file) == id));
-            let (mut space, slots) = Space::recover(own, room, reserve_bytes);
+            let (mut space, _) = Space::recover([], room, reserve_bytes);
             space.number_files_from(first_file(id));
-            next_birth = next_birth.max(space.next_birth());
-            if used.is_empty() {
-                used = slots; // A copy would double the memory of a start.
-            } else {
-                used.extend(slots);
-            }
             drives.push(Drive { id, path, marker_id, space, faults: Faults::default() });
         }
-        assert!(files.next().is_none(), "a chunk file of no drive");
-        (
-            Drives {
-                turns: (0..drives.len()).collect(),
-                drives,
-                next_birth,
-                promised_blocks: 0,
-                unreadable: BTreeMap::new(),
-            },
-            used,
-        )
+        Drives {
+            turns: (0..drives.len()).collect(),
+            drives,
+            next_birth: 1,
+            promised_blocks: 0,
+            unreadable: BTreeMap::new(),
+        }
+    }
+
+    /// Takes over a file that was found. Returns the slots in use.
+    pub fn take_over(&mut self, found: ChunkFileStart) -> Vec<Slot> {
+        let space = self.space_of(found.file);
+        let slots = space.take_over(found);
+        self.next_birth = space.next_birth().max(self.next_birth);
+        slots
+    }
+
+    /// See `Space::slot_at`.
+    pub fn slot_at(&self, file: FileId, block: u32) -> Option<Slot> {
+        self.drives[self.place(drive_of(file))].space.slot_at(file, block)
+    }
+
+    /// The durable chunks of a file from that block on.
+    pub fn slots_in(&self, file: FileId, block: u32) -> impl Iterator<Item = Slot> {
+        self.drives[self.place(drive_of(file))]
+            .space
+            .slots_from(file, block)
+            .take_while(move |slot| slot.extent.file == file)
+    }
+
+    /// See `Space::on_tick`. A drive that fails is left alone.
+    pub fn on_tick(&mut self, writes_lists: bool) {
+        let sound = self.drives.iter_mut().filter(|drive| !drive.faults.fails_reads());
+        sound.filter_map(Drive::writable).for_each(|space| space.on_tick(writes_lists));
+    }
+
+    /// See `Space::draining`.
+    pub fn draining(&self) -> Option<FileId> {
+        self.writable().find_map(Space::draining)
+    }
+
+    /// See `Space::end_draining`.
+    pub fn end_draining(&mut self, file: FileId) {
+        self.space_of(file).end_draining();
+    }
+
+    /// See `Space::on_file_removed`.
+    pub fn on_file_removed(&mut self, file: FileId) {
+        self.space_of(file).on_file_removed();
+    }
+
+    /// See `Space::is_hopeless`.
+    pub fn is_hopeless(&self) -> bool {
+        self.writable().all(Space::is_hopeless)
     }
 
     /// How many drives there are.
@@ -172,7 +203,7 @@ impl Drives {
 
     /// Gives up on what is lacking if no drive has hope for it. Returns how many blocks in a row there are nowhere.
     pub fn give_up(&mut self) -> Option<u32> {
-        if !self.writable().all(Space::is_hopeless) {
+        if !self.is_hopeless() {
             return None;
         }
         self.drives.iter_mut().filter_map(|drive| drive.writable()?.give_up()).max()
@@ -209,9 +240,10 @@ mod tests {
             drive: DriveId(drive),
             path: format!("/{drive}"),
             id: String::new(),
-            room: Room { free_bytes: files * FILE_BYTES, files },
+            room: Room { free_bytes: files * FILE_BYTES },
         };
-        let (mut drives, used) = Drives::recover(files, [0, 5].into_iter().zip(rooms).map(start).collect(), 0);
+        let mut drives = Drives::new([0, 5].into_iter().zip(rooms).map(start).collect(), 0);
+        let used = files.into_iter().flat_map(|file| drives.take_over(file)).collect();
         settle(&mut drives);
         (drives, used)
     }
@@ -221,7 +253,8 @@ mod tests {
             match step {
                 FileStep::Create(file) => drives.on_file_created(file, Ok(7)),
                 FileStep::Open(file) => drives.on_file_opened(file),
-                FileStep::Close(file, _) => drives.on_file_closed(file),
+                FileStep::Close(file, _) | FileStep::List(file, _) => drives.on_file_closed(file),
+                FileStep::Remove(file) => drives.on_file_removed(file),
             }
         }
     }

@@ -13,7 +13,7 @@ use crate::image::store::drives::Drives;
 use crate::image::store::layout::drive_of;
 use crate::image::store::slot::Slot;
 use crate::seam::context::Context;
-use crate::seam::io::{ChunkFileStart, DriveId, Effect, Extent, FileId, Scanned};
+use crate::seam::io::{DriveId, Effect, Extent, FileId, Scanned};
 use crate::seam::limits::{PROBE_READS, REREAD_US, RESCAN_US_MAX};
 use crate::seam::mutant::Mutant;
 
@@ -25,7 +25,20 @@ impl Drives {
 
     /// Whether the chunk's drive has failed a write.
     pub fn is_retired(&self, slot: &Slot) -> bool {
-        self.faults_of(slot).is_retired
+        self.is_file_retired(slot.extent.file)
+    }
+
+    pub fn is_file_retired(&self, file: FileId) -> bool {
+        self.drives[self.place(drive_of(file))].faults.is_retired
+    }
+
+    pub fn has_retired(&self) -> bool {
+        self.drives.iter().any(|drive| drive.faults.is_retired)
+    }
+
+    /// Whether files are still being read for the first time.
+    pub fn is_loading(&self) -> bool {
+        self.drives.iter().filter_map(|drive| drive.faults.rescan.as_ref()).any(|rescan| rescan.is_loading)
     }
 
     /// Whether any chunk on the same drive is unreadable.
@@ -52,7 +65,8 @@ impl Drives {
     /// For the node's status.
     pub fn failed(&self) -> Vec<FailedDrive> {
         let describe = |Drive { path, marker_id, faults, .. }: &Drive| {
-            (faults.is_retired || faults.is_given_up || faults.fails_reads() || faults.rescan.is_some()).then(|| {
+            let misses_files = faults.rescan.as_ref().is_some_and(|rescan| !rescan.is_loading);
+            (faults.is_retired || faults.is_given_up || faults.fails_reads() || misses_files).then(|| {
                 let mut failed = FailedDrive::default();
                 failed.path.clone_from(path);
                 failed.id.clone_from(marker_id);
@@ -106,7 +120,9 @@ impl Drives {
     /// An operator gives up what cannot be read now. Each chunk and file gets one more attempt.
     pub fn give_up_unreadable(&mut self) {
         self.unreadable.values_mut().flatten().for_each(|chunk| chunk.is_given_up = true);
-        for rescan in self.drives.iter_mut().filter_map(|drive| drive.faults.rescan.as_mut()) {
+        for rescan in
+            self.drives.iter_mut().filter_map(|drive| drive.faults.rescan.as_mut()).filter(|rescan| !rescan.is_loading)
+        {
             rescan.order = if Mutant::GiveUpUnread.is_planted() { Order::Done } else { Order::Given };
         }
     }
@@ -148,24 +164,13 @@ impl Drives {
         }
     }
 
-    /// A scan has read a file.
-    pub fn on_file_found(&mut self, found: ChunkFileStart) {
-        let file = found.file;
-        let at = self.place(drive_of(file));
-        let Drive { space, faults, .. } = &mut self.drives[at];
-        space.take_over(found);
-        self.next_birth = self.next_birth.max(space.next_birth());
-        let slots = space.slots_from(file, 0).take_while(|slot| slot.extent.file == file);
-        faults.rescan.as_mut().expect("a scan is under way").found.extend(slots);
-    }
-
-    /// A scan has ended. Returns the slots that it found.
-    pub fn on_scanned(&mut self, drive: DriveId, scanned: Scanned, now_us: u64) -> Vec<Slot> {
+    /// A scan has ended.
+    pub fn on_scanned(&mut self, drive: DriveId, scanned: Scanned, now_us: u64) {
         let at = self.place(drive);
         let Drive { space, faults, .. } = &mut self.drives[at];
         let mut rescan = faults.rescan.take().unwrap_or_default();
-        let found = std::mem::take(&mut rescan.found);
-        if let Scanned::Partly { last } = scanned {
+        rescan.is_loading = matches!(scanned, Scanned::Loading { .. });
+        if let Scanned::Partly { last } | Scanned::Loading { last } = scanned {
             space.number_files_from(FileId(last.0 + 1));
             rescan.is_listed = true;
         }
@@ -173,9 +178,8 @@ impl Drives {
             rescan.order = Order::Done;
         }
         rescan.wait_us = (rescan.wait_us + REREAD_US).min(RESCAN_US_MAX);
-        rescan.due_us = Some(now_us + rescan.wait_us);
+        rescan.due_us = Some(if rescan.is_loading { now_us } else { now_us + rescan.wait_us });
         faults.rescan = (scanned != Scanned::All).then_some(rescan);
-        found
     }
 
     fn faults_of(&self, slot: &Slot) -> &Faults {

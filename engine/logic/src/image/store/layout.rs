@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0        file header, one block (its first sector used)
-//! 4096     slot table: one 128-byte slot for each block of the data region
+//! 4096     slot table: one 128-byte slot for each block of the data region; or a list of the slots in use, without gaps
 //! 2 MiB+4K data region: extents of whole 4096-byte blocks; an extent begins with the chunk's header sector: its slot
 //! ```
 //! The slot of an extent is the one of its first block. A slot may be stale: it is younger ones that count, told by their birth
@@ -25,12 +25,23 @@ pub const DATA_OFFSET: u64 = TABLE_OFFSET + TABLE_BYTES as u64;
 pub const FILE_BYTES: u64 = DATA_OFFSET + FILE_BLOCKS as u64 * BLOCK_BYTES as u64;
 /// File ids of one drive. The first four of the 16 digits in a file's name are the number of its drive.
 const DRIVE_FILES: u64 = 1_000_000_000_000;
+const DRIVES: u64 = 10_000;
 
 const _: () = assert!(TABLE_BYTES.is_multiple_of(BLOCK_BYTES) && DATA_OFFSET.is_multiple_of(BLOCK_BYTES as u64));
 
 /// The drive on which a chunk file lies.
 pub fn drive_of(file: FileId) -> DriveId {
     DriveId(file.0 / DRIVE_FILES)
+}
+
+/// A number for a file that is close to those of the files that other drives made at that time, so that it packs well.
+pub(crate) fn number_of_file(file: FileId) -> u64 {
+    file.0 % DRIVE_FILES * DRIVES + drive_of(file).0
+}
+
+/// The inverse of `number_of_file`.
+pub(crate) fn file_of_number(number: u64) -> FileId {
+    FileId(number % DRIVES * DRIVE_FILES + number / DRIVES)
 }
 
 /// The id of the first chunk file on a drive.

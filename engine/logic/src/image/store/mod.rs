@@ -5,6 +5,8 @@ pub(crate) mod chunks;
 mod drive;
 pub(crate) mod drives;
 mod faults;
+mod file;
 pub mod layout;
 pub mod slot;
+mod slots;
 pub mod space;

@@ -15,7 +15,7 @@ use proto::checksum::crc32;
 use proto::ids::{Fingerprint, ImageId, ObjectId, Sequence, SessionId};
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES};
 
-use crate::image::store::layout::{FILE_BLOCKS, SLOT_BYTES, chunk_length};
+use crate::image::store::layout::{FILE_BLOCKS, SLOT_BYTES, TABLE_BYTES, chunk_length};
 use crate::seam::io::{Extent, FileId};
 use crate::seam::limits::POSITION_MAX;
 
@@ -107,6 +107,28 @@ pub fn signature_at(bytes: &[u8], file: FileId, block: u32) -> Option<u64> {
     let is_whole =
         bytes[..4] == MAGIC && short(4) == crc32(&bytes[8..]) && short(48) == block && short(60) == file.0 as u32;
     is_whole.then(|| u64::from_le_bytes(bytes[80..88].try_into().expect("eight bytes")))
+}
+
+/// The bytes of each entry of a table or list, and the block that they name.
+pub fn entries_in(table: &[u8]) -> impl Iterator<Item = (&[u8], u32)> {
+    let entries = table.chunks_exact(SLOT_BYTES).take(FILE_BLOCKS as usize);
+    entries.map(|bytes| (bytes, u32::from_le_bytes(bytes[48..52].try_into().expect("four bytes"))))
+}
+
+/// The intact slots of a table or list.
+pub fn slots_in(table: &[u8], file: FileId, signature: u64) -> impl Iterator<Item = Slot> {
+    entries_in(table).filter_map(move |(bytes, block)| Slot::decode(bytes, file, block, signature))
+}
+
+/// A whole table. Of several slots for one block it has the youngest.
+pub fn table_of(slots: impl Iterator<Item = Slot>, signature: u64) -> Vec<u8> {
+    let mut slots: Vec<Slot> = slots.collect();
+    slots.sort_by_key(|slot| slot.birth);
+    let mut table = vec![0; TABLE_BYTES];
+    for slot in slots {
+        table[slot.extent.block as usize * SLOT_BYTES..][..SLOT_BYTES].copy_from_slice(&slot.encode(signature));
+    }
+    table
 }
 
 /// How many slots of the table of `file` hold something that can be neither read nor believed. What they spoke of, the node

@@ -1,0 +1,110 @@
+//! The free blocks of one chunk file.
+
+use std::collections::BTreeMap;
+
+use crate::image::store::layout::FILE_BLOCKS;
+use crate::seam::io::Extent;
+
+/// See the top of this file.
+#[derive(Debug)]
+pub(super) struct File {
+    pub signature: u64,
+    pub stage: Stage,
+    free: BTreeMap<u32, u32>, // first block -> blocks; no two touch
+    pub free_blocks: u32,     // sum over `free`
+    pub live_blocks: u32,     // what is neither free nor live is being written
+    pub run_blocks: u32,      // the longest in `free`, while it is closed
+    pub drained_to: u32,      // `live_blocks` after its chunks were last moved
+}
+
+/// See `space`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    Closed,
+    Opening,
+    Open,
+    Retiring,
+    Closing,
+}
+
+impl File {
+    pub fn new(signature: u64) -> File {
+        let free = BTreeMap::from([(0, FILE_BLOCKS)]);
+        File {
+            signature,
+            stage: Stage::Opening,
+            free,
+            free_blocks: FILE_BLOCKS,
+            live_blocks: 0,
+            run_blocks: 0,
+            drained_to: 0,
+        }
+    }
+
+    pub fn close(&mut self) {
+        self.run_blocks = self.longest_run();
+        self.stage = Stage::Closed;
+    }
+
+    /// The most free blocks in a row.
+    pub fn longest_run(&self) -> u32 {
+        if self.stage == Stage::Closed { self.run_blocks } else { self.free.values().copied().max().unwrap_or(0) }
+    }
+
+    /// Takes this very extent if all of it is free.
+    pub fn take_exactly(&mut self, extent: Extent) -> bool {
+        let Some((&start, &length)) = self.free.range(..=extent.block).next_back() else { return false };
+        if start + length < extent.block + extent.blocks {
+            return false;
+        }
+        self.cut(start, extent.block, extent.blocks);
+        true
+    }
+
+    /// Takes blocks in a row: the first ones that are free, or the last.
+    pub fn take(&mut self, blocks: u32, is_small: bool) -> Option<u32> {
+        if self.free_blocks < blocks {
+            return None;
+        }
+        let fits = |&(_, &length): &(&u32, &u32)| length >= blocks;
+        let found = if is_small { self.free.iter().rev().find(fits) } else { self.free.iter().find(fits) };
+        let (&start, &length) = found?;
+        let block = if is_small { start + length - blocks } else { start };
+        self.cut(start, block, blocks);
+        Some(block)
+    }
+
+    /// Takes a part of the free run that begins at `start`.
+    fn cut(&mut self, start: u32, block: u32, blocks: u32) {
+        let end = start + self.free.remove(&start).expect("the caller found it");
+        if start < block {
+            self.free.insert(start, block - start);
+        }
+        if block + blocks < end {
+            self.free.insert(block + blocks, end - block - blocks);
+        }
+        self.free_blocks -= blocks;
+    }
+
+    pub fn give_back(&mut self, extent: Extent) {
+        let (mut start, mut end) = (extent.block, extent.block + extent.blocks);
+        if let Some((&before, &length)) = self.free.range(..start).next_back() {
+            assert!(before + length <= start, "freed twice: {extent:?}");
+            if before + length == start {
+                self.free.remove(&before);
+                start = before;
+            }
+        }
+        if let Some((&after, &length)) = self.free.range(extent.block..).next() {
+            assert!(after >= end, "freed twice: {extent:?}");
+            if after == end {
+                self.free.remove(&after);
+                end = after + length;
+            }
+        }
+        self.free.insert(start, end - start);
+        self.run_blocks = self.run_blocks.max(end - start);
+        self.free_blocks += extent.blocks;
+        assert!(self.free_blocks <= FILE_BLOCKS);
+    }
+}
