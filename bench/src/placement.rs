@@ -121,7 +121,13 @@ fn changes(nodes: u64, receivers: u64) -> Result<Vec<Vec<String>>, String> {
         let view = View { ring: state.ring().clone(), contact: true, ..View::default() };
         (start.elapsed(), Arc::new(view))
     };
-    let (_, view) = apply(RecordBody::Genesis { cluster: ClusterId(1), members, copies: 2, image_bytes_max: 1 << 20 });
+    let (_, view) = apply(RecordBody::Genesis {
+        cluster: ClusterId(1),
+        members,
+        copies: 2,
+        image_bytes_max: 1 << 20,
+        is_new: false,
+    });
     let mut core = Core::new(&view, receivers)?;
     let (mut applied, mut looked) = (histogram(), histogram());
     for round in 0..200u64 {
@@ -175,6 +181,7 @@ impl Core {
             session_idle_ms: 1_000,
             scrub_pass_us: 0,
             copy_bytes_per_second: 0,
+            memory_bytes: 1 << 30,
             beginning: Beginning::Forms,
             version: Version::OWN,
         };

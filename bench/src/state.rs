@@ -51,6 +51,7 @@ pub fn run(arguments: &StateArguments) -> Result<(), String> {
         members: (1..=NODES).map(member).collect(),
         copies: COPIES,
         image_bytes_max: 64 << 20,
+        is_new: false,
     });
     let mut rows = Vec::new();
     let (before, start) = (resident()?, Instant::now());

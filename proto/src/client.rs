@@ -90,6 +90,8 @@ pub enum ClientRequest {
         sender: String,
         /// Chosen by the sender. The same key finds the session again, at any node.
         key: u128,
+        /// The sender ends it when it is done. It is no idempotency key.
+        is_temporary: bool,
     },
     /// The sender needs this session no more. There is no answer.
     #[wire(kind = 0x0110)]

@@ -289,6 +289,7 @@ fn broken_rules_of_records_are_named() {
         members: members.to_vec(),
         copies,
         image_bytes_max: 1,
+        is_new: false,
     };
     let member = Member::new(NodeId(1));
     refuse_record(genesis(8, std::slice::from_ref(&member)), "copies is 8, expected 0 to 7");

@@ -475,8 +475,13 @@ fn largest_messages_fit_into_a_frame() {
         ..Member::new(NodeId(node))
     };
     let members: Vec<Member> = (1..=NODES_MAX as u64).map(member).collect();
-    let genesis =
-        RecordBody::Genesis { cluster: Default::default(), members: members.clone(), copies: 1, image_bytes_max: 1 };
+    let genesis = RecordBody::Genesis {
+        cluster: Default::default(),
+        members: members.clone(),
+        copies: 1,
+        image_bytes_max: 1,
+        is_new: false,
+    };
     let record = Record { time_ms: 1, behind_s: 0, body: genesis };
     let bytes = encode_record(&record);
     assert!(bytes.len() <= RAFT_MESSAGE_BYTES_MAX, "{}", bytes.len());

@@ -2,6 +2,7 @@
 
 use wire_derive::Wire;
 
+use crate::capacity::Memory;
 use crate::ids::NodeId;
 
 /// See the top of this file.
@@ -27,6 +28,8 @@ pub struct Condition {
     pub sole_copies: Vec<(NodeId, u64)>,
     /// Undelivered images whose copies are all in one zone, if several zones are named.
     pub in_one_zone: u64,
+    /// The cluster's budget for memory, once it has one.
+    pub memory: Option<Memory>,
 }
 
 /// A directory for images on which reads or writes fail.

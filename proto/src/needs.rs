@@ -15,7 +15,8 @@ impl RecordBody {
     /// The oldest version that applies this record correctly. No leader proposes it before that version is enabled.
     pub fn needs(&self) -> Version {
         match self {
-            RecordBody::Enable { version } => *version,
+            RecordBody::Capacity(_) => Version::PAGES,
+            RecordBody::Enable { version, is_new: _ } => *version,
             RecordBody::ChangeInbox(_, None) => Version::POOLS,
             RecordBody::ChangeInbox(_, Some(_)) => Version::WORKERS,
             RecordBody::Postpone(_) => Version::EVIDENCE,

@@ -10,6 +10,7 @@
 
 use wire_derive::Wire;
 
+use crate::capacity::Capacity;
 use crate::chain::Comparison;
 use crate::description::Description;
 use crate::error::Refusal;
@@ -376,6 +377,12 @@ pub enum PeerMessage {
         #[wire(with = bytes)]
         data: Vec<u8>,
     },
+    /// To the leader: the state has other figures for this node.
+    #[wire(kind = 0x0427)]
+    Capacity {
+        /// The right ones.
+        capacity: Capacity,
+    },
 }
 
 /// Messages that form a cluster or readmit a member. A node with an empty data directory takes part in nothing else
@@ -471,6 +478,8 @@ pub enum LeaderRequest {
         sender: String,
         /// Chosen by the sender. The same key finds the session again.
         key: u128,
+        /// The sender ends it when it is done. It is no idempotency key.
+        is_temporary: bool,
     },
     /// The sender needs this session no more.
     EndSession {

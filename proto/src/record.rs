@@ -2,6 +2,7 @@
 
 use wire_derive::Wire;
 
+use crate::capacity::Capacity;
 use crate::description::Description;
 use crate::error::Refusal;
 use crate::grants::{Grant, KeyId};
@@ -58,6 +59,9 @@ pub enum RecordBody {
         copies: u8,
         /// Largest image.
         image_bytes_max: u64,
+        /// The program has `Version::PAGES`, so the cluster gets its defaults.
+        #[wire(name = recent)]
+        is_new: bool,
     },
     /// A client gets an inbox; the index of this record is its `InboxId`. A known name keeps its inbox.
     Register {
@@ -194,6 +198,9 @@ pub enum RecordBody {
     Enable {
         /// The version.
         version: Version,
+        /// As in `Genesis`, where an older node would not keep it.
+        #[wire(name = recent)]
+        is_new: bool,
     },
     /// A node is much slower than the others, or has recovered.
     Slow {
@@ -212,6 +219,8 @@ pub enum RecordBody {
     Restrict(#[wire(name = grant)] Grant),
     /// A key for the console is made, exchanged or revoked.
     SignIn(#[wire(name = sign_in)] SignIn),
+    /// A node's memory, or how full it is, has changed.
+    Capacity(#[wire(name = capacity)] Capacity),
 }
 
 impl RecordBody {

@@ -244,7 +244,12 @@ pub fn client_requests() -> Vec<ClientRequest> {
         hello(Target::Core(CoreId(7)), b"\0\xff"),
         hello(Target::Client("gallery".to_owned()), b"secret"),
         ClientRequest::Register { request: REQUEST, name: "gallery".to_owned(), seal: SEAL.to_owned() },
-        ClientRequest::OpenSession { request: REQUEST, sender: "camera-1".to_owned(), key: u128::MAX - 3 },
+        ClientRequest::OpenSession {
+            request: REQUEST,
+            sender: "camera-1".to_owned(),
+            key: u128::MAX - 3,
+            is_temporary: false,
+        },
         ClientRequest::EndSession { session: IMAGE.session, key: 77 },
         ClientRequest::Begin(Begin {
             key: u128::MAX - 3,
@@ -806,7 +811,7 @@ fn raft_messages() -> Vec<RaftMessage> {
 pub fn leader_requests() -> Vec<LeaderRequest> {
     vec![
         LeaderRequest::Register { name: "gallery".to_owned(), seal: SEAL.to_owned() },
-        LeaderRequest::OpenSession { sender: "camera-1".to_owned(), key: u128::MAX - 3 },
+        LeaderRequest::OpenSession { sender: "camera-1".to_owned(), key: u128::MAX - 3, is_temporary: false },
         LeaderRequest::ChangeLink(link_change()),
         LeaderRequest::EndSession { session: IMAGE.session, key: 77 },
         LeaderRequest::Intent(Intent {
@@ -884,6 +889,7 @@ pub fn records() -> Vec<Record> {
             members: (1..=3).map(member).collect(),
             copies: 2,
             image_bytes_max: 64 << 20,
+            is_new: false,
         },
         RecordBody::Register { name: "gallery".to_owned(), seal: SEAL.to_owned() },
         RecordBody::OpenSession { sender: "camera-1".to_owned(), key: u128::MAX - 3 },
@@ -931,7 +937,7 @@ pub fn records() -> Vec<Record> {
         RecordBody::Leave { node: NodeId(2), leaving: Leaving::Anyway },
         RecordBody::Removed { node: NodeId(2), incarnation: Incarnation(3) },
         RecordBody::Released(copies()),
-        RecordBody::Enable { version: Version(8) },
+        RecordBody::Enable { version: Version(8), is_new: false },
         RecordBody::Ready(Ready { origin: Some(origin()), ..ready() }),
     ];
     let with_time =
@@ -946,7 +952,7 @@ pub fn records() -> Vec<Record> {
         .chain(pools::changes(INBOX, SEAL).map(|change| RecordBody::ChangeInbox(change, None)))
         .chain([RecordBody::Postpone(pools::postponement(INBOX))])
         .chain([RecordBody::ChangeInbox(pools::renewal(INBOX), Some(pools::worker()))])
-        .chain([RecordBody::Restrict(grant()), RecordBody::SignIn(SIGN_IN)])
+        .chain([RecordBody::Restrict(grant()), RecordBody::SignIn(SIGN_IN), RecordBody::Capacity(pages::CAPACITY)])
         .enumerate()
         .map(with_time)
         .collect()
@@ -966,6 +972,10 @@ pub fn pieces() -> Vec<Piece> {
         chain: None,
         checkpoints: Vec::new(),
         is_paged: false,
+        is_new: false,
+        has_own_images_max: false,
+        has_own_bytes_max: false,
+        capacities: Vec::new(),
         down: vec![(NodeId(3), Down { since_ms: 1_763_803_300_000, is_gone: true })],
         gone_s: 900,
         voters: 5,

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use wire_derive::Wire;
 
+use crate::capacity::Capacity;
 use crate::chain::Checkpoint;
 use crate::description::Description;
 use crate::error::Refusal;
@@ -131,6 +132,16 @@ pub struct Head {
     pub checkpoints: Vec<Checkpoint>,
     /// Whether this is a root.
     pub is_paged: bool,
+    /// See `RecordBody::Genesis`.
+    #[wire(name = recent)]
+    pub is_new: bool,
+    /// Whether an operator has set `inbox_images_max`.
+    pub has_own_images_max: bool,
+    /// The same for `inbox_bytes_max`.
+    pub has_own_bytes_max: bool,
+    /// What members said about their room, ascending.
+    #[wire(with = sparse)]
+    pub capacities: Vec<Capacity>,
 }
 
 /// What a member said last about its version.

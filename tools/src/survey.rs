@@ -358,6 +358,10 @@ impl Survey {
             "few_copies": newest.map(|status| status.few_copies),
             "damaged": newest.map(|status| status.damaged),
             "copies_down": self.copies_down(),
+            "memory": self.findings().memory().map(|memory| json!({
+                "node": memory.node.0, "image_bytes": memory.image_bytes, "image_bytes_max": memory.image_bytes_max,
+                "key_bytes": memory.key_bytes, "key_bytes_max": memory.key_bytes_max,
+            })),
             "answered": self.nodes.len(),
             "links": self.links(),
             "nodes": nodes,

@@ -1,4 +1,4 @@
-//! How many cores a new node gets: what the machine, the process's cgroup and its limits have room for.
+//! How many cores a new node gets, and how much memory: what the machine, the process's cgroup and its limits have room for.
 
 use std::fs;
 use std::path::Path;
@@ -15,6 +15,9 @@ const CORES_USUAL: u64 = 4;
 const DESCRIPTORS_A_PAIR: u64 = 3 * 3 * 8;
 /// Free disk space for each core. Each one fills chunk files of its own.
 const DISK_A_CORE_BYTES: u64 = 16 * FILE_BYTES;
+
+/// Memory that does not depend on the backlog: the log's tail, descriptions on their way to and from disk, the program.
+const FIXED_BYTES: u64 = 128 << 20;
 
 /// What a process may use. Unknown limits are `u64::MAX`.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +41,13 @@ impl Capacity {
             descriptors: descriptors::hard_limit().unwrap_or(u64::MAX),
             disk_bytes: data_dir.ancestors().find_map(|path| machine::free_bytes(path).ok()).unwrap_or(u64::MAX),
         }
+    }
+
+    /// The budget for the replicated state and the index of chunks, beside cores that take so much. It is half of the rest, since a node
+    /// has the state twice while it receives a snapshot. The buffers of a very small machine are seldom all in use.
+    #[must_use]
+    pub fn state_bytes(&self, cores_bytes: u64) -> u64 {
+        (self.memory_bytes.saturating_sub(cores_bytes + FIXED_BYTES) / 2).max(self.memory_bytes / 16)
     }
 
     /// Cores that take up to `core_bytes` of memory each. They get half of the CPUs, because the kernel's work for network and disk takes about

@@ -432,6 +432,9 @@ impl Group {
             Phase::Running(running) => {
                 running.on_tick(cx, &self.heard);
                 self.reports.tell_pace(cx, running.accepted_us);
+                if let Some(drives) = self.reports.room(self.config.cores).filter(|_| !running.claims.is_walking()) {
+                    running.room.on_tick(cx, &running.state, self.config.memory_bytes, drives);
+                }
                 if is_due {
                     running.ask_to_return(cx, &self.config);
                 }

@@ -351,8 +351,8 @@ impl Stages {
             ClientRequest::Register { request, name, seal } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::Register { name, seal });
             }
-            ClientRequest::OpenSession { request, sender, key } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::OpenSession { sender, key });
+            ClientRequest::OpenSession { request, sender, key, is_temporary } => {
+                self.clients.ask(cx, conn, request, LeaderRequest::OpenSession { sender, key, is_temporary });
             }
             ClientRequest::EndSession { session, key } if cx.requests.has_room() => {
                 let body = LeaderRequest::EndSession { session, key };
@@ -444,6 +444,7 @@ impl Stages {
             | PeerMessage::Pong { .. }
             | PeerMessage::HealAsk { .. }
             | PeerMessage::HealAnswer { .. }
+            | PeerMessage::Capacity { .. }
             | PeerMessage::PageAsk { .. }
             | PeerMessage::Page { .. }
             | PeerMessage::DescriptionsAsk { .. }

@@ -83,6 +83,7 @@ fn record(index: u64) -> Option<Record> {
             members: (1..=3).map(member).collect(),
             copies: 2,
             image_bytes_max: 64 << 20,
+            is_new: false,
         },
         3 => RecordBody::Register { name: "gallery".into(), seal: String::new() },
         4 => RecordBody::OpenSession { sender: "camera".into(), key: NONCE },

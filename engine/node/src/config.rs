@@ -47,6 +47,7 @@ pub const IDLE_SECONDS_MAX: u64 = 10 * 366 * 24 * 3600;
 pub const CONNECTIONS_MAX_BOUND: u32 = 1 << 20;
 /// Smallest cap on copying. A smaller number most likely lacks its unit.
 const COPY_BYTES_PER_SECOND_MIN: u64 = 64 << 10;
+const MEMORY_BYTES_MIN: u64 = 64 << 10;
 
 const _: () = assert!(SEGMENT_BYTES_DEFAULT >= SEGMENT_BYTES_MIN);
 
@@ -132,6 +133,10 @@ pub struct NodeConfig {
     #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
     #[serde(deserialize_with = "units::size_key")]
     pub cache_bytes: u64,
+    /// Memory for waiting images and idempotency keys; 0 for half of what buffers and caches leave of the machine or cgroup [default: 0]
+    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    #[serde(deserialize_with = "units::size_key")]
+    pub memory_bytes: u64,
     /// Disk space that images never take [default: 256M]
     #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
     #[serde(deserialize_with = "units::size_key")]
@@ -283,6 +288,7 @@ impl Default for NodeConfig {
             image_bytes_max: IMAGE_BYTES_MAX_DEFAULT,
             segment_bytes: SEGMENT_BYTES_DEFAULT,
             cache_bytes: 64 << 20,
+            memory_bytes: 0,
             reserve_bytes: 4 * u64::from(SEGMENT_BYTES_DEFAULT),
             flush: FlushChoice::default(),
             upload_idle_seconds: 3600,
@@ -398,6 +404,13 @@ impl NodeConfig {
         if (1..COPY_BYTES_PER_SECOND_MIN).contains(&self.copy_bytes_per_second) {
             let rule = "must be at least 64K, or 0 for no cap; a plain number counts bytes";
             return Err(value("copy_bytes_per_second", self.copy_bytes_per_second, rule));
+        }
+        if (1..MEMORY_BYTES_MIN).contains(&self.memory_bytes) {
+            return Err(value(
+                "memory_bytes",
+                self.memory_bytes,
+                "must be at least 64K, or 0 to follow the machine; a plain number counts bytes",
+            ));
         }
         within("client_percent", self.client_percent.into(), 1, 100)?;
         within("connections_max", self.connections_max.into(), 1, CONNECTIONS_MAX_BOUND.into())

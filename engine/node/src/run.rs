@@ -13,9 +13,10 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use disk::capacity::Capacity;
 use disk::descriptors::{self, Connections};
 use disk::log_device::FlushMethod;
-use disk::machine::{self, Severity};
+use disk::machine::Severity;
 use disk::{DataDir, drives};
 use executor::{JoinHandle, OwnCpu};
 use link::{Bound, Keys, ListenError};
@@ -33,7 +34,9 @@ use crate::core::hanging::Writes;
 use crate::cpus;
 use crate::error::NodeError;
 use crate::keys::KeyFile;
-use crate::limits::{BIND_PATIENCE, BIND_PAUSE, END_PATIENCE, PEER_CONNECTIONS_MAX, STOP_SECONDS_MAX, WATCH_INTERVAL};
+use crate::limits::{
+    BIND_PATIENCE, BIND_PAUSE, CORE_BUFFER_BYTES, END_PATIENCE, PEER_CONNECTIONS_MAX, STOP_SECONDS_MAX, WATCH_INTERVAL,
+};
 use crate::setup::{beginning, join, obstacles, rejoin};
 use crate::stop::StopHandle;
 
@@ -322,6 +325,11 @@ fn shard_config(config: &NodeConfig, core: u16, cores: u16) -> Result<ShardConfi
         image_bytes_max: config.image_bytes_max,
         segment_bytes: config.segment_bytes,
         cache_bytes: config.cache_bytes,
+        memory_bytes: match config.memory_bytes {
+            0 => Capacity::of_process(&config.data)
+                .state_bytes(u64::from(cores) * (CORE_BUFFER_BYTES + config.cache_bytes)),
+            bytes => bytes,
+        },
         reserve_bytes: config.reserve_bytes,
         upload_idle_us: config.upload_idle_seconds * 1_000_000,
         session_idle_ms: config.session_idle_seconds * 1_000,

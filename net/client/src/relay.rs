@@ -467,7 +467,7 @@ impl RelaySession {
         let request = RequestId(self.requests);
         (self.phase, self.news_at) = (Phase::Asked(request), now_us);
         let (sender, key) = (session_sender(self.relay.source), self.relay.session_key());
-        let request = ClientRequest::OpenSession { request, sender, key };
+        let request = ClientRequest::OpenSession { request, sender, key, is_temporary: false };
         actions.push(Action::Send { link: up.link, request });
     }
 

@@ -15,7 +15,7 @@ import { Outages } from "./outages.js";
 import { type Rules, poolPath, queryOf } from "./pools.js";
 import { Reads } from "./reads.js";
 import { type Source, measure } from "./source.js";
-import { type Receipt, upload } from "./upload.js";
+import { type Receipt, Uploader } from "./upload.js";
 import { Worker, type Working } from "./work.js";
 
 export { HeliographError, SupersededError } from "./errors.js";
@@ -186,6 +186,7 @@ export class Image {
 
 /** A cluster. */
 export class Heliograph {
+  readonly #uploader = new Uploader();
   readonly #door: Door;
 
   constructor(addresses: string | string[] = "http://127.0.0.1:7480", options: Options = {}) {
@@ -223,7 +224,7 @@ export class Heliograph {
     const { from, to, path, modified, contentType, labels, name = path === undefined ? "image" : "", key } = sending;
     // The caller may change its objects while the picture is being read.
     const details = { path, modified, contentType, labels: new Map(labels instanceof Map ? labels : Object.entries(labels ?? {})) };
-    return upload(this.#door, await measure(image), { from, to: [to].flat().join(), name }, details, key ?? crypto.randomUUID());
+    return this.#uploader.send(this.#door, await measure(image), { from, to: [to].flat().join(), name }, details, key);
   }
 
   /** The first images that wait for a receiver, or those that follow an image. They stay. The list is empty only at the end. */

@@ -11,6 +11,9 @@ const PIECE_BYTES = 512 << 10;
 const OUT_OF_STEP = [404, 409, 410, 423];
 /** After so many of them without getting further, the refusal is the answer. */
 const OUT_OF_STEP_MAX = 6;
+/** Senders whose keys are remembered. */
+const SENDERS_MAX = 1024;
+const IMAGE_ID = /^s[0-9]+\.[0-9]+$/;
 const TUS = { "Tus-Resumable": "1.0.0" };
 /** How a gateway of the first release answers a route that it does not have. */
 const NO_ROUTE = "there is nothing here";
@@ -26,14 +29,59 @@ export interface Receipt {
   notes?: string[];
 }
 
-/** The receipt, once it is known to be for exactly these bytes. */
-export async function upload(
-  door: Door,
-  picture: Picture,
-  query: { from: string; to: string; name: string },
-  details: Details,
-  key: string,
-): Promise<Receipt> {
+interface Query extends Record<string, string> {
+  from: string;
+  to: string;
+  name: string;
+}
+
+/**
+ * Sends pictures. The cluster remembers each idempotency key for days. So a picture without a key of the user's follows an earlier one
+ * under that one's key.
+ */
+export class Uploader {
+  /** For each sender: keys that no call uses now, each with the last image that was accepted under it. */
+  readonly #idle = new Map<string, { key: string; image: string }[]>();
+
+  /** The receipt, once it is known to be for exactly these bytes. */
+  async send(door: Door, picture: Picture, query: Query, details: Details, ownKey: string | undefined): Promise<Receipt> {
+    if (ownKey != null) return uploadFirst(door, picture, query, details, ownKey);
+    const address = `?${new URLSearchParams(query)}${described(picture, details).query}`;
+    if (this.#idle.size > SENDERS_MAX) this.#idle.clear();
+    const idle = this.#idle.get(query.from) ?? [];
+    this.#idle.set(query.from, idle);
+    const last = idle.pop();
+    const followed = last && (await uploadAfter(door, picture, last.image + address, last.key));
+    const key = followed ? last.key : crypto.randomUUID();
+    const receipt = followed ? checked(picture, followed) : await uploadFirst(door, picture, query, details, key);
+    // Only receipts of the first release have no name.
+    if (Object.hasOwn(receipt, "name") && IMAGE_ID.test(receipt.image)) idle.push({ key, image: receipt.image });
+    return receipt;
+  }
+}
+
+/** Nothing if the picture has certainly not arrived, and needs a new key. */
+async function uploadAfter(door: Door, picture: Picture, address: string, key: string): Promise<Receipt | undefined> {
+  const asking = { headers: { ...bodyHeaders(picture), "Idempotency-Key": key }, body: picture.body };
+  const retries = new Retries(door);
+  for (let isFirst = true; ; isFirst = false) {
+    try {
+      return await (await door.once("POST", `/v1/images/after/${address}`, asking)).document<Receipt>();
+    } catch (error) {
+      let failure = ours(error);
+      const isRefused = failure.status === 409 && !(failure instanceof ForeignError);
+      if (isRefused || (isFirst && isFinal(failure))) return undefined;
+      if (failure.status === 404 || failure.status === 413) {
+        // An earlier attempt may have been accepted. Only a gateway that takes this request can tell.
+        door.leave();
+        failure = new HeliographError(0, `no gateway can tell whether the picture has arrived: ${failure.message}`);
+      }
+      await retries.after(failure);
+    }
+  }
+}
+
+async function uploadFirst(door: Door, picture: Picture, query: Query, details: Details, key: string): Promise<Receipt> {
   const { body, length, checksum } = picture;
   const headers = { ...bodyHeaders(picture), "Idempotency-Key": key };
   const { query: more, isDemanded } = described(picture, details);

@@ -41,7 +41,7 @@ impl ClientRequest {
             ClientRequest::Restrict { request: _, grant: wanted } => grant(wanted),
             ClientRequest::GiveUp { request: _, node: id } => node("node", *id),
             ClientRequest::Seals { request: _, names } => receiver_names(names, false),
-            ClientRequest::OpenSession { request: _, sender, key: _ } => inner_name("sender", sender),
+            ClientRequest::OpenSession { request: _, sender, key: _, is_temporary: _ } => inner_name("sender", sender),
             ClientRequest::Find { name } => inner_name("name", name),
             ClientRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
             ClientRequest::Begin(begin) => begin.check(),

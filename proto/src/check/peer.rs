@@ -89,6 +89,7 @@ impl PeerMessage {
                 length("records", records.len(), 1, crate::limits::WAITING_PAGE)
             }
             PeerMessage::Descriptions { .. } => Ok(()),
+            PeerMessage::Capacity { capacity } => node("node", capacity.node),
             PeerMessage::Compare(told) => length("checkpoints", told.checkpoints.len(), 0, CHECKPOINTS_MAX),
             PeerMessage::Ping { unreached } => length("unreached", unreached.len(), 0, NODES_MAX),
             PeerMessage::Pong { reached } => length("reached", reached.len(), 0, NODES_MAX),
@@ -167,7 +168,7 @@ impl LeaderRequest {
                 receiver_name("name", name)?;
                 seal(public)
             }
-            LeaderRequest::OpenSession { sender, key: _ } => inner_name("sender", sender),
+            LeaderRequest::OpenSession { sender, key: _, is_temporary: _ } => inner_name("sender", sender),
             LeaderRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
             LeaderRequest::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
             LeaderRequest::Postpone(postponement) => postponement.check(),

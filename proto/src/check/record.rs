@@ -19,7 +19,7 @@ impl RecordBody {
     /// Whether the record keeps the rules.
     pub fn check(&self) -> Result<(), CheckError> {
         match self {
-            RecordBody::Genesis { cluster: _, members: all, copies, image_bytes_max } => {
+            RecordBody::Genesis { cluster: _, members: all, copies, image_bytes_max, is_new: _ } => {
                 members(all, 1)?;
                 range("copies", u64::from(*copies), 0, HOLDERS_MAX as u64)?;
                 range("image_bytes_max", *image_bytes_max, 1, IMAGE_BYTES_MAX)
@@ -61,7 +61,8 @@ impl RecordBody {
             RecordBody::Set(wanted) => settings(wanted),
             RecordBody::Grant(wanted) | RecordBody::Restrict(wanted) => grant(wanted),
             RecordBody::Revoke { .. } | RecordBody::SignIn(_) => Ok(()),
-            RecordBody::Enable { version } => later_version(*version),
+            RecordBody::Capacity(capacity) => node("node", capacity.node),
+            RecordBody::Enable { version, is_new: _ } => later_version(*version),
             RecordBody::Seat(wanted) => seat(wanted),
             RecordBody::Voters { nodes } => {
                 at_least_one("nodes", nodes.len() as u64)?;

@@ -63,6 +63,7 @@ impl Head {
         length("reports", self.reports.len(), 0, NODES_MAX)?;
         distinct("reports", self.reports.iter().map(|&(id, _)| id))?;
         length("checkpoints", self.checkpoints.len(), 0, crate::chain::CHECKPOINTS_MAX)?;
+        length("capacities", self.capacities.len(), 0, NODES_MAX)?;
         length("links", self.links.len(), 0, LINKS_MAX)?;
         self.links.iter().try_for_each(link)?;
         range("copies", u64::from(self.copies), 0, HOLDERS_MAX as u64)?;

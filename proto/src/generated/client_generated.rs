@@ -343,6 +343,7 @@ impl<'a> OpenSession<'a> {
   pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
   pub const VT_SENDER: ::flatbuffers::VOffsetT = 6;
   pub const VT_KEY: ::flatbuffers::VOffsetT = 8;
+  pub const VT_TEMPORARY: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -357,6 +358,7 @@ impl<'a> OpenSession<'a> {
     builder.add_request(args.request);
     if let Some(x) = args.key { builder.add_key(x); }
     if let Some(x) = args.sender { builder.add_sender(x); }
+    builder.add_temporary(args.temporary);
     builder.finish()
   }
 
@@ -382,6 +384,13 @@ impl<'a> OpenSession<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<super::ids::U128>(OpenSession::VT_KEY, None).unwrap()}
   }
+  #[inline]
+  pub fn temporary(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(OpenSession::VT_TEMPORARY, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for OpenSession<'_> {
@@ -393,6 +402,7 @@ impl ::flatbuffers::Verifiable for OpenSession<'_> {
      .visit_field::<u64>("request", Self::VT_REQUEST, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("sender", Self::VT_SENDER, true)?
      .visit_field::<super::ids::U128>("key", Self::VT_KEY, true)?
+     .visit_field::<bool>("temporary", Self::VT_TEMPORARY, false)?
      .finish();
     Ok(())
   }
@@ -401,6 +411,7 @@ pub struct OpenSessionArgs<'a> {
     pub request: u64,
     pub sender: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub key: Option<&'a super::ids::U128>,
+    pub temporary: bool,
 }
 impl<'a> Default for OpenSessionArgs<'a> {
   #[inline]
@@ -409,6 +420,7 @@ impl<'a> Default for OpenSessionArgs<'a> {
       request: 0,
       sender: None, // required field
       key: None, // required field
+      temporary: false,
     }
   }
 }
@@ -429,6 +441,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OpenSessionBuilder<'a, 'b, A>
   #[inline]
   pub fn add_key(&mut self, key: &super::ids::U128) {
     self.fbb_.push_slot_always::<&super::ids::U128>(OpenSession::VT_KEY, key);
+  }
+  #[inline]
+  pub fn add_temporary(&mut self, temporary: bool) {
+    self.fbb_.push_slot::<bool>(OpenSession::VT_TEMPORARY, temporary, false);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> OpenSessionBuilder<'a, 'b, A> {
@@ -453,6 +469,7 @@ impl ::core::fmt::Debug for OpenSession<'_> {
       ds.field("request", &self.request());
       ds.field("sender", &self.sender());
       ds.field("key", &self.key());
+      ds.field("temporary", &self.temporary());
       ds.finish()
   }
 }
@@ -8350,6 +8367,7 @@ impl<'a> Condition<'a> {
   pub const VT_COPIES_MIN: ::flatbuffers::VOffsetT = 16;
   pub const VT_SOLE_COPIES: ::flatbuffers::VOffsetT = 18;
   pub const VT_IN_ONE_ZONE: ::flatbuffers::VOffsetT = 20;
+  pub const VT_MEMORY: ::flatbuffers::VOffsetT = 22;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -8364,6 +8382,7 @@ impl<'a> Condition<'a> {
     builder.add_in_one_zone(args.in_one_zone);
     builder.add_stranded(args.stranded);
     builder.add_unreadable(args.unreadable);
+    if let Some(x) = args.memory { builder.add_memory(x); }
     if let Some(x) = args.sole_copies { builder.add_sole_copies(x); }
     if let Some(x) = args.contradicting { builder.add_contradicting(x); }
     if let Some(x) = args.unreached { builder.add_unreached(x); }
@@ -8437,6 +8456,13 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Condition::VT_IN_ONE_ZONE, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn memory(&self) -> Option<super::ids::Memory<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Memory>>(Condition::VT_MEMORY, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -8454,6 +8480,7 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<u8>("copies_min", Self::VT_COPIES_MIN, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Stored>>>("sole_copies", Self::VT_SOLE_COPIES, true)?
      .visit_field::<u64>("in_one_zone", Self::VT_IN_ONE_ZONE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Memory>>("memory", Self::VT_MEMORY, false)?
      .finish();
     Ok(())
   }
@@ -8468,6 +8495,7 @@ pub struct ConditionArgs<'a> {
     pub copies_min: u8,
     pub sole_copies: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Stored>>>,
     pub in_one_zone: u64,
+    pub memory: Option<::flatbuffers::WIPOffset<super::ids::Memory<'a>>>,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -8482,6 +8510,7 @@ impl<'a> Default for ConditionArgs<'a> {
       copies_min: 0,
       sole_copies: None, // required field
       in_one_zone: 0,
+      memory: None,
     }
   }
 }
@@ -8528,6 +8557,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Condition::VT_IN_ONE_ZONE, in_one_zone, 0);
   }
   #[inline]
+  pub fn add_memory(&mut self, memory: ::flatbuffers::WIPOffset<super::ids::Memory<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Memory>>(Condition::VT_MEMORY, memory);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -8558,6 +8591,7 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("copies_min", &self.copies_min());
       ds.field("sole_copies", &self.sole_copies());
       ds.field("in_one_zone", &self.in_one_zone());
+      ds.field("memory", &self.memory());
       ds.finish()
   }
 }

@@ -7282,5 +7282,333 @@ impl ::core::fmt::Debug for PageRef<'_> {
       ds.finish()
   }
 }
+pub enum CapacityOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Capacity<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Capacity<'a> {
+  type Inner = Capacity<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Capacity<'a> {
+  pub const VT_NODE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_MEMORY_BYTES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_DISK_BYTES: ::flatbuffers::VOffsetT = 8;
+  pub const VT_FILLING: ::flatbuffers::VOffsetT = 10;
+  pub const VT_FULL: ::flatbuffers::VOffsetT = 12;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Capacity { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args CapacityArgs
+  ) -> ::flatbuffers::WIPOffset<Capacity<'bldr>> {
+    let mut builder = CapacityBuilder::new(_fbb);
+    builder.add_disk_bytes(args.disk_bytes);
+    builder.add_memory_bytes(args.memory_bytes);
+    builder.add_node(args.node);
+    builder.add_full(args.full);
+    builder.add_filling(args.filling);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn node(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Capacity::VT_NODE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn memory_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Capacity::VT_MEMORY_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn disk_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Capacity::VT_DISK_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn filling(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Capacity::VT_FILLING, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn full(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Capacity::VT_FULL, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Capacity<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("node", Self::VT_NODE, false)?
+     .visit_field::<u64>("memory_bytes", Self::VT_MEMORY_BYTES, false)?
+     .visit_field::<u64>("disk_bytes", Self::VT_DISK_BYTES, false)?
+     .visit_field::<bool>("filling", Self::VT_FILLING, false)?
+     .visit_field::<bool>("full", Self::VT_FULL, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct CapacityArgs {
+    pub node: u64,
+    pub memory_bytes: u64,
+    pub disk_bytes: u64,
+    pub filling: bool,
+    pub full: bool,
+}
+impl<'a> Default for CapacityArgs {
+  #[inline]
+  fn default() -> Self {
+    CapacityArgs {
+      node: 0,
+      memory_bytes: 0,
+      disk_bytes: 0,
+      filling: false,
+      full: false,
+    }
+  }
+}
+
+pub struct CapacityBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CapacityBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_node(&mut self, node: u64) {
+    self.fbb_.push_slot::<u64>(Capacity::VT_NODE, node, 0);
+  }
+  #[inline]
+  pub fn add_memory_bytes(&mut self, memory_bytes: u64) {
+    self.fbb_.push_slot::<u64>(Capacity::VT_MEMORY_BYTES, memory_bytes, 0);
+  }
+  #[inline]
+  pub fn add_disk_bytes(&mut self, disk_bytes: u64) {
+    self.fbb_.push_slot::<u64>(Capacity::VT_DISK_BYTES, disk_bytes, 0);
+  }
+  #[inline]
+  pub fn add_filling(&mut self, filling: bool) {
+    self.fbb_.push_slot::<bool>(Capacity::VT_FILLING, filling, false);
+  }
+  #[inline]
+  pub fn add_full(&mut self, full: bool) {
+    self.fbb_.push_slot::<bool>(Capacity::VT_FULL, full, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> CapacityBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    CapacityBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Capacity<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Capacity<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Capacity");
+      ds.field("node", &self.node());
+      ds.field("memory_bytes", &self.memory_bytes());
+      ds.field("disk_bytes", &self.disk_bytes());
+      ds.field("filling", &self.filling());
+      ds.field("full", &self.full());
+      ds.finish()
+  }
+}
+pub enum MemoryOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Memory<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Memory<'a> {
+  type Inner = Memory<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Memory<'a> {
+  pub const VT_NODE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGE_BYTES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_IMAGE_BYTES_MAX: ::flatbuffers::VOffsetT = 8;
+  pub const VT_KEY_BYTES: ::flatbuffers::VOffsetT = 10;
+  pub const VT_KEY_BYTES_MAX: ::flatbuffers::VOffsetT = 12;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Memory { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args MemoryArgs
+  ) -> ::flatbuffers::WIPOffset<Memory<'bldr>> {
+    let mut builder = MemoryBuilder::new(_fbb);
+    builder.add_key_bytes_max(args.key_bytes_max);
+    builder.add_key_bytes(args.key_bytes);
+    builder.add_image_bytes_max(args.image_bytes_max);
+    builder.add_image_bytes(args.image_bytes);
+    builder.add_node(args.node);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn node(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Memory::VT_NODE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn image_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Memory::VT_IMAGE_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn image_bytes_max(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Memory::VT_IMAGE_BYTES_MAX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn key_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Memory::VT_KEY_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn key_bytes_max(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Memory::VT_KEY_BYTES_MAX, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Memory<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("node", Self::VT_NODE, false)?
+     .visit_field::<u64>("image_bytes", Self::VT_IMAGE_BYTES, false)?
+     .visit_field::<u64>("image_bytes_max", Self::VT_IMAGE_BYTES_MAX, false)?
+     .visit_field::<u64>("key_bytes", Self::VT_KEY_BYTES, false)?
+     .visit_field::<u64>("key_bytes_max", Self::VT_KEY_BYTES_MAX, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct MemoryArgs {
+    pub node: u64,
+    pub image_bytes: u64,
+    pub image_bytes_max: u64,
+    pub key_bytes: u64,
+    pub key_bytes_max: u64,
+}
+impl<'a> Default for MemoryArgs {
+  #[inline]
+  fn default() -> Self {
+    MemoryArgs {
+      node: 0,
+      image_bytes: 0,
+      image_bytes_max: 0,
+      key_bytes: 0,
+      key_bytes_max: 0,
+    }
+  }
+}
+
+pub struct MemoryBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MemoryBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_node(&mut self, node: u64) {
+    self.fbb_.push_slot::<u64>(Memory::VT_NODE, node, 0);
+  }
+  #[inline]
+  pub fn add_image_bytes(&mut self, image_bytes: u64) {
+    self.fbb_.push_slot::<u64>(Memory::VT_IMAGE_BYTES, image_bytes, 0);
+  }
+  #[inline]
+  pub fn add_image_bytes_max(&mut self, image_bytes_max: u64) {
+    self.fbb_.push_slot::<u64>(Memory::VT_IMAGE_BYTES_MAX, image_bytes_max, 0);
+  }
+  #[inline]
+  pub fn add_key_bytes(&mut self, key_bytes: u64) {
+    self.fbb_.push_slot::<u64>(Memory::VT_KEY_BYTES, key_bytes, 0);
+  }
+  #[inline]
+  pub fn add_key_bytes_max(&mut self, key_bytes_max: u64) {
+    self.fbb_.push_slot::<u64>(Memory::VT_KEY_BYTES_MAX, key_bytes_max, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> MemoryBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    MemoryBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Memory<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Memory<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Memory");
+      ds.field("node", &self.node());
+      ds.field("image_bytes", &self.image_bytes());
+      ds.field("image_bytes_max", &self.image_bytes_max());
+      ds.field("key_bytes", &self.key_bytes());
+      ds.field("key_bytes_max", &self.key_bytes_max());
+      ds.finish()
+  }
+}
 }  // pub mod ids
 

@@ -1005,6 +1005,7 @@ impl<'a> ::flatbuffers::Follow<'a> for OpenSession<'a> {
 impl<'a> OpenSession<'a> {
   pub const VT_SENDER: ::flatbuffers::VOffsetT = 4;
   pub const VT_KEY: ::flatbuffers::VOffsetT = 6;
+  pub const VT_TEMPORARY: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1018,6 +1019,7 @@ impl<'a> OpenSession<'a> {
     let mut builder = OpenSessionBuilder::new(_fbb);
     if let Some(x) = args.key { builder.add_key(x); }
     if let Some(x) = args.sender { builder.add_sender(x); }
+    builder.add_temporary(args.temporary);
     builder.finish()
   }
 
@@ -1036,6 +1038,13 @@ impl<'a> OpenSession<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<super::ids::U128>(OpenSession::VT_KEY, None).unwrap()}
   }
+  #[inline]
+  pub fn temporary(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(OpenSession::VT_TEMPORARY, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for OpenSession<'_> {
@@ -1046,6 +1055,7 @@ impl ::flatbuffers::Verifiable for OpenSession<'_> {
     v.visit_table(pos)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("sender", Self::VT_SENDER, true)?
      .visit_field::<super::ids::U128>("key", Self::VT_KEY, true)?
+     .visit_field::<bool>("temporary", Self::VT_TEMPORARY, false)?
      .finish();
     Ok(())
   }
@@ -1053,6 +1063,7 @@ impl ::flatbuffers::Verifiable for OpenSession<'_> {
 pub struct OpenSessionArgs<'a> {
     pub sender: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub key: Option<&'a super::ids::U128>,
+    pub temporary: bool,
 }
 impl<'a> Default for OpenSessionArgs<'a> {
   #[inline]
@@ -1060,6 +1071,7 @@ impl<'a> Default for OpenSessionArgs<'a> {
     OpenSessionArgs {
       sender: None, // required field
       key: None, // required field
+      temporary: false,
     }
   }
 }
@@ -1076,6 +1088,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OpenSessionBuilder<'a, 'b, A>
   #[inline]
   pub fn add_key(&mut self, key: &super::ids::U128) {
     self.fbb_.push_slot_always::<&super::ids::U128>(OpenSession::VT_KEY, key);
+  }
+  #[inline]
+  pub fn add_temporary(&mut self, temporary: bool) {
+    self.fbb_.push_slot::<bool>(OpenSession::VT_TEMPORARY, temporary, false);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> OpenSessionBuilder<'a, 'b, A> {
@@ -1099,6 +1115,7 @@ impl ::core::fmt::Debug for OpenSession<'_> {
     let mut ds = f.debug_struct("OpenSession");
       ds.field("sender", &self.sender());
       ds.field("key", &self.key());
+      ds.field("temporary", &self.temporary());
       ds.finish()
   }
 }
@@ -9893,6 +9910,103 @@ impl ::core::fmt::Debug for Descriptions<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Descriptions");
       ds.field("data", &self.data());
+      ds.finish()
+  }
+}
+pub enum CapacityOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Capacity<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Capacity<'a> {
+  type Inner = Capacity<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Capacity<'a> {
+  pub const VT_CAPACITY: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Capacity { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args CapacityArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Capacity<'bldr>> {
+    let mut builder = CapacityBuilder::new(_fbb);
+    if let Some(x) = args.capacity { builder.add_capacity(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn capacity(&self) -> super::ids::Capacity<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Capacity>>(Capacity::VT_CAPACITY, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Capacity<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Capacity>>("capacity", Self::VT_CAPACITY, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct CapacityArgs<'a> {
+    pub capacity: Option<::flatbuffers::WIPOffset<super::ids::Capacity<'a>>>,
+}
+impl<'a> Default for CapacityArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    CapacityArgs {
+      capacity: None, // required field
+    }
+  }
+}
+
+pub struct CapacityBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CapacityBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_capacity(&mut self, capacity: ::flatbuffers::WIPOffset<super::ids::Capacity<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Capacity>>(Capacity::VT_CAPACITY, capacity);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> CapacityBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    CapacityBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Capacity<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Capacity::VT_CAPACITY,"capacity");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Capacity<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Capacity");
+      ds.field("capacity", &self.capacity());
       ds.finish()
   }
 }

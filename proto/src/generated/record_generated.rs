@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 30;
+pub const ENUM_MAX_RECORD_BODY: u8 = 31;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 31] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 32] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -47,6 +47,7 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 31] = [
   RecordBody::Postpone,
   RecordBody::Restrict,
   RecordBody::SignIn,
+  RecordBody::Capacity,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -85,9 +86,10 @@ impl RecordBody {
   pub const Postpone: Self = Self(28);
   pub const Restrict: Self = Self(29);
   pub const SignIn: Self = Self(30);
+  pub const Capacity: Self = Self(31);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 30;
+  pub const ENUM_MAX: u8 = 31;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -120,6 +122,7 @@ impl RecordBody {
     Self::Postpone,
     Self::Restrict,
     Self::SignIn,
+    Self::Capacity,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -155,6 +158,7 @@ impl RecordBody {
       Self::Postpone => Some("Postpone"),
       Self::Restrict => Some("Restrict"),
       Self::SignIn => Some("SignIn"),
+      Self::Capacity => Some("Capacity"),
       _ => None,
     }
   }
@@ -231,6 +235,7 @@ impl<'a> Genesis<'a> {
   pub const VT_MEMBERS: ::flatbuffers::VOffsetT = 6;
   pub const VT_COPIES: ::flatbuffers::VOffsetT = 8;
   pub const VT_IMAGE_BYTES_MAX: ::flatbuffers::VOffsetT = 10;
+  pub const VT_RECENT: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -245,6 +250,7 @@ impl<'a> Genesis<'a> {
     builder.add_image_bytes_max(args.image_bytes_max);
     if let Some(x) = args.members { builder.add_members(x); }
     if let Some(x) = args.cluster { builder.add_cluster(x); }
+    builder.add_recent(args.recent);
     builder.add_copies(args.copies);
     builder.finish()
   }
@@ -278,6 +284,13 @@ impl<'a> Genesis<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Genesis::VT_IMAGE_BYTES_MAX, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn recent(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Genesis::VT_RECENT, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Genesis<'_> {
@@ -290,6 +303,7 @@ impl ::flatbuffers::Verifiable for Genesis<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Member>>>>("members", Self::VT_MEMBERS, true)?
      .visit_field::<u8>("copies", Self::VT_COPIES, false)?
      .visit_field::<u64>("image_bytes_max", Self::VT_IMAGE_BYTES_MAX, false)?
+     .visit_field::<bool>("recent", Self::VT_RECENT, false)?
      .finish();
     Ok(())
   }
@@ -299,6 +313,7 @@ pub struct GenesisArgs<'a> {
     pub members: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Member<'a>>>>>,
     pub copies: u8,
     pub image_bytes_max: u64,
+    pub recent: bool,
 }
 impl<'a> Default for GenesisArgs<'a> {
   #[inline]
@@ -308,6 +323,7 @@ impl<'a> Default for GenesisArgs<'a> {
       members: None, // required field
       copies: 0,
       image_bytes_max: 0,
+      recent: false,
     }
   }
 }
@@ -334,6 +350,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> GenesisBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Genesis::VT_IMAGE_BYTES_MAX, image_bytes_max, 0);
   }
   #[inline]
+  pub fn add_recent(&mut self, recent: bool) {
+    self.fbb_.push_slot::<bool>(Genesis::VT_RECENT, recent, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> GenesisBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     GenesisBuilder {
@@ -357,6 +377,7 @@ impl ::core::fmt::Debug for Genesis<'_> {
       ds.field("members", &self.members());
       ds.field("copies", &self.copies());
       ds.field("image_bytes_max", &self.image_bytes_max());
+      ds.field("recent", &self.recent());
       ds.finish()
   }
 }
@@ -3127,6 +3148,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Enable<'a> {
 
 impl<'a> Enable<'a> {
   pub const VT_VERSION: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RECENT: ::flatbuffers::VOffsetT = 6;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3139,6 +3161,7 @@ impl<'a> Enable<'a> {
   ) -> ::flatbuffers::WIPOffset<Enable<'bldr>> {
     let mut builder = EnableBuilder::new(_fbb);
     builder.add_version(args.version);
+    builder.add_recent(args.recent);
     builder.finish()
   }
 
@@ -3150,6 +3173,13 @@ impl<'a> Enable<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u16>(Enable::VT_VERSION, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn recent(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Enable::VT_RECENT, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Enable<'_> {
@@ -3159,18 +3189,21 @@ impl ::flatbuffers::Verifiable for Enable<'_> {
   ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
     v.visit_table(pos)?
      .visit_field::<u16>("version", Self::VT_VERSION, false)?
+     .visit_field::<bool>("recent", Self::VT_RECENT, false)?
      .finish();
     Ok(())
   }
 }
 pub struct EnableArgs {
     pub version: u16,
+    pub recent: bool,
 }
 impl<'a> Default for EnableArgs {
   #[inline]
   fn default() -> Self {
     EnableArgs {
       version: 0,
+      recent: false,
     }
   }
 }
@@ -3183,6 +3216,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> EnableBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_version(&mut self, version: u16) {
     self.fbb_.push_slot::<u16>(Enable::VT_VERSION, version, 0);
+  }
+  #[inline]
+  pub fn add_recent(&mut self, recent: bool) {
+    self.fbb_.push_slot::<bool>(Enable::VT_RECENT, recent, false);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> EnableBuilder<'a, 'b, A> {
@@ -3203,6 +3240,7 @@ impl ::core::fmt::Debug for Enable<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Enable");
       ds.field("version", &self.version());
+      ds.field("recent", &self.recent());
       ds.finish()
   }
 }
@@ -3741,6 +3779,103 @@ impl ::core::fmt::Debug for SignIn<'_> {
       ds.finish()
   }
 }
+pub enum CapacityOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Capacity<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Capacity<'a> {
+  type Inner = Capacity<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Capacity<'a> {
+  pub const VT_CAPACITY: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Capacity { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args CapacityArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Capacity<'bldr>> {
+    let mut builder = CapacityBuilder::new(_fbb);
+    if let Some(x) = args.capacity { builder.add_capacity(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn capacity(&self) -> super::ids::Capacity<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Capacity>>(Capacity::VT_CAPACITY, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Capacity<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Capacity>>("capacity", Self::VT_CAPACITY, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct CapacityArgs<'a> {
+    pub capacity: Option<::flatbuffers::WIPOffset<super::ids::Capacity<'a>>>,
+}
+impl<'a> Default for CapacityArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    CapacityArgs {
+      capacity: None, // required field
+    }
+  }
+}
+
+pub struct CapacityBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CapacityBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_capacity(&mut self, capacity: ::flatbuffers::WIPOffset<super::ids::Capacity<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Capacity>>(Capacity::VT_CAPACITY, capacity);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> CapacityBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    CapacityBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Capacity<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Capacity::VT_CAPACITY,"capacity");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Capacity<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Capacity");
+      ds.field("capacity", &self.capacity());
+      ds.finish()
+  }
+}
 pub enum RecordOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -4228,6 +4363,20 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_capacity(&self) -> Option<Capacity<'a>> {
+    if self.body_type() == RecordBody::Capacity {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Capacity::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -4269,6 +4418,7 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::Postpone => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Postpone>>("RecordBody::Postpone", pos),
           RecordBody::Restrict => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Restrict>>("RecordBody::Restrict", pos),
           RecordBody::SignIn => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<SignIn>>("RecordBody::SignIn", pos),
+          RecordBody::Capacity => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Capacity>>("RecordBody::Capacity", pos),
           _ => Ok(()),
         }
      })?
@@ -4543,6 +4693,13 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::SignIn => {
           if let Some(x) = self.body_as_sign_in() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::Capacity => {
+          if let Some(x) = self.body_as_capacity() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

@@ -635,6 +635,10 @@ impl<'a> Head<'a> {
   pub const VT_CHAIN: ::flatbuffers::VOffsetT = 36;
   pub const VT_CHECKPOINTS: ::flatbuffers::VOffsetT = 38;
   pub const VT_PAGED: ::flatbuffers::VOffsetT = 40;
+  pub const VT_RECENT: ::flatbuffers::VOffsetT = 42;
+  pub const VT_HAS_OWN_IMAGES_MAX: ::flatbuffers::VOffsetT = 44;
+  pub const VT_HAS_OWN_BYTES_MAX: ::flatbuffers::VOffsetT = 46;
+  pub const VT_CAPACITIES: ::flatbuffers::VOffsetT = 48;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -651,6 +655,7 @@ impl<'a> Head<'a> {
     builder.add_inbox_images_max(args.inbox_images_max);
     builder.add_log_time_ms(args.log_time_ms);
     builder.add_image_bytes_max(args.image_bytes_max);
+    if let Some(x) = args.capacities { builder.add_capacities(x); }
     if let Some(x) = args.checkpoints { builder.add_checkpoints(x); }
     if let Some(x) = args.postponed { builder.add_postponed(x); }
     if let Some(x) = args.reports { builder.add_reports(x); }
@@ -662,6 +667,9 @@ impl<'a> Head<'a> {
     if let Some(x) = args.ring { builder.add_ring(x); }
     if let Some(x) = args.cluster { builder.add_cluster(x); }
     builder.add_enabled(args.enabled);
+    builder.add_has_own_bytes_max(args.has_own_bytes_max);
+    builder.add_has_own_images_max(args.has_own_images_max);
+    builder.add_recent(args.recent);
     builder.add_paged(args.paged);
     builder.add_voters(args.voters);
     builder.add_copies(args.copies);
@@ -802,6 +810,34 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Head::VT_PAGED, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn recent(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Head::VT_RECENT, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn has_own_images_max(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Head::VT_HAS_OWN_IMAGES_MAX, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn has_own_bytes_max(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Head::VT_HAS_OWN_BYTES_MAX, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn capacities(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Capacity<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Capacity>>>>(Head::VT_CAPACITIES, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -829,6 +865,10 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<u64>("chain", Self::VT_CHAIN, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Checkpoint>>>("checkpoints", Self::VT_CHECKPOINTS, false)?
      .visit_field::<bool>("paged", Self::VT_PAGED, false)?
+     .visit_field::<bool>("recent", Self::VT_RECENT, false)?
+     .visit_field::<bool>("has_own_images_max", Self::VT_HAS_OWN_IMAGES_MAX, false)?
+     .visit_field::<bool>("has_own_bytes_max", Self::VT_HAS_OWN_BYTES_MAX, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Capacity>>>>("capacities", Self::VT_CAPACITIES, false)?
      .finish();
     Ok(())
   }
@@ -853,6 +893,10 @@ pub struct HeadArgs<'a> {
     pub chain: u64,
     pub checkpoints: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Checkpoint>>>,
     pub paged: bool,
+    pub recent: bool,
+    pub has_own_images_max: bool,
+    pub has_own_bytes_max: bool,
+    pub capacities: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Capacity<'a>>>>>,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -877,6 +921,10 @@ impl<'a> Default for HeadArgs<'a> {
       chain: 0,
       checkpoints: None,
       paged: false,
+      recent: false,
+      has_own_images_max: false,
+      has_own_bytes_max: false,
+      capacities: None,
     }
   }
 }
@@ -963,6 +1011,22 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Head::VT_PAGED, paged, false);
   }
   #[inline]
+  pub fn add_recent(&mut self, recent: bool) {
+    self.fbb_.push_slot::<bool>(Head::VT_RECENT, recent, false);
+  }
+  #[inline]
+  pub fn add_has_own_images_max(&mut self, has_own_images_max: bool) {
+    self.fbb_.push_slot::<bool>(Head::VT_HAS_OWN_IMAGES_MAX, has_own_images_max, false);
+  }
+  #[inline]
+  pub fn add_has_own_bytes_max(&mut self, has_own_bytes_max: bool) {
+    self.fbb_.push_slot::<bool>(Head::VT_HAS_OWN_BYTES_MAX, has_own_bytes_max, false);
+  }
+  #[inline]
+  pub fn add_capacities(&mut self, capacities: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<super::ids::Capacity<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Head::VT_CAPACITIES, capacities);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -1001,6 +1065,10 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("chain", &self.chain());
       ds.field("checkpoints", &self.checkpoints());
       ds.field("paged", &self.paged());
+      ds.field("recent", &self.recent());
+      ds.field("has_own_images_max", &self.has_own_images_max());
+      ds.field("has_own_bytes_max", &self.has_own_bytes_max());
+      ds.field("capacities", &self.capacities());
       ds.finish()
   }
 }

@@ -1,10 +1,13 @@
 //! Samples of what `Version::PAGES` adds.
 
-use crate::ids::{Holder, InboxId, LogIndex};
+use crate::capacity::Capacity;
+use crate::ids::{Holder, InboxId, LogIndex, NodeId};
 use crate::pages::{DescribedItem, HoldersItem, PageRef, PartiesItem};
 use crate::peer::PeerMessage;
 use crate::snapshot::Piece;
 
+pub(super) const CAPACITY: Capacity =
+    Capacity { node: NodeId(2), memory_bytes: 1 << 33, disk_bytes: 1 << 44, is_filling: true, is_full: true };
 const PAGE: PageRef = PageRef { index: LogIndex(900), part: 2, offset: 544, length: 3, checksum: u32::MAX - 1 };
 
 pub(super) fn peer_messages() -> Vec<PeerMessage> {
@@ -13,6 +16,7 @@ pub(super) fn peer_messages() -> Vec<PeerMessage> {
         PeerMessage::Page { page: PAGE, data: vec![1, 2, 3] },
         PeerMessage::DescriptionsAsk { records: vec![LogIndex(7), LogIndex(9)] },
         PeerMessage::Descriptions { data: vec![4, 5] },
+        PeerMessage::Capacity { capacity: CAPACITY },
     ]
 }
 

@@ -41,7 +41,9 @@ const KEY: u128 = 1;
 
 fn open_session(connection: &mut Connection) -> SessionId {
     let request = RequestId(1);
-    connection.send(&ClientRequest::OpenSession { request, sender: "camera".into(), key: KEY }, &[]).unwrap();
+    connection
+        .send(&ClientRequest::OpenSession { request, sender: "camera".into(), key: KEY, is_temporary: false }, &[])
+        .unwrap();
     connection.flush().unwrap();
     loop {
         match next(connection) {

@@ -320,7 +320,12 @@ fn invent(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
             name: format!("attacker-x{number}"),
             seal: String::new(),
         },
-        _ => ClientRequest::OpenSession { request: RequestId(number), sender: "attacker".into(), key: number.into() },
+        _ => ClientRequest::OpenSession {
+            request: RequestId(number),
+            sender: "attacker".into(),
+            key: number.into(),
+            is_temporary: false,
+        },
     })?;
     let opened = answers.get("opened").copied().unwrap_or_default();
     ensure(opened < 10_000, || format!("{opened} names and sessions in {WATCH:?}"))?;

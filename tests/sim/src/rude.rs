@@ -93,7 +93,12 @@ impl Rude {
             8 => ClientRequest::InboxEnd { request },
             9 => ClientRequest::Status { request },
             10 => ClientRequest::Probe { request, payload: vec![1; random.within(0, 100) as usize] },
-            11 => ClientRequest::OpenSession { request, sender: NAME.to_owned(), key: key_of(request) },
+            11 => ClientRequest::OpenSession {
+                request,
+                sender: NAME.to_owned(),
+                key: key_of(request),
+                is_temporary: false,
+            },
             12 if random.chance(20) => hello(Target::Any),
             12 => ClientRequest::Register { request, name: NAME.to_owned(), seal: String::new() },
             13 => match self.begin(random) {

@@ -34,6 +34,7 @@ pub fn shard_config(plan: &Plan, address: Address, members: &[InitialMember], en
         session_idle_ms: plan.session_idle_ms,
         scrub_pass_us: SCRUB_PASS_US,
         copy_bytes_per_second: 0,
+        memory_bytes: (32 << 20) + (entropy[0] % 3) * (8 << 20),
         beginning: Beginning::Forms,
         version: Version::OWN,
     }

@@ -86,6 +86,15 @@ fn print(survey: &Survey) {
         if let Some(images) = survey.copies_down().filter(|images| *images > 0) {
             say!("{} of them with a copy on a node that is down", grouped(images));
         }
+        if let Some(memory) = survey.findings().memory() {
+            say!(
+                "memory: images take {} % of {}, idempotency keys {} % of {}",
+                memory.image_percent(),
+                indicatif::HumanBytes(memory.image_bytes_max),
+                memory.key_percent(),
+                indicatif::HumanBytes(memory.key_bytes_max)
+            );
+        }
     }
     let mut table = Table::new(&[
         "node",

@@ -102,6 +102,7 @@ pub(crate) fn config(node: NodeId, cores: u16) -> ShardConfig {
         session_idle_ms: 1,
         scrub_pass_us: 0,
         copy_bytes_per_second: 0,
+        memory_bytes: 1 << 30,
         beginning: Beginning::Forms,
         version: Version::OWN,
     }

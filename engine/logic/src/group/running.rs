@@ -29,6 +29,7 @@ use crate::group::membership::lags::Lags;
 use crate::group::membership::reach::Reach;
 use crate::group::membership::rejoin::{TEXT_OF_REMOVED, lives_in, text_of_replaced};
 use crate::group::membership::revoking::Revoking;
+use crate::group::membership::room::RoomReports;
 use crate::group::queries::Queries;
 use crate::group::recovery::{Recovered, apply};
 use crate::group::snapshot::{Preloaded, Snapshots};
@@ -57,6 +58,7 @@ pub(super) struct Running {
     pub gate: Gate,
     pub accepted_us: Option<u64>, // when the record of a new image was applied last
     pub lags: Lags,
+    pub room: RoomReports,
     pub reach: Reach,
     pub histories: Histories,
     led_us: Option<u64>, // when it last had contact with a leader, or began to run
@@ -97,6 +99,7 @@ impl Running {
             snapshots,
             gate: Gate::new(Span { floor: identity.floor, runs: config.version }),
             lags: Lags::default(),
+            room: RoomReports::default(),
             reach: Reach::default(),
             histories: Histories::default(),
             led_us: None,
@@ -165,6 +168,12 @@ impl Running {
             }
             PeerMessage::FullThere { receivers } => duties.admission.on_full_there(receivers, cx.now),
             PeerMessage::Receiving { inboxes } => duties.admission.on_receiving(state, &inboxes, cx.now),
+            PeerMessage::Capacity { capacity } => {
+                let is_news = capacity.node == from.node && state.capacities().get(&from.node) != Some(&capacity);
+                if is_news && manager.is_serving() && state.enabled() >= Version::PAGES {
+                    duties.admission.propose(None, RecordBody::Capacity(capacity));
+                }
+            }
             PeerMessage::Lag { lag_us } => duties.on_lag(state, from.node, lag_us, cx.now),
             PeerMessage::Ping { unreached } => reach.on_ping(cx, from.node, unreached, manager.can_lead()),
             PeerMessage::Pong { reached } => {
@@ -499,6 +508,7 @@ impl Running {
             && (&known.unreached, known.is_cut_off) == (unreached, is_cut_off)
             && Arc::ptr_eq(&known.links, self.state.links())
             && Arc::ptr_eq(&known.grants, self.state.grants())
+            && Arc::ptr_eq(&known.capacities, self.state.capacities())
             && Arc::ptr_eq(&known.pools, self.state.pools())
             && Arc::ptr_eq(&known.revoking, self.revoking.keys());
         (!is_known).then(|| View {
@@ -516,6 +526,7 @@ impl Running {
             links: Arc::clone(self.state.links()),
             grants: Arc::clone(self.state.grants()),
             terms: Arc::clone(self.state.terms()),
+            capacities: Arc::clone(self.state.capacities()),
             pools: Arc::clone(self.state.pools()),
             revoking: Arc::clone(self.revoking.keys()),
             shut_out: known.shut_out.clone(),
@@ -529,6 +540,7 @@ impl Running {
         condition.contradicting = self.histories.contradicting();
         condition.is_log_unreadable = self.manager.log().is_unreadable();
         self.snapshots.report(&self.state, &mut condition);
+        condition.memory = self.state.memory();
         self.state.count_copies(&mut condition);
         condition
     }

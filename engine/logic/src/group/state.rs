@@ -7,6 +7,7 @@
 //! Images, their places and sessions are rows of packed tables. Descriptions go to disk, and applying a record never reads it.
 
 mod attempts;
+mod budget;
 mod chain;
 mod changes;
 mod copies;
@@ -41,6 +42,7 @@ mod versions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto::capacity::Capacity;
 use proto::error::Refusal;
 use proto::ids::{
     ClusterId, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RingEpoch, Sequence, SessionId,
@@ -77,7 +79,7 @@ use crate::seam::io::Claim;
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 use crate::seam::mutant::Mutant;
 use crate::seam::table::Table;
-use crate::seam::view::{Grants, KeyTerms};
+use crate::seam::view::{Capacities, Grants, KeyTerms};
 
 /// What applying a record did.
 #[derive(Debug, PartialEq)]
@@ -168,6 +170,12 @@ pub struct State {
     voters: u8,  // how many nodes should vote
     inbox_images_max: u64,
     inbox_bytes_max: u64,
+    // Before `Version::PAGES` these three may differ between nodes, and decide nothing.
+    is_new: bool,
+    has_own_images_max: bool, // an operator has set it
+    has_own_bytes_max: bool,
+    capacities: Arc<Capacities>,
+    smallest: Option<Capacity>,             // of them, by memory
     removed: BTreeMap<NodeId, Incarnation>, // nodes that were members, with their last life
     down: BTreeMap<NodeId, Down>,           // the members that are not up
     rejoined: BTreeMap<NodeId, u128>,       // nodes that rejoined, with the nonce of their data directory
@@ -206,7 +214,8 @@ impl State {
         self.sweep_slips();
         self.begin_postponed();
         match &record.body {
-            RecordBody::Genesis { cluster, members, copies, image_bytes_max } => {
+            RecordBody::Genesis { cluster, members, copies, image_bytes_max, is_new } => {
+                self.is_new |= *is_new && self.cluster == ClusterId::UNKNOWN;
                 self.found(index, *cluster, members, *copies, *image_bytes_max)
             }
             RecordBody::Register { name, seal } => Outcome::Registered(self.register(index, name, seal)),
@@ -225,7 +234,8 @@ impl State {
                 Outcome::Nothing
             }
             RecordBody::Probe { payload } => self.note_report(payload),
-            RecordBody::Enable { version } => self.enable(*version),
+            RecordBody::Enable { version, is_new } => self.enable(*version, *is_new),
+            RecordBody::Capacity(capacity) => self.note_capacity(*capacity),
             RecordBody::Lost(lost) => self.lose(index, lost),
             RecordBody::Dropped { inbox, upto, unregister } => self.drop_images(*inbox, *upto, *unregister),
             RecordBody::Refused { image, low_water, fingerprint, refusal, .. } => {

@@ -24,7 +24,13 @@ impl Feed {
     fn new() -> Feed {
         let mut feed = Feed { state: State::default(), index: 0, time_ms: 1000, wall_ms: 1000 };
         let members = [1, 2, 3].map(member).to_vec();
-        feed.apply(RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000 });
+        feed.apply(RecordBody::Genesis {
+            cluster: ClusterId(7),
+            members,
+            copies: 2,
+            image_bytes_max: 1000,
+            is_new: false,
+        });
         feed
     }
 
@@ -275,7 +281,13 @@ fn marks_at_the_end_of_the_number_range_are_judged_and_do_not_overflow() {
         LogIndex(1),
         &Record { time_ms: 1, behind_s: 0, body: RecordBody::OpenSession { sender: "cam".to_owned(), key: 1 } },
     );
-    let genesis = RecordBody::Genesis { cluster: ClusterId(1), members: Vec::new(), copies: 1, image_bytes_max: 100 };
+    let genesis = RecordBody::Genesis {
+        cluster: ClusterId(1),
+        members: Vec::new(),
+        copies: 1,
+        image_bytes_max: 100,
+        is_new: false,
+    };
     state.apply(LogIndex(2), &Record { time_ms: 1, behind_s: 0, body: genesis });
     let image = ImageId { session: SessionId(1), sequence: Sequence(u64::MAX) };
     assert_eq!(state.standing(image, Sequence(u64::MAX), BYTES, None), Standing::Open);

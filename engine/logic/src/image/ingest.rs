@@ -21,6 +21,7 @@ use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::ring::Member;
 use proto::versions::Version;
 
+use crate::image::crowding::Crowding;
 use crate::image::rivals::Rivals;
 use crate::image::shares::{Payer, Shares};
 use crate::image::store::layout::chunk_length;
@@ -31,6 +32,7 @@ use crate::seam::limits::{
 };
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
+use crate::seam::view::{Fill, fill_of, next_with_room};
 
 /// The images that pass through this core.
 #[derive(Debug, Default)]
@@ -39,6 +41,7 @@ pub(crate) struct Ingest {
     pulses_us: BTreeMap<ConnId, u64>, // when bytes of a slow client last arrived
     contact_us: u64,                  // when a leader was last heard
     rivals: Rivals,
+    crowding: Crowding,
 }
 
 /// One image on its way.
@@ -57,6 +60,7 @@ struct Passing {
     is_withdrawn: bool, // the leader was asked to refuse it: it has no targets any more
     turn_us: u64,       // since when it is the client's turn to send
     begun_us: u64,
+    is_spread: bool,          // its home lacks room, or falls behind
     rivalled: Option<NodeId>, // no target any more, but it still tells the leader when it has the bytes
 }
 
@@ -142,6 +146,7 @@ impl Ingest {
         // The leader must not hear of an input that this key may not touch.
         let without_input = fault.as_ref().map(|_| Begin { input: None, ..begin.clone() });
         let (request, resumes) = (ask_leader(cx, without_input.as_ref().unwrap_or(&begin)), begin.resumes);
+        let is_spread = self.is_spread(cx, &begin);
         let mut passing = Passing {
             conn,
             displaced: Vec::new(),
@@ -157,6 +162,7 @@ impl Ingest {
             turn_us: cx.now.mono_us,
             begun_us: cx.now.mono_us,
             rivalled: None,
+            is_spread,
         };
         if let Some((refusal, text)) = fault {
             // Later images of its session wait until that is decided.
@@ -354,11 +360,25 @@ impl Ingest {
             }
         }
         self.rivals.on_tick(cx.now);
+        let sent = self.uploads.values().filter(|passing| passing.received_end == passing.begin.fingerprint.length);
+        self.crowding.on_tick(
+            cx.now,
+            sent.flat_map(|passing| passing.targets.iter().map(|target| (target.address, passing.turn_us))),
+        );
         for passing in self.uploads.values_mut() {
             passing.recruit(cx, &self.rivals);
             passing.look_after(cx);
             passing.hurry(cx, &mut self.rivals);
         }
+    }
+
+    /// Whether an image is placed by its id, and not at the home of its first receiver.
+    fn is_spread(&self, cx: &Context<'_>, begin: &Begin) -> bool {
+        let queue = links::queue_of(&begin.receivers[0], &begin.sender);
+        let home = cx.view.ring.home(&queue);
+        home.is_some_and(|home| {
+            fill_of(&cx.view.capacities, home.node) > Fill::Low || self.crowding.is_behind(home.core_for(&queue))
+        })
     }
 
     /// The object on its way: other bytes under the same id are not meant.
@@ -395,7 +415,10 @@ impl Passing {
             let queue = self.queue_of(cx, receiver);
             let Some(home) = ring.home(&queue).filter(|home| self.is_prompt(cx, rivals, home)) else { continue };
             let nodes = self.nodes();
-            if !nodes.contains(&home.node) && ring.is_apart(home, &nodes) {
+            if !nodes.contains(&home.node)
+                && ring.is_apart(home, &nodes)
+                && fill_of(&cx.view.capacities, home.node) == Fill::Low
+            {
                 self.targets.push(Target::new(home.core_for(&queue), cx.now));
             }
         }
@@ -436,13 +459,14 @@ impl Passing {
         let (ring, queue) = (&cx.view.ring, self.queue_of(cx, &self.begin.receivers[0]));
         let is_new = |member: &Member| self.targets.iter().all(|target| target.address.node != member.node);
         let is_good = |member: &Member| member.weight > 0 && is_new(member) && self.is_prompt(cx, rivals, member);
-        let member = ring.next_holder(&queue, holders, is_good).filter(|member| ring.is_apart(member, holders))?;
+        let member = next_with_room((ring, &cx.view.capacities), &queue, holders, is_good)
+            .filter(|member| ring.is_apart(member, holders))?;
         Some(member.core_for(&queue))
     }
 
     /// The name by which the ring places the image for a receiver. A pool has no home, so its images use all nodes and cores.
     fn queue_of<'a>(&self, cx: &Context<'_>, receiver: &'a str) -> Cow<'a, str> {
-        match cx.view.pools.contains(receiver) {
+        match self.is_spread || cx.view.pools.contains(receiver) {
             true => self.begin.image.to_string().into(),
             false => links::queue_of(receiver, &self.begin.sender),
         }
@@ -454,7 +478,7 @@ impl Passing {
 
     fn next_holder_of(&self, cx: &Context<'_>, is_free: impl Fn(&Member) -> bool) -> Option<Address> {
         let queue = self.queue_of(cx, &self.begin.receivers[0]);
-        let member = cx.view.ring.next_holder(&queue, &self.nodes(), is_free)?;
+        let member = next_with_room((&cx.view.ring, &cx.view.capacities), &queue, &self.nodes(), is_free)?;
         Some(member.core_for(&queue))
     }
 

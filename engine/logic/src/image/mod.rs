@@ -1,6 +1,7 @@
 //! The way of an image on every core: from the sender's connection to the store, and from there to the receiver.
 
 pub(crate) mod clients;
+mod crowding;
 pub(crate) mod delivery;
 pub(crate) mod holder;
 pub(crate) mod ingest;

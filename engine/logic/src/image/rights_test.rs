@@ -34,7 +34,8 @@ fn key_allows_what_its_grant_names() {
     let register = |name: &str| ClientRequest::Register { request, name: name.into(), seal: String::new() };
     let open =
         |name: &str| ClientRequest::OpenInbox { name: name.into(), credit: 1, resume_seq: InboxSeq(0), resume_from: 0 };
-    let session = |sender: &str| ClientRequest::OpenSession { request, sender: sender.into(), key: 1 };
+    let session =
+        |sender: &str| ClientRequest::OpenSession { request, sender: sender.into(), key: 1, is_temporary: false };
     let drop = |name: &str| InboxDrop { name: name.into(), inbox: InboxId(7), upto: InboxSeq(9), unregister: true };
     let list = |prefix: &str| ClientRequest::Inboxes { request, prefix: prefix.into(), after: String::new() };
     let begin = |receivers: &[&str]| {

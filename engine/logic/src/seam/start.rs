@@ -40,6 +40,8 @@ pub struct ShardConfig {
     pub segment_bytes: u32,
     /// Bytes of recent chunks this core keeps in memory to serve receivers.
     pub cache_bytes: u64,
+    /// The node's budget for the replicated state and the index of its chunks.
+    pub memory_bytes: u64,
     /// Bytes of the filesystem that chunk files leave free for the log.
     pub reserve_bytes: u64,
     /// Incomplete uploads without any progress for this long may be dropped.

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto::capacity::Capacity;
 use proto::grants::{Grant, KeyId};
 use proto::guide::{Contact, Guide};
 use proto::ids::{ClusterId, Incarnation, NodeId};
 use proto::links::Link;
-use proto::ring::Ring;
+use proto::ring::{Member, Ring};
 use proto::terms::Terms;
 use proto::versions::Version;
 
@@ -48,6 +49,8 @@ pub struct View {
     pub grants: Arc<Grants>,
     /// Which keys are restricted or derived.
     pub terms: Arc<KeyTerms>,
+    /// What the members have room for.
+    pub capacities: Arc<Capacities>,
     /// The names of the pools.
     pub pools: Arc<BTreeSet<Arc<str>>>,
     /// Keys that the log revoked when this node started, in entries that it has not applied since. They may be committed.
@@ -100,4 +103,44 @@ pub(crate) fn revoked(grants: &Grants, revoking: &BTreeSet<KeyId>) -> Vec<KeyId>
     let mut keys: Vec<KeyId> = revoked.chain(revoking.iter().copied()).collect();
     keys.sort();
     keys
+}
+
+/// What the members have said about their room.
+pub type Capacities = BTreeMap<NodeId, Capacity>;
+
+/// How full a node's drives are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fill {
+    Low,
+    Filling,
+    Full,
+}
+
+pub(crate) fn fill_of(capacities: &Capacities, node: NodeId) -> Fill {
+    match capacities.get(&node) {
+        Some(capacity) if capacity.is_full => Fill::Full,
+        Some(capacity) if capacity.is_filling => Fill::Filling,
+        _ => Fill::Low,
+    }
+}
+
+/// As `Ring::next_holder`, but a node with more room comes first, unless that costs a zone or speed.
+pub(crate) fn next_with_room<'a>(
+    (ring, capacities): (&'a Ring, &Capacities),
+    name: &str,
+    holders: &[NodeId],
+    is_free: impl Fn(&Member) -> bool,
+) -> Option<&'a Member> {
+    let first = ring.next_holder(name, holders, &is_free)?;
+    let mut better = [Fill::Low, Fill::Filling].into_iter().filter(|fill| *fill < fill_of(capacities, first.node));
+    let found = better.find_map(|fill| {
+        let is_good = |member: &Member| {
+            fill_of(capacities, member.node) == fill && member.weight > 0 && !member.slow && is_free(member)
+        };
+        // The ring takes long to find that there is none.
+        ring.members().iter().find(|member| is_good(member) && !holders.contains(&member.node))?;
+        ring.next_holder(name, holders, is_good)
+            .filter(|member| ring.is_apart(member, holders) || !ring.is_apart(first, holders))
+    });
+    found.or(Some(first))
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::capacity::Memory;
 use proto::client::NodeStatus;
 use proto::condition::Condition;
 use proto::ids::{ClusterId, NodeId};
@@ -65,6 +66,11 @@ impl<'a> Findings<'a> {
     /// What that node says about the copies of all images.
     pub(super) fn census(&self) -> Option<&'a Condition> {
         self.condition(self.newest?.node)
+    }
+
+    /// The cluster's budget for memory and its use, if it has one.
+    pub fn memory(&self) -> Option<Memory> {
+        self.census()?.memory
     }
 
     pub(super) fn statuses(&self) -> impl Iterator<Item = &'a NodeStatus> {

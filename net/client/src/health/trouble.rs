@@ -1,5 +1,6 @@
 //! What can be wrong with a cluster, and how that is said.
 
+use proto::capacity::Memory;
 use proto::condition::FailedDrive;
 use proto::ids::NodeId;
 
@@ -124,6 +125,18 @@ pub enum Trouble {
         /// The others.
         unreached: Vec<NodeId>,
     },
+    /// Waiting images take most of the cluster's memory for them, or all.
+    #[non_exhaustive]
+    ImageMemory {
+        /// The budget and its use.
+        memory: Memory,
+    },
+    /// The same for sessions and idempotency keys.
+    #[non_exhaustive]
+    KeyMemory {
+        /// The budget and its use.
+        memory: Memory,
+    },
     /// A node has no room for images.
     #[non_exhaustive]
     Full {
@@ -244,6 +257,7 @@ impl Trouble {
             | Self::NoMajority { .. }
             | Self::NoLeader
             | Self::CannotStore { .. } => State::Stopped,
+            Self::ImageMemory { memory } if memory.image_percent() >= 100 => State::Stopped,
             _ => State::Degraded,
         }
     }
@@ -267,6 +281,8 @@ impl Trouble {
             Self::Silent { .. } => "silent",
             Self::CountsAsDown { .. } => "counts_as_down",
             Self::Cut { .. } => "cut",
+            Self::ImageMemory { .. } => "image_memory",
+            Self::KeyMemory { .. } => "key_memory",
             Self::Full { .. } => "full",
             Self::Unreadable { .. } => "unreadable",
             Self::Repairing { .. } => "repairing",
@@ -338,6 +354,12 @@ impl Trouble {
             Self::Silent { node, images } => format!("{node} does not answer{}", held(images)),
             Self::CountsAsDown { node } => format!("{node} runs, but counts as down"),
             Self::Cut { node, unreached } => format!("{node} cannot reach {}", named(unreached)),
+            Self::ImageMemory { memory } => {
+                format!("waiting images take {} % of the memory for them", memory.image_percent())
+            }
+            Self::KeyMemory { memory } => {
+                format!("idempotency keys take {} % of the memory for them", memory.key_percent())
+            }
             Self::Full { node } => format!("{node} has no room for images"),
             Self::Unreadable { node, images } => format!("{node} cannot read {}", some(images)),
             Self::Repairing { node, images } => format!("{node} lacks the bytes of {}", some(images)),
@@ -393,7 +415,13 @@ impl Trouble {
             Self::Silent { .. } => "start it again, or check the network to it",
             Self::CountsAsDown { .. } => "if that lasts, check that the other nodes reach its advertise_peer",
             Self::Cut { .. } => "check the network between their peer ports, in both directions",
-            Self::Full { .. } => "receive or drop images, or give it a larger disk",
+            Self::ImageMemory { memory } => {
+                &format!("receive or drop images, failed ones first, or raise `memory_bytes`, on {} first", memory.node)
+            }
+            Self::KeyMemory { memory } => {
+                &format!("lower `session_idle_seconds` on all nodes, or raise `memory_bytes`, on {} first", memory.node)
+            }
+            Self::Full { .. } => "receive or drop images, add a node, or give it a larger disk",
             Self::Unreadable { .. } => "wait while it fetches them from other nodes, and check its drives",
             Self::Repairing { .. } => "wait while it looks for other copies, and stop no other node meanwhile",
             Self::Healing { .. } => "keep the other nodes running, wait, and check its disk",

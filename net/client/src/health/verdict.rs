@@ -11,6 +11,8 @@ use super::trouble::Trouble;
 
 /// A key that expires within so many days is a trouble.
 const KEY_DAYS: u64 = 30;
+/// From here on, a share of the memory is a trouble.
+const MEMORY_PERCENT: u64 = 80;
 
 /// All of them, the worst first. A cause comes before what follows from it.
 pub(super) fn troubles(found: &Findings<'_>) -> Vec<Trouble> {
@@ -26,6 +28,11 @@ pub(super) fn troubles(found: &Findings<'_>) -> Vec<Trouble> {
         troubles.push(Trouble::FewCopies { images: newest.few_copies });
     } else if has_few && found.members().all(|member| member.up) {
         troubles.push(Trouble::FewNodes { copies: found.copies() });
+    }
+    if let Some(memory) = found.memory() {
+        troubles
+            .extend((MEMORY_PERCENT..100).contains(&memory.image_percent()).then_some(Trouble::ImageMemory { memory }));
+        troubles.extend((memory.key_percent() >= MEMORY_PERCENT).then_some(Trouble::KeyMemory { memory }));
     }
     troubles.extend(of_zones(found));
     troubles
@@ -54,6 +61,8 @@ pub(super) fn stop(found: &Findings<'_>) -> Option<Trouble> {
         Some(Trouble::NoMajority { answered: found.voters().filter(|voter| found.runs(voter)).count(), voters })
     } else if !found.has_leader() {
         Some(Trouble::NoLeader)
+    } else if let Some(memory) = found.memory().filter(|memory| memory.image_percent() >= 100) {
+        Some(Trouble::ImageMemory { memory })
     } else {
         (able < copies).then_some(Trouble::CannotStore { able, copies })
     }

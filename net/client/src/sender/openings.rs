@@ -42,12 +42,12 @@ impl Openings {
     }
 
     /// Sends those that are due.
-    pub(super) fn ask(&mut self, now_us: u64, mut send: impl FnMut(RequestId, u128)) {
+    pub(super) fn ask(&mut self, now_us: u64, mut send: impl FnMut(RequestId, Opening)) {
         for opening in self.unasked.extract_if(.., |opening| opening.ask_at <= now_us) {
             self.request_last += 1;
             let request = RequestId(self.request_last);
             self.asked.insert(request, Opening { ask_at: now_us, ..opening });
-            send(request, opening.secret);
+            send(request, opening);
         }
     }
 

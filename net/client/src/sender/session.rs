@@ -569,8 +569,10 @@ impl SenderSession {
 
     fn ask_for_sessions(&mut self, now_us: u64, actions: &mut Actions) {
         let Some(up) = self.line.up() else { return };
-        self.openings.ask(now_us, |request, key| {
-            let request = ClientRequest::OpenSession { request, sender: self.sender.clone(), key };
+        self.openings.ask(now_us, |request, opening| {
+            let is_temporary = opening.key.is_none() && !self.is_repeated;
+            let request =
+                ClientRequest::OpenSession { request, sender: self.sender.clone(), key: opening.secret, is_temporary };
             actions.push(Action::Send { link: up.link, request });
         });
     }

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use clap::ValueEnum;
 use logic::group::log::{EntryKind, Found, SegmentHeader};
+use proto::capacity::Capacity;
 use proto::codec::decode_record;
 use proto::ids::{InboxId, InboxSeq};
 use proto::links::LinkChange;
@@ -80,6 +81,8 @@ pub enum Kind {
     Enable,
     /// A node was found to be slow, or to have recovered.
     Slow,
+    /// A node's memory, or how full it is, has changed.
+    Capacity,
     /// The rules of an inbox changed, or images of a pool were leased, finished, given back or deleted.
     Inbox,
     /// The first entry of a term: no record.
@@ -121,6 +124,7 @@ impl<'a> Entry<'a> {
                 RecordBody::Probe { ref payload } if Report::decode(payload).is_some() => Kind::Version,
                 RecordBody::Probe { .. } => Kind::Probe,
                 RecordBody::Enable { .. } => Kind::Enable,
+                RecordBody::Capacity(_) => Kind::Capacity,
                 RecordBody::Slow { .. } => Kind::Slow,
                 RecordBody::ChangeInbox(..) | RecordBody::Postpone(_) => Kind::Inbox,
                 RecordBody::Lost(_) => Kind::Lost,
@@ -202,7 +206,7 @@ impl<'a> Entry<'a> {
         };
         let index = self.found.header.index;
         let what = match &record.body {
-            RecordBody::Genesis { cluster, members, copies, image_bytes_max } => {
+            RecordBody::Genesis { cluster, members, copies, image_bytes_max, is_new: _ } => {
                 let members = list(members, |member| member.node.to_string());
                 format!(
                     "genesis of {cluster}: members {members}, copies {copies}, images up to {image_bytes_max} bytes"
@@ -241,7 +245,17 @@ impl<'a> Entry<'a> {
                 }
                 None => format!("probe of {} bytes", payload.len()),
             },
-            RecordBody::Enable { version } => format!("version {version} is enabled"),
+            RecordBody::Capacity(Capacity { node, memory_bytes, disk_bytes, is_filling, is_full }) => {
+                let fill = if *is_full {
+                    ", nearly full"
+                } else if *is_filling {
+                    ", filling"
+                } else {
+                    ""
+                };
+                format!("{node} has {memory_bytes} bytes of memory and {disk_bytes} for images{fill}")
+            }
+            RecordBody::Enable { version, is_new: _ } => format!("version {version} is enabled"),
             RecordBody::Lost(copies) => format!("{} lost the bytes of {}", copies.holder.address, records(copies)),
             RecordBody::Copying(copies) => format!("{} gets the bytes of {}", copies.holder.address, records(copies)),
             RecordBody::Copied(copies) => format!("{} has the bytes of {}", copies.holder.address, records(copies)),
@@ -305,7 +319,7 @@ impl<'a> Entry<'a> {
             Some(Ok(record)) => record,
         };
         let body = match &record.body {
-            RecordBody::Genesis { cluster, members, copies, image_bytes_max } => json!({
+            RecordBody::Genesis { cluster, members, copies, image_bytes_max, is_new: _ } => json!({
                 "cluster": cluster.to_string(), "copies": copies, "image_bytes_max": image_bytes_max,
                 "members": members.iter().map(|member| json!({ "node": member.node.0, "cores": member.cores,
                     "client": member.client_address, "peer": member.peer_address })).collect::<Vec<_>>(),
@@ -339,7 +353,10 @@ impl<'a> Entry<'a> {
                 }),
                 None => json!({ "payload_bytes": payload.len() }),
             },
-            RecordBody::Enable { version } => json!({ "version": version.0 }),
+            RecordBody::Capacity(Capacity { node, memory_bytes, disk_bytes, is_filling, is_full }) => json!({
+                "node": node.0, "memory_bytes": memory_bytes, "disk_bytes": disk_bytes, "filling": is_filling, "full": is_full,
+            }),
+            RecordBody::Enable { version, is_new: _ } => json!({ "version": version.0 }),
             RecordBody::Slow { node, incarnation, slow } => {
                 json!({ "node": node.0, "incarnation": incarnation.0, "slow": slow })
             }

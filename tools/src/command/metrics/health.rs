@@ -38,5 +38,13 @@ pub(super) fn faults(page: &mut DescriptorEncoder<'_>, condition: &Condition) ->
         ("images_stranded", "Those that no other node can supply.", condition.stranded),
         ("images_in_one_zone", "Images in the cluster whose copies are all in one zone.", condition.in_one_zone),
     ];
-    all.into_iter().try_for_each(|(name, help, value)| gauge(page, name, help, value))
+    let memory = condition.memory.into_iter().flat_map(|memory| {
+        [
+            ("memory_image_bytes", "Memory that waiting images take on each node.", memory.image_bytes),
+            ("memory_image_limit_bytes", "From here on, new images are refused.", memory.image_bytes_max),
+            ("memory_key_bytes", "Memory that sessions and idempotency keys take on each node.", memory.key_bytes),
+            ("memory_key_limit_bytes", "From here on, new idempotency keys are refused.", memory.key_bytes_max),
+        ]
+    });
+    all.into_iter().chain(memory).try_for_each(|(name, help, value)| gauge(page, name, help, value))
 }

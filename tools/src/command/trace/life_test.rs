@@ -15,7 +15,13 @@ const IMAGE: ImageId = ImageId { session: SessionId(4), sequence: Sequence(2) };
 
 fn genesis() -> RecordBody {
     let member = Member::new(NodeId(1));
-    RecordBody::Genesis { cluster: ClusterId(7), members: vec![member], copies: 1, image_bytes_max: 1000 }
+    RecordBody::Genesis {
+        cluster: ClusterId(7),
+        members: vec![member],
+        copies: 1,
+        image_bytes_max: 1000,
+        is_new: false,
+    }
 }
 
 fn register(name: &str) -> RecordBody {

@@ -12,7 +12,7 @@ use proto::inboxes::{InboxDrop, InboxDropped, InboxRequest};
 use proto::links::{self, LinkAction, LinkChange, OUTBOXES, link_of};
 use proto::members::ClusterChange;
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
-use proto::pools::{InboxAction, InboxChanged};
+use proto::pools::{InboxAction, InboxChange, InboxChanged};
 use proto::record::{Ready, RecordBody};
 use proto::ring::Member;
 use proto::terms::SignInStep;
@@ -99,6 +99,12 @@ impl Desk for LeaderDesk<'_> {
             return refuse(self.out, asker, Refusal::NotReady, "the cluster is being formed");
         }
         match request.body {
+            LeaderRequest::Register { ref name, .. }
+            | LeaderRequest::ChangeInbox(InboxChange { ref name, body: InboxAction::Configure { .. }, .. }, _)
+                if let (None, Err((refusal, text))) = (self.state.inbox_of(name), self.state.check_memory(None)) =>
+            {
+                refuse(self.out, asker, refusal, &text)
+            }
             // Also a known name: this may be a leader that was deposed while it was paused, and the name may be gone.
             LeaderRequest::Register { name, seal } => {
                 match link_of(&name).filter(|link| self.state.link(link).is_none()) {
@@ -110,10 +116,13 @@ impl Desk for LeaderDesk<'_> {
                     None => self.admission.propose(Some(asker), RecordBody::Register { name, seal }),
                 }
             }
-            LeaderRequest::OpenSession { sender, key } => match self.state.sender_of_key(key) {
+            LeaderRequest::OpenSession { sender, key, is_temporary } => match self.state.sender_of_key(key) {
                 Some(other) if *other != *sender => {
                     let text = "another sender uses this key for its images";
                     refuse(self.out, asker, Refusal::NotPermitted, text);
+                }
+                None if let Err((refusal, text)) = self.state.check_session(&sender, is_temporary) => {
+                    refuse(self.out, asker, refusal, &text)
                 }
                 _ => self.admission.propose(Some(asker), RecordBody::OpenSession { sender, key }),
             },
@@ -383,10 +392,10 @@ impl Admission {
     }
 
     /// Proposes to enable a version, unless that is under way, or a node is being admitted.
-    pub fn enable(&mut self, version: Version) {
+    pub fn enable(&mut self, version: Version, is_new: bool) {
         if self.waiters().all(|waiter| waiter.change.is_none()) {
             tracing::info!(%version, "all nodes run this version: enabling it");
-            self.propose(None, RecordBody::Enable { version });
+            self.propose(None, RecordBody::Enable { version, is_new });
         }
     }
 
@@ -615,6 +624,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::Lost(_)
         | RecordBody::Copied(_)
         | RecordBody::Gone { .. }
+        | RecordBody::Capacity(_)
         | RecordBody::Slow { .. }
         | RecordBody::Set(_)
         | RecordBody::Seat(_)

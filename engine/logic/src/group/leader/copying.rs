@@ -1,5 +1,5 @@
 //! The leader's care for copies: it notices which nodes are gone, and gives images that lack a copy new holders, oldest first.
-//! It does the same for images whose copies are all in one zone.
+//! It does the same for images whose copies are all in one zone, and for those on a full node while another one has room.
 //!
 //! Everything that matters is in the records. A new leader begins its search at the oldest image.
 //!
@@ -18,9 +18,12 @@ use crate::group::leader::admission::Admission;
 use crate::group::state::{State, Wanting};
 use crate::seam::io::Now;
 use crate::seam::limits::{COPY_AVOID_US, COPY_BYTES_PER_SECOND, COPY_LOOK_US, COPY_LOOKS_MAX};
+use crate::seam::view::next_with_room;
 
 /// Images that a node is told to fetch ahead.
 const COMING_MAX: u64 = 2048;
+/// The same for those that only relieve a full node.
+const RELIEVING_MAX: u64 = 256;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
@@ -64,13 +67,15 @@ impl Copying {
         let up = ring.members().iter().filter(|member| member.up).count() as u64;
         let mut coming = if wanting.is_empty() { BTreeMap::new() } else { state.coming() };
         let is_free = |member: &Member| member.up && member.weight > 0 && !self.avoided.contains_key(&member.node);
+        let is_urgent = !wanting.is_empty() && state.few_copies() > 0;
         let mut outside: BTreeMap<&str, Vec<&Member>> = BTreeMap::new();
-        for Wanting { index, length, receiver, served, crowded } in wanting {
+        for Wanting { index, length, receiver, served, crowded, is_relief } in wanting {
             if self.paid_us > now.mono_us + COPY_LOOK_US {
                 late = Some(*index);
                 break;
             }
-            let mut member = ring.next_holder(receiver, served, is_free);
+            let is_fit = |member: &Member| is_free(member) && (!is_relief || state.is_relieved_by(*index, member));
+            let mut member = next_with_room((ring, state.capacities()), receiver, served, is_fit);
             // The ring looks at only a few nodes, and may miss a small zone.
             if let Some(zone) = crowded.as_deref().filter(|zone| member.is_none_or(|member| member.zone == *zone)) {
                 let others = outside.entry(zone).or_insert_with(|| {
@@ -80,6 +85,14 @@ impl Copying {
                 member = others.get(index.0 as usize % others.len().max(1)).copied();
             }
             let Some(member) = member else { continue };
+            // Not far ahead, since the full node may soon have enough room.
+            if *is_relief && coming.get(&member.node).is_some_and(|coming| *coming >= RELIEVING_MAX) {
+                if is_urgent {
+                    continue;
+                }
+                late = Some(*index);
+                break;
+            }
             let address = member.core_for(receiver);
             orders.entry(Holder { address, incarnation: member.incarnation }).or_default().push(*index);
             let coming = coming.entry(member.node).or_default();

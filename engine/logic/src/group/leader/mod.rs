@@ -144,7 +144,7 @@ impl Duties {
             let has_parted =
                 |&(_, until_us): &(NodeId, u64)| until_us + ENABLE_AFTER_REMOVAL_US <= now.mono_us + PARTING_US;
             if let Some(version) = gate.openable(state).filter(|_| self.parting.iter().all(has_parted)) {
-                admission.enable(version);
+                admission.enable(version, state.is_new());
             }
             for record in leading.slowness.on_tick(state.ring(), now) {
                 admission.propose(None, record);
@@ -329,5 +329,11 @@ fn genesis(membership: &Membership, config: &ShardConfig) -> RecordBody {
         })
         .collect();
     let (cluster, copies) = (membership.cluster, config.copies);
-    RecordBody::Genesis { cluster, members, copies, image_bytes_max: config.image_bytes_max }
+    RecordBody::Genesis {
+        cluster,
+        members,
+        copies,
+        image_bytes_max: config.image_bytes_max,
+        is_new: config.version >= Version::PAGES,
+    }
 }

@@ -30,7 +30,10 @@ pub(in crate::group) fn cluster() -> (State, SessionId) {
         ..Member::new(NodeId(node))
     };
     let members = (1..=NODES).map(member).collect();
-    apply(&mut state, RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000 });
+    apply(
+        &mut state,
+        RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000, is_new: false },
+    );
     apply(&mut state, RecordBody::Register { name: "a".into(), seal: String::new() });
     let Outcome::SessionOpened(session, ..) =
         apply(&mut state, RecordBody::OpenSession { sender: "cam".into(), key: 1 })

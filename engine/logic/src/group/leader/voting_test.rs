@@ -20,7 +20,10 @@ fn check(leader: u64, nodes: &str, expected: &str) {
         ..Member::new(node)
     };
     let members = described.iter().map(member).collect();
-    apply(&mut state, RecordBody::Genesis { cluster: ClusterId(7), members, copies: 0, image_bytes_max: 1000 });
+    apply(
+        &mut state,
+        RecordBody::Genesis { cluster: ClusterId(7), members, copies: 0, image_bytes_max: 1000, is_new: false },
+    );
     apply(&mut state, RecordBody::Set(Settings { voters: Some(3), ..Settings::default() }));
     for &(node, text) in &described {
         let incarnation = Incarnation(1);

@@ -24,7 +24,8 @@ fn ring(node: u64, life: u32, up: bool) -> RecordBody {
 /// Three members, of which the first two have the floor 8, and then these records, one each second.
 fn state_after(records: &[RecordBody]) -> State {
     let members = (1..=3).map(NodeId).map(Member::new).collect();
-    let genesis = RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000 };
+    let genesis =
+        RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000, is_new: false };
     let mut state = State::default();
     for (index, body) in (1..).zip([genesis, report(1, 8, 8), report(2, 8, 8)].iter().chain(records)) {
         state.apply(LogIndex(index), &Record { time_ms: index * 1000, behind_s: 0, body: body.clone() });
@@ -52,7 +53,7 @@ fn gate_opens_when_every_member_has_the_floor() {
     check(&[report(3, 7, 8)], (8, false, "later"));
     check(&[report(3, 8, 8)], (8, true, "later"));
     check(&[report(3, 8, 9)], (8, true, "later"));
-    check(&[report(3, 8, 8), RecordBody::Enable { version: Version(8) }], (8, false, "admitted"));
+    check(&[report(3, 8, 8), RecordBody::Enable { version: Version(8), is_new: false }], (8, false, "admitted"));
 }
 
 #[test]
@@ -93,7 +94,7 @@ fn node_that_has_just_started_blames_nobody() {
 
 #[test]
 fn snapshot_keeps_the_versions() {
-    let mut state = state_after(&[RecordBody::Enable { version: Version(8) }, report(3, 8, 9)]);
+    let mut state = state_after(&[RecordBody::Enable { version: Version(8), is_new: false }, report(3, 8, 9)]);
     let mut rebuild = Rebuild::new(state.applied());
     state.freeze();
     while let Some(piece) = state.take_piece() {

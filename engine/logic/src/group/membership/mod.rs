@@ -8,3 +8,4 @@ pub(crate) mod lags;
 pub(crate) mod reach;
 pub(crate) mod rejoin;
 pub(crate) mod revoking;
+pub(super) mod room;

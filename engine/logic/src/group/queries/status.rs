@@ -7,6 +7,7 @@ use proto::codec::decode_record;
 use proto::condition::Condition;
 use proto::counts::Counts;
 use proto::ids::{CoreId, LogIndex, NodeId, RequestId};
+use proto::limits::BLOCK_BYTES;
 use proto::record::RecordBody;
 
 use crate::seam::context::Context;
@@ -97,6 +98,13 @@ impl Reports {
             let status = Box::new(NodeStatus { cores, relays, counts, drives, scrub_seconds, ..status });
             cx.tell(core, CoreNote::StatusTold { conn, request, status, condition: Box::new(condition) });
         }
+    }
+
+    /// The bytes that images take on this node and its room for more, once all cores have reported.
+    pub fn room(&self, cores: u16) -> Option<(u64, u64)> {
+        let all = self.last.values().map(|(core, ..)| core);
+        let used = all.clone().map(|core| core.image_bytes.max(core.images * BLOCK_BYTES as u64)).sum();
+        all.map(|core| core.room_bytes).max().filter(|_| self.last.len() == usize::from(cores)).map(|room| (used, room))
     }
 
     /// Tells the cores when the pace of fetching changes. Any image counts, since the node that serves the chunks may have to store it.

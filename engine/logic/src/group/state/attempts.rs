@@ -14,7 +14,7 @@ impl State {
     /// How many images of a pool this worker could lease at that log time, up to `most`.
     pub fn available(&self, inbox: InboxId, now_ms: u64, most: usize, worker: Option<&WorkerFacts>) -> usize {
         let pool = self.inboxes.get(&inbox).filter(|inbox| inbox.pool().is_some());
-        let fresh = pool.map_or(0, |pool| most.min(pool.fresh() as usize));
+        let fresh = pool.filter(|_| self.may_lease_fresh()).map_or(0, |pool| most.min(pool.fresh() as usize));
         fresh + self.due_for(inbox, now_ms, worker).take(most - fresh).count()
     }
 

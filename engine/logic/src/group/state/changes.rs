@@ -1,5 +1,7 @@
 //! What an operator changes in a running cluster, and who votes.
 
+use std::sync::Arc;
+
 use proto::ids::{Holder, Incarnation, LogIndex, NodeId, RingEpoch};
 use proto::limits::NODES_REMOVED_MAX;
 use proto::members::{ClusterChange, Leaving, Seat, Settings};
@@ -100,6 +102,8 @@ impl State {
         self.voters = settings.voters.unwrap_or(self.voters);
         self.inbox_images_max = settings.inbox_images_max.unwrap_or(self.inbox_images_max);
         self.inbox_bytes_max = settings.inbox_bytes_max.unwrap_or(self.inbox_bytes_max);
+        self.has_own_images_max |= settings.inbox_images_max.is_some();
+        self.has_own_bytes_max |= settings.inbox_bytes_max.is_some();
         let limits =
             Rules { max_images: settings.inbox_images_max, max_bytes: settings.inbox_bytes_max, ..Rules::default() };
         self.correct_postponed(ALL_INBOXES, limits);
@@ -172,6 +176,8 @@ impl State {
         self.down.remove(&node);
         self.rejoined.remove(&node);
         self.reports.remove(&node);
+        Arc::make_mut(&mut self.capacities).remove(&node);
+        self.find_smallest();
         self.removed.insert(node, incarnation);
         Outcome::Removed(node)
     }

@@ -7,6 +7,8 @@
 //!
 //! An image whose copies are all in one zone gets one in another zone in the same way, in place of one of the former. Nodes without a
 //! zone count as one more zone, as on the ring.
+//!
+//! Likewise, a copy on a full node moves to one that has much room.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,8 +25,9 @@ use proto::versions::Version;
 use super::items::Holders;
 use super::{Freed, Outcome, ReadyState, State};
 use crate::seam::mutant::Mutant;
+use crate::seam::view::{Fill, fill_of};
 
-/// An undelivered image with too few copies, or with all in one zone.
+/// An undelivered image with too few copies, with all in one zone, or with one on a full node.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Wanting {
     /// Its record.
@@ -37,6 +40,8 @@ pub struct Wanting {
     pub served: Vec<NodeId>,
     /// If it has enough copies: the zone in which they all are.
     pub crowded: Option<String>,
+    /// It lacks nothing, but a holder is full: see `State::is_relieved_by`.
+    pub is_relief: bool,
 }
 
 /// What every image should have.
@@ -44,6 +49,7 @@ pub struct Wanting {
 struct Goal {
     copies: usize,
     is_spread: bool, // they are in at least two zones
+    has_room: bool,  // some node is full, and another one has much room
 }
 
 /// What an image lacks of that.
@@ -51,6 +57,7 @@ struct Goal {
 enum Lack<'a> {
     Copy,
     CopyOutside(&'a str),
+    Room,
 }
 
 impl State {
@@ -109,7 +116,13 @@ impl State {
 
     fn goal(&self) -> Goal {
         let copies = self.copies_wanted();
-        Goal { copies, is_spread: self.enabled >= Version::HEALTH && copies > 1 && name_several_zones(self.takers()) }
+        let has = |fill| self.takers().any(|member| member.up && fill_of(&self.capacities, member.node) == fill);
+        let has_room = has(Fill::Full) && has(Fill::Low);
+        Goal {
+            copies,
+            has_room,
+            is_spread: self.enabled >= Version::HEALTH && copies > 1 && name_several_zones(self.takers()),
+        }
     }
 
     /// What an image with these holders lacks.
@@ -119,7 +132,37 @@ impl State {
         if staying.len() < goal.copies {
             return Some(Lack::Copy);
         }
-        self.only_zone(&staying).filter(|_| goal.is_spread).map(Lack::CopyOutside)
+        let lacks_room =
+            || goal.has_room && staying.len() == goal.copies && staying.iter().any(|holder| self.is_on_full(holder));
+        self.only_zone(&staying)
+            .filter(|_| goal.is_spread)
+            .map(Lack::CopyOutside)
+            .or_else(|| lacks_room().then_some(Lack::Room))
+    }
+
+    fn is_on_full(&self, holder: &Holder) -> bool {
+        self.is_up(holder) && fill_of(&self.capacities, holder.address.node) == Fill::Full
+    }
+
+    /// The holder on a full node whose place this member can take, without the image losing a zone.
+    fn relieved(&self, whole: &[Holder], member: &Member) -> Option<usize> {
+        if member.weight == 0
+            || fill_of(&self.capacities, member.node) != Fill::Low
+            || whole.iter().any(|holder| holder.address.node == member.node)
+        {
+            return None;
+        }
+        let keeps_zones = |leaving: &Holder| {
+            let others: Vec<Holder> =
+                whole.iter().filter(|other| *other != leaving && self.is_staying(other)).copied().collect();
+            self.only_zone(&others) != Some(&member.zone) || self.only_zone(&[*leaving]) == Some(&member.zone)
+        };
+        whole.iter().position(|holder| self.is_on_full(holder) && self.is_staying(holder) && keeps_zones(holder))
+    }
+
+    /// Whether a copy on this member would relieve a full holder of that record.
+    pub fn is_relieved_by(&self, index: LogIndex, member: &Member) -> bool {
+        self.holders_of(index).is_some_and(|whole| self.relieved(whole, member).is_some())
     }
 
     /// What it still lacks once the copies that are under way have arrived.
@@ -129,8 +172,15 @@ impl State {
     }
 
     /// Whether a copy on this core is what the image lacks.
-    fn mends(&self, lack: Lack<'_>, holder: &Holder) -> bool {
+    fn mends(&self, lack: Lack<'_>, whole: &[Holder], holder: &Holder) -> bool {
         match lack {
+            Lack::Room => {
+                self.is_up(holder)
+                    && self
+                        .ring
+                        .member(holder.address.node)
+                        .is_some_and(|member| self.relieved(whole, member).is_some())
+            }
             Lack::Copy => true,
             Lack::CopyOutside(zone) => self.is_staying(holder) && self.only_zone(&[*holder]) != Some(zone),
         }
@@ -143,9 +193,17 @@ impl State {
         members.all(|member| member.zone == zone).then_some(zone)
     }
 
-    /// Whether some image has all its copies in one zone, while several zones are up to take them.
+    /// Whether some image has all its copies in one zone, while several zones are up to take them; or one on a full node that
+    /// another can take.
     pub fn has_copies_to_move(&self) -> bool {
         let goal = self.goal();
+        let can_move = |holders: &Holders| {
+            matches!(self.lack(holders.whole.iter(), goal), Some(Lack::Room))
+                && self.takers().any(|member| member.up && self.relieved(&holders.whole, member).is_some())
+        };
+        if goal.has_room && self.readies.holders.in_use().any(|(holders, _)| can_move(holders)) {
+            return true;
+        }
         let is_crowded =
             |holders: &Holders| matches!(self.lack(holders.whole.iter(), goal), Some(Lack::CopyOutside(_)));
         goal.is_spread
@@ -205,9 +263,10 @@ impl State {
             if looked == count {
                 return (found, Some(index));
             }
-            let crowded = match self.lack_later(&ready.holders, goal).filter(|_| !ready.holders.whole.is_empty()) {
+            let lack = self.lack_later(&ready.holders, goal).filter(|_| !ready.holders.whole.is_empty());
+            let crowded = match lack {
                 None => continue,
-                Some(Lack::Copy) => None,
+                Some(Lack::Copy | Lack::Room) => None,
                 Some(Lack::CopyOutside(zone)) => Some(zone.to_owned()),
             };
             let Some(receiver) = self.placed_by(&ready) else { continue };
@@ -218,6 +277,7 @@ impl State {
                 receiver,
                 served: served.collect(),
                 crowded,
+                is_relief: matches!(lack, Some(Lack::Room)),
             });
         }
         (found, None)
@@ -227,7 +287,12 @@ impl State {
     fn placed_by(&self, ready: &ReadyState) -> Option<Arc<str>> {
         let mut inboxes = ready.receivers.as_slice().iter().filter_map(|inbox| self.inboxes.get(inbox));
         let receiver = &inboxes.find(|inbox| inbox.is_queue())?.name;
-        Some(if self.pools.contains(receiver) { ready.image.to_string().into() } else { receiver.clone() })
+        let lacks_room = self.ring.home(receiver).is_some_and(|home| fill_of(&self.capacities, home.node) > Fill::Low);
+        Some(if lacks_room || self.pools.contains(receiver) {
+            ready.image.to_string().into()
+        } else {
+            receiver.clone()
+        })
     }
 
     /// Applies `RecordBody::Copying`. Each record is judged again: it may have enough copies by now.
@@ -246,7 +311,8 @@ impl State {
             let mut nodes = whole.iter().chain(&coming).map(|holder| holder.address.node);
             let is_new = nodes.all(|node| node != record.holder.address.node);
             let has_room = coming.len() < HOLDERS_MAX && !whole.is_empty();
-            let is_needed = self.lack_later(&ready.holders, goal).is_some_and(|lack| self.mends(lack, &record.holder));
+            let is_needed =
+                self.lack_later(&ready.holders, goal).is_some_and(|lack| self.mends(lack, whole, &record.holder));
             if !is_new || !has_room || !is_needed {
                 continue;
             }
@@ -271,8 +337,8 @@ impl State {
             let Holders { mut whole, mut coming } = Holders::clone(&ready.holders);
             let Some(place) = coming.iter().position(|holder| *holder == record.holder) else { continue };
             let arrived = coming.remove(place);
-            let lack = self.lack(whole.iter(), goal).filter(|&lack| self.mends(lack, &arrived));
-            let over = match lack.map(|lack| self.replaced(&ready, lack)) {
+            let lack = self.lack(whole.iter(), goal).filter(|&lack| self.mends(lack, &whole, &arrived));
+            let over = match lack.map(|lack| self.replaced(&ready, lack, &arrived)) {
                 None => Some(arrived), // A holder came back meanwhile, or the zones changed.
                 Some(Some(place)) => Some(std::mem::replace(&mut whole[place], arrived)),
                 Some(None) => {
@@ -287,8 +353,11 @@ impl State {
     }
 
     /// Which of the holders makes way for a new one, if any. In a crowded zone those stay that are up, the receiver's home above all.
-    fn replaced(&self, ready: &ReadyState, lack: Lack<'_>) -> Option<usize> {
+    fn replaced(&self, ready: &ReadyState, lack: Lack<'_>, arrived: &Holder) -> Option<usize> {
         let whole = &ready.holders.whole;
+        if matches!(lack, Lack::Room) {
+            return self.relieved(whole, self.ring.member(arrived.address.node)?);
+        }
         let gone = whole.iter().position(|holder| !self.is_living(holder));
         let unwanted = gone.or_else(|| whole.iter().position(|holder| !self.is_staying(holder)));
         if unwanted.is_some() || matches!(lack, Lack::Copy) {

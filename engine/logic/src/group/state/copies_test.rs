@@ -20,7 +20,10 @@ const SESSION: SessionId = SessionId(3);
 fn with_image() -> State {
     let mut state = State::default();
     let members = (1..=4).map(NodeId).map(Member::new).collect();
-    apply(&mut state, RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000 });
+    apply(
+        &mut state,
+        RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000, is_new: false },
+    );
     apply(&mut state, RecordBody::Register { name: "gallery".to_owned(), seal: String::new() });
     apply(&mut state, RecordBody::OpenSession { sender: "camera".to_owned(), key: 1 });
     apply(

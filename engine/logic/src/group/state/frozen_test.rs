@@ -43,7 +43,13 @@ impl Life {
             time_ms: 1000,
         };
         let members = vec![Member::new(NodeId(1))];
-        life.apply(RecordBody::Genesis { cluster: ClusterId(7), members, copies: 1, image_bytes_max: 1000 });
+        life.apply(RecordBody::Genesis {
+            cluster: ClusterId(7),
+            members,
+            copies: 1,
+            image_bytes_max: 1000,
+            is_new: false,
+        });
         life
     }
 

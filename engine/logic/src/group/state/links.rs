@@ -42,6 +42,7 @@ impl State {
         (length, input): (u64, Option<Place>),
         seals: u64,
     ) -> Result<Vec<InboxId>, (Refusal, String)> {
+        self.check_memory(input)?;
         let mut inboxes = Vec::with_capacity(receivers.len());
         let mut outboxes = Vec::new();
         for receiver in receivers {
@@ -58,9 +59,10 @@ impl State {
             if link.is_some() {
                 let sender = self.sessions.get(session).map(|session| session.sender).unwrap_or_default();
                 let outbox = *self.clients.get(&*queue_of(receiver, &sender)).ok_or_else(unknown)?;
-                if self.inboxes[&outbox].images >= OUTBOX_IMAGES_MAX {
+                let images = self.inboxes[&outbox].images;
+                if images >= self.outbox_images_max() {
                     let text = format!(
-                        "{OUTBOX_IMAGES_MAX} images wait for {receiver:?} already; `helio link list` shows why, and \
+                        "{images} images wait for {receiver:?} already; `helio link list` shows why, and \
                          `helio link drop` deletes them"
                     );
                     return Err((Refusal::NoSpace, text));

@@ -17,7 +17,7 @@ impl Feed {
     fn new() -> Feed {
         let mut feed = Feed { state: State::default(), index: 0 };
         let members = vec![Member::new(NodeId(1))];
-        feed.apply(RecordBody::Genesis { cluster: US, members, copies: 1, image_bytes_max: 1 << 20 });
+        feed.apply(RecordBody::Genesis { cluster: US, members, copies: 1, image_bytes_max: 1 << 20, is_new: false });
         feed
     }
 
@@ -206,7 +206,7 @@ fn track_outlives_other_sessions_and_tells_what_it_accepted_last() {
     let (early, ..) = open(&mut feed);
     feed.apply(RecordBody::ExpireSessions { idle_since_ms: u64::MAX });
     assert_eq!(feed.state.next_of(early), None, "as on a node of the first release");
-    feed.apply(RecordBody::Enable { version: proto::versions::Version::TRACKS });
+    feed.apply(RecordBody::Enable { version: proto::versions::Version::TRACKS, is_new: false });
     let (session, ..) = open(&mut feed);
     feed.send(session, 1, &["gallery"], None);
     feed.apply(RecordBody::ExpireSessions { idle_since_ms: u64::MAX });

@@ -124,7 +124,10 @@ mod tests {
     fn founded() -> State {
         let mut state = State::default();
         let members = (1..=3).map(NodeId).map(Member::new).collect();
-        apply(&mut state, RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000 });
+        apply(
+            &mut state,
+            RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000, is_new: false },
+        );
         state
     }
 

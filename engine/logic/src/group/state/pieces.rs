@@ -42,6 +42,10 @@ impl State {
             chain: self.chain.last(),
             checkpoints: self.chain.checkpoints().to_vec(),
             is_paged: false,
+            is_new: self.is_new,
+            has_own_images_max: self.has_own_images_max,
+            has_own_bytes_max: self.has_own_bytes_max,
+            capacities: self.capacities.values().copied().collect(),
             reports: self.reports.iter().map(|(&node, &reported)| (node, reported)).collect(),
         };
         self.readies.table.note_stored();

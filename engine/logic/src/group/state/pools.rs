@@ -252,7 +252,8 @@ impl State {
     /// One whose wait is over, or else the oldest fresh one. Those fail that cannot have another attempt.
     fn next_to_lease(&mut self, inbox: InboxId, worker: Option<&WorkerFacts>) -> Option<InboxSeq> {
         for _ in 0..PLACES_MAX {
-            let place = self.due_for(inbox, self.log_time_ms, worker).next().or_else(|| self.first_fresh(inbox))?;
+            let place = self.due_for(inbox, self.log_time_ms, worker).next();
+            let place = place.or_else(|| self.first_fresh(inbox).filter(|_| self.may_lease_fresh()))?;
             self.take_out((inbox, place));
             let mut out = self.outs.images[&(inbox, place)].clone();
             if self.readies.at(out.record).holders.whole.is_empty() {

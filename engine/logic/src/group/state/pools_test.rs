@@ -32,7 +32,13 @@ impl Feed {
         let next = ImageId { session: SessionId(3), sequence: Sequence(1) };
         let mut feed = Feed { state: State::default(), time_ms: 1000, ahead_ms: 0, inbox: InboxId(0), next };
         let members = [1, 2, 3].map(|node| Member::new(NodeId(node))).to_vec();
-        feed.apply(RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000 });
+        feed.apply(RecordBody::Genesis {
+            cluster: ClusterId(7),
+            members,
+            copies: 2,
+            image_bytes_max: 1000,
+            is_new: false,
+        });
         feed.state.enabled = Version::POOLS;
         feed.inbox = feed.change(InboxAction::Configure { is_pool, rules, seal: String::new() }).inbox;
         feed.apply(RecordBody::OpenSession { sender: "cam".into(), key: 1 });

@@ -142,6 +142,10 @@ impl Rebuild {
             chain,
             checkpoints,
             is_paged,
+            is_new,
+            has_own_images_max,
+            has_own_bytes_max,
+            capacities,
         } = head;
         let own = self.own.take();
         self.paged = is_paged.then(|| PagedRebuild::new(&mut self.state, self.upto, own));
@@ -172,8 +176,13 @@ impl Rebuild {
             enabled,
             chain: super::Chain::resume(self.upto, chain, checkpoints),
             reports: reports.into_iter().collect(),
+            is_new,
+            has_own_images_max,
+            has_own_bytes_max,
+            capacities: Arc::new(capacities.into_iter().map(|capacity| (capacity.node, capacity)).collect()),
             ..before
         };
+        self.state.find_smallest();
         self.state.set_postponed(ALL_INBOXES, postponed);
     }
 

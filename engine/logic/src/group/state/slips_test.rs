@@ -21,7 +21,13 @@ struct Feed {
 impl Feed {
     fn new() -> Feed {
         let (mut feed, members) = (Feed::default(), vec![Member::new(NodeId(1))]);
-        feed.apply(RecordBody::Genesis { cluster: ClusterId(1), members, copies: 1, image_bytes_max: 1 << 20 });
+        feed.apply(RecordBody::Genesis {
+            cluster: ClusterId(1),
+            members,
+            copies: 1,
+            image_bytes_max: 1 << 20,
+            is_new: false,
+        });
         feed.apply(RecordBody::Register { name: "pool".to_owned(), seal: String::new() });
         feed
     }
@@ -29,7 +35,13 @@ impl Feed {
     fn pool_at(version: Version) -> Feed {
         let mut feed = Feed::default();
         let members = vec![Member::new(NodeId(1))];
-        feed.apply(RecordBody::Genesis { cluster: ClusterId(1), members, copies: 1, image_bytes_max: 1 << 20 });
+        feed.apply(RecordBody::Genesis {
+            cluster: ClusterId(1),
+            members,
+            copies: 1,
+            image_bytes_max: 1 << 20,
+            is_new: false,
+        });
         feed.state.enabled = version;
         feed.change(InboxId(0), InboxAction::Configure { is_pool: true, rules: Rules::default(), seal: String::new() });
         feed
@@ -118,7 +130,7 @@ fn restart_does_not_stretch_the_time_for_repetitions() {
     assert!(feed.put("camera", "a", 1) && feed.put("camera", "b", 1));
     feed.behind_s = 3600;
     assert!(!feed.put("camera", "a", 1), "nodes of version 8 judge by log time alone");
-    feed.apply(RecordBody::Enable { version: Version::EVIDENCE });
+    feed.apply(RecordBody::Enable { version: Version::EVIDENCE, is_new: false });
     assert_eq!(feed.place("b"), None);
     assert!(feed.put("camera", "a", 1) && !feed.put("camera", "a", 1));
     // A clock that is set back stretches nothing either.

@@ -9,7 +9,9 @@ use proto::snapshot::Reported;
 use proto::versions::{Report, Span, Version};
 
 use super::{Outcome, State};
-use crate::seam::limits::{VERSION_REPORT_MEMBER_MS, VERSION_REPORT_MS, VERSION_REPORTS_MISSED};
+use crate::seam::limits::{
+    INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VERSION_REPORT_MEMBER_MS, VERSION_REPORT_MS, VERSION_REPORTS_MISSED,
+};
 
 impl State {
     /// The version whose records the cluster uses.
@@ -58,7 +60,12 @@ impl State {
     }
 
     /// Applies `RecordBody::Enable`.
-    pub(super) fn enable(&mut self, version: Version) -> Outcome {
+    pub(super) fn enable(&mut self, version: Version, is_new: bool) -> Outcome {
+        if self.enabled < Version::PAGES && version >= Version::PAGES {
+            self.is_new = is_new;
+            self.has_own_images_max = self.inbox_images_max != INBOX_IMAGES_MAX;
+            self.has_own_bytes_max = self.inbox_bytes_max != INBOX_BYTES_MAX;
+        }
         self.enabled = self.enabled.max(version);
         Outcome::Changed
     }

@@ -1,0 +1,49 @@
+//! Tells the leader this node's memory and how full its drives are, whenever the state says something else.
+
+use proto::capacity::Capacity;
+use proto::peer::PeerMessage;
+use proto::versions::Version;
+
+use crate::group::consensus::group_address;
+use crate::group::state::State;
+use crate::seam::context::Context;
+use crate::seam::limits::REPORT_US;
+use crate::seam::mutant::sized;
+
+/// Percent of its room from which a node is filling, and from which it is full.
+const FILLING_PERCENT: u64 = 70;
+const FULL_PERCENT: u64 = 90;
+/// It stays so until it is this much below.
+const MARGIN_PERCENT: u64 = 10;
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(crate) struct RoomReports {
+    due_us: u64,
+}
+
+impl RoomReports {
+    /// Time passes. `drives`: the bytes that images take, and the room for more.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, memory_bytes: u64, (used, room): (u64, u64)) {
+        if cx.now.mono_us < self.due_us || !cx.view.contact || state.enabled() < Version::PAGES {
+            return;
+        }
+        let known = state.capacities().get(&cx.me.node).copied().unwrap_or_default();
+        // The simulator's few images fill no file.
+        let room = room.saturating_sub(sized(0, 256 << 20));
+        let all = used.saturating_add(room);
+        let percent = 100 - room.checked_div(all.div_ceil(100)).unwrap_or(0);
+        let is_past = |limit: u64, was_past: bool| percent >= limit - if was_past { MARGIN_PERCENT } else { 0 };
+        let capacity = Capacity {
+            node: cx.me.node,
+            memory_bytes,
+            disk_bytes: if all.abs_diff(known.disk_bytes) > known.disk_bytes / 4 { all } else { known.disk_bytes },
+            is_filling: is_past(FILLING_PERCENT, known.is_filling),
+            is_full: is_past(FULL_PERCENT, known.is_full),
+        };
+        if capacity != known {
+            self.due_us = cx.now.mono_us + 2 * REPORT_US;
+            cx.send(group_address(cx.view.leader), PeerMessage::Capacity { capacity });
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! What each node has room for, and how much of the cluster's memory is in use. From `Version::PAGES` on.
+
+use wire_derive::Wire;
+
+use crate::ids::NodeId;
+
+/// What a node says about itself. It is recorded only when it has changed much.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::Capacity)]
+pub struct Capacity {
+    /// Which node.
+    pub node: NodeId,
+    /// Its budget for the replicated state and the index of its chunks.
+    pub memory_bytes: u64,
+    /// What it stores of images, and its room for more.
+    pub disk_bytes: u64,
+    /// Most of that is used: new copies prefer other nodes.
+    pub is_filling: bool,
+    /// Nearly all is: its copies move to nodes that are not filling.
+    pub is_full: bool,
+}
+
+/// The budget for memory and its use, by fixed costs for each item. It is the same on every node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::Memory)]
+#[non_exhaustive]
+pub struct Memory {
+    /// The member with the least memory, which sets the budget.
+    pub node: NodeId,
+    /// What waiting images and their inboxes take.
+    pub image_bytes: u64,
+    /// From here on, new images get "no space".
+    pub image_bytes_max: u64,
+    /// What sessions and idempotency keys take.
+    pub key_bytes: u64,
+    /// From here on, new idempotency keys get "no space".
+    pub key_bytes_max: u64,
+}
+
+impl Memory {
+    /// How much of their share the images use, rounded down.
+    pub fn image_percent(&self) -> u64 {
+        self.image_bytes.saturating_mul(100) / self.image_bytes_max.max(1)
+    }
+
+    /// The same for the keys.
+    pub fn key_percent(&self) -> u64 {
+        self.key_bytes.saturating_mul(100) / self.key_bytes_max.max(1)
+    }
+}
