@@ -41,6 +41,7 @@ impl OpenFiles {
     /// Does nothing if the file got a descriptor while this one was opened.
     pub fn keep_readable(&mut self, file: FileId, opened: Rc<DmaFile>) -> Option<Rc<DmaFile>> {
         if self.readable(file).is_none() {
+            self.uses += 1;
             self.readable.insert(file, (opened, self.uses));
         }
         self.evict()

@@ -8,6 +8,7 @@ mod files;
 mod mounts;
 mod nodes;
 mod remedies;
+mod scattered;
 #[allow(dead_code)] // The other process tests use the rest.
 #[path = "../cases/setup.rs"]
 mod setup;
@@ -26,13 +27,15 @@ const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
 /// A name, the bytes of the filesystem, and what runs on it.
 type Test = (&'static str, u64, fn(&Path));
 
-const TESTS: [Test; 6] = [
+const TESTS: [Test; 8] = [
     ("dropping_images_or_enlarging_the_filesystem_makes_room", remedies::FILESYSTEM_BYTES, remedies::make_room),
     ("nothing_is_received_into_a_folder_whose_mount_has_changed", mounts::FILESYSTEM_BYTES, mounts::changed),
     ("bare_mount_point_is_refused_until_the_user_accepts_it", mounts::FILESYSTEM_BYTES, mounts::bare),
     ("full_drive_does_not_stop_the_others", drives::FILESYSTEM_BYTES, drives::run),
     ("full_filesystem_leaves_no_partial_files_and_existing_ones_still_work", files::FILESYSTEM_BYTES, files::run),
     ("full_disk_is_reported_and_accepted_images_survive_it", nodes::FILESYSTEM_BYTES, nodes::run),
+    ("scattered_small_images_make_way_for_a_large_one", scattered::FILESYSTEM_BYTES[1], scattered::run),
+    ("scattered_small_images_make_way_within_the_only_file", scattered::FILESYSTEM_BYTES[0], scattered::run),
 ];
 
 const ROOT_TESTS: [Test; 2] = [

@@ -12,6 +12,7 @@
 
 mod faults;
 mod moves;
+mod moving;
 mod object;
 mod packed;
 mod packing;
@@ -617,3 +618,8 @@ fn blocks_of_image(length: u64) -> u64 {
     let tail = if rest > 0 { u64::from(blocks_for(rest)) } else { 0 };
     whole * u64::from(blocks_for(CHUNK_BYTES_MAX as u32)) + tail
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+#[path = "holder_test.rs"]
+mod tests;

@@ -72,7 +72,7 @@ impl Drives {
     }
 
     /// See `Space::draining`.
-    pub fn draining(&self) -> Option<FileId> {
+    pub fn draining(&self) -> Option<(FileId, u32)> {
         self.writable().find_map(Space::draining)
     }
 

@@ -51,6 +51,17 @@ impl File {
         if self.stage == Stage::Closed { self.run_blocks } else { self.free.values().copied().max().unwrap_or(0) }
     }
 
+    /// The last block from which on so many blocks are free.
+    pub fn tail_with(&self, mut blocks: u32) -> u32 {
+        for (&start, &length) in self.free.iter().rev() {
+            if length >= blocks {
+                return start + length - blocks;
+            }
+            blocks -= length;
+        }
+        0
+    }
+
     /// Takes this very extent if all of it is free.
     pub fn take_exactly(&mut self, extent: Extent) -> bool {
         let Some((&start, &length)) = self.free.range(..=extent.block).next_back() else { return false };
@@ -61,15 +72,18 @@ impl File {
         true
     }
 
-    /// Takes blocks in a row: the first ones that are free, or the last.
-    pub fn take(&mut self, blocks: u32, is_small: bool) -> Option<u32> {
+    /// Takes blocks in a row: the first ones that are free, or the last. None before `floor`.
+    pub fn take(&mut self, blocks: u32, is_last: bool, floor: u32) -> Option<u32> {
         if self.free_blocks < blocks {
             return None;
         }
         let fits = |&(_, &length): &(&u32, &u32)| length >= blocks;
-        let found = if is_small { self.free.iter().rev().find(fits) } else { self.free.iter().find(fits) };
+        let found = if is_last { self.free.iter().rev().find(fits) } else { self.free.iter().find(fits) };
         let (&start, &length) = found?;
-        let block = if is_small { start + length - blocks } else { start };
+        let block = if is_last { start + length - blocks } else { start };
+        if block < floor {
+            return None;
+        }
         self.cut(start, block, blocks);
         Some(block)
     }

@@ -10,3 +10,4 @@ pub mod layout;
 pub mod slot;
 mod slots;
 pub mod space;
+mod upkeep;

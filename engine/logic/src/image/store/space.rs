@@ -9,12 +9,9 @@
 //!
 //! Large chunks are taken from the beginning of a file and small ones from its end, so that they leave each other room.
 
-mod upkeep;
-
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::upkeep::Upkeep;
 use crate::image::store::file::{File, Stage};
 use crate::image::store::layout::{FILE_BLOCKS, FILE_BYTES, SLOT_BYTES};
 use crate::image::store::slot::{Slot, slots_in, table_of};
@@ -30,7 +27,7 @@ const SPARE_BLOCKS_GROWING: u32 = FILE_BLOCKS / 8 * 7;
 /// A closed file with fewer free blocks is opened again only if there is no other room.
 const WORTH_OPENING_BLOCKS: u32 = FILE_BLOCKS / 8;
 /// Files that take new chunks. A start reads them completely.
-const OPEN_FILES_MAX: usize = 2;
+pub(super) const OPEN_FILES_MAX: usize = 2;
 
 /// Something to do about a file.
 #[derive(Debug, PartialEq, Eq)]
@@ -49,29 +46,43 @@ pub enum FileStep {
 
 type Ranking = BTreeSet<(u32, Reverse<FileId>)>;
 
+/// See `upkeep`.
+#[derive(Debug, Default)]
+pub(super) struct Upkeep {
+    pub writes_lists: bool,
+    pub unlisted: BTreeSet<FileId>, // they were last closed with a whole table
+    pub draining: Option<(FileId, u32)>,
+    pub is_removing: bool,
+    pub listing: Option<FileId>,
+    pub may_list: bool, // one in each tick
+    pub ticks: u64,
+    pub empty_min: usize, // the fewest empty files at the recent looks
+    pub removable: usize,
+}
+
 /// Free and used space of one core on one drive.
 #[derive(Debug, Default)]
 pub struct Space {
-    files: BTreeMap<FileId, File>,
+    pub(super) files: BTreeMap<FileId, File>,
     slots: Slots,
-    by_free: Ranking, // the closed files by their free blocks,
-    by_run: Ranking,  // and by the most in a row
-    upkeep: Upkeep,
-    closing: usize,             // files
-    active: Vec<FileId>,        // neither closed nor closing
-    is_preparing: bool,         // a file is being made or opened
-    spare_blocks: u32,          // `SPARE_BLOCKS` or `SPARE_BLOCKS_GROWING`
-    lacking: u32,               // blocks in a row that no open file has, the fewest asked for; 0 if nothing waits
-    is_stuck: bool,             // for what is lacking there is no other file to open, and none can be made
-    refused: Option<DiskError>, // why the last creation failed; cleared when it may do better
+    pub(super) by_free: Ranking, // the closed files by their free blocks,
+    by_run: Ranking,             // and by the most in a row
+    pub(super) upkeep: Upkeep,
+    closing: usize,                        // files
+    pub(super) active: Vec<FileId>,        // neither closed nor closing
+    is_preparing: bool,                    // a file is being made or opened
+    spare_blocks: u32,                     // `SPARE_BLOCKS` or `SPARE_BLOCKS_GROWING`
+    pub(super) lacking: u32, // blocks in a row that no open file has, the fewest asked for; 0 if nothing waits
+    pub(super) is_stuck: bool, // for what is lacking there is no other file to open, and none can be made
+    pub(super) refused: Option<DiskError>, // why the last creation failed; cleared when it may do better
     next_file: u64,
     next_birth: u64,
-    room: Room,
+    pub(super) room: Room,
     reserve_bytes: u64,
-    log_growth_bytes: u64, // what log and snapshots may come to take beside what they have
-    free_blocks: u64,      // over all files
-    writing_blocks: u64,   // allocated, and neither written nor given back
-    image_bytes: u64,      // payload of the written ones
+    log_growth_bytes: u64,       // what log and snapshots may come to take beside what they have
+    pub(super) free_blocks: u64, // over all files
+    writing_blocks: u64,         // allocated, and neither written nor given back
+    image_bytes: u64,            // payload of the written ones
 }
 
 impl Space {
@@ -144,9 +155,10 @@ impl Space {
     /// An extent of `blocks`, for one large chunk or for small ones, or `None` until another file is open.
     pub fn allocate(&mut self, blocks: u32, is_small: bool) -> Option<Extent> {
         for &id in &self.active {
+            let floor = self.floor_of(id);
             let file = self.files.get_mut(&id).expect("an active file exists");
             if file.stage == Stage::Open
-                && let Some(block) = file.take(blocks, is_small)
+                && let Some(block) = file.take(blocks, is_small || floor > 0, floor)
             {
                 self.free_blocks -= u64::from(blocks);
                 self.writing_blocks += u64::from(blocks);
@@ -287,7 +299,7 @@ impl Space {
     }
 
     /// Files that there is room for.
-    fn new_files(&self) -> u64 {
+    pub(super) fn new_files(&self) -> u64 {
         self.room.free_bytes.saturating_sub(self.reserve()) / FILE_BYTES
     }
 
@@ -306,7 +318,7 @@ impl Space {
     }
 
     /// Keeps the rankings right.
-    fn change(&mut self, id: FileId, change: impl FnOnce(&mut File)) {
+    pub(super) fn change(&mut self, id: FileId, change: impl FnOnce(&mut File)) {
         let file = self.files.get_mut(&id).expect("an extent lies in a file that exists");
         if file.stage == Stage::Closed {
             self.by_free.remove(&(file.free_blocks, Reverse(id)));
@@ -322,7 +334,7 @@ impl Space {
     /// A closed file with so many free blocks, and enough of them in a row: the emptiest, or that with the most in a row.
     fn closed_with(&self, blocks: u32) -> Option<FileId> {
         let best = |ranking: &Ranking| {
-            ranking.iter().rev().map(|(_, Reverse(id))| *id).find(|id| Some(*id) != self.upkeep.draining)
+            ranking.iter().rev().map(|(_, Reverse(id))| *id).find(|id| self.floor_of(*id) < FILE_BLOCKS)
         };
         let has_room = |file: &File| file.free_blocks >= blocks && file.run_blocks >= self.lacking.max(1);
         [&self.by_free, &self.by_run].into_iter().filter_map(best).find(|id| has_room(&self.files[id]))
@@ -341,7 +353,7 @@ impl Space {
         FileStep::List(id, slots.map(|slot| slot.encode(signature)).collect::<Vec<_>>().into_flattened())
     }
 
-    fn open(&mut self, id: FileId) -> FileStep {
+    pub(super) fn open(&mut self, id: FileId) -> FileStep {
         self.change(id, |file| file.stage = Stage::Opening);
         FileStep::Open(id)
     }

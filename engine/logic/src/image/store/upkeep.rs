@@ -1,12 +1,12 @@
 //! What a drive does about its files in the background: it removes empty ones, gives old ones a list, and chooses one to drain when
-//! room is short. The chunks of that one go into the gaps of the others, so no file is kept in reserve for it.
+//! room is short. The chunks of that one go into the gaps of the others, or else into those at its own end. So no file is kept in
+//! reserve for that.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
-use super::{FileStep, OPEN_FILES_MAX, Space};
 use crate::image::store::file::{File, Stage};
 use crate::image::store::layout::{FILE_BLOCKS, FILE_BYTES};
+use crate::image::store::space::{FileStep, OPEN_FILES_MAX, Space};
 use crate::seam::io::FileId;
 use crate::seam::mutant::sized;
 
@@ -18,20 +18,6 @@ const EMPTY_LOOKS: u64 = 10;
 const SPARE_FILES: usize = 1;
 /// The emptiest closed files that a look considers for draining.
 const CANDIDATES_MAX: usize = 64;
-
-/// See the top of this file.
-#[derive(Debug, Default)]
-pub(super) struct Upkeep {
-    pub writes_lists: bool,
-    pub unlisted: BTreeSet<FileId>, // they were last closed with a whole table
-    pub draining: Option<FileId>,
-    pub is_removing: bool,
-    pub listing: Option<FileId>,
-    may_list: bool, // one in each tick
-    ticks: u64,
-    empty_min: usize, // the fewest empty files at the recent looks
-    removable: usize,
-}
 
 impl Space {
     /// Time passes. `writes_lists`: every program that may open this directory reads them.
@@ -57,14 +43,19 @@ impl Space {
         }
     }
 
-    /// The file whose chunks are to be moved. It takes none until `end_draining`.
-    pub fn draining(&self) -> Option<FileId> {
+    /// The file whose chunks are to be moved, and the block before which. That part takes none until `end_draining`.
+    pub fn draining(&self) -> Option<(FileId, u32)> {
         self.upkeep.draining
+    }
+
+    /// The first block of a file that may be allocated.
+    pub(super) fn floor_of(&self, id: FileId) -> u32 {
+        self.upkeep.draining.filter(|(file, _)| *file == id).map_or(0, |(_, end)| end)
     }
 
     /// What could be moved is moved. The file is tried again only when it has changed.
     pub fn end_draining(&mut self) {
-        if let Some(id) = self.upkeep.draining.take() {
+        if let Some((id, _)) = self.upkeep.draining.take() {
             self.change(id, |file| file.drained_to = file.live_blocks);
             self.is_stuck = false;
         }
@@ -101,21 +92,27 @@ impl Space {
 
     fn empty_files(&self) -> impl Iterator<Item = FileId> {
         let empty = self.by_free.range((FILE_BLOCKS, Reverse(FileId(u64::MAX)))..);
-        empty.map(|(_, Reverse(id))| *id).filter(|id| Some(*id) != self.upkeep.draining)
+        empty.map(|(_, Reverse(id))| *id).filter(|id| self.floor_of(*id) == 0)
     }
 
     /// Chooses the emptiest file whose free blocks are scattered, or that is kept for only a few chunks.
     fn begin_draining(&mut self) {
+        let fits_elsewhere = |file: &File| self.room_blocks() >= u64::from(file.free_blocks + 2 * file.live_blocks);
         let is_worth_it = |file: &File| {
             let is_scattered = file.free_blocks - file.longest_run() >= FILE_BLOCKS / 4;
             let is_sparse = sized(file.stage == Stage::Closed, true) && file.live_blocks <= FILE_BLOCKS / 8;
-            let has_room = self.room_blocks() >= u64::from(file.free_blocks + file.live_blocks);
-            (is_scattered || is_sparse) && has_room && ![0, file.drained_to].contains(&file.live_blocks)
+            (is_scattered || is_sparse && fits_elsewhere(file)) && ![0, file.drained_to].contains(&file.live_blocks)
         };
         let closed = self.by_free.iter().rev().take(CANDIDATES_MAX).map(|(_, Reverse(id))| id);
         let candidates = closed.chain(&self.active).filter(|id| is_worth_it(&self.files[id]));
-        self.upkeep.draining = candidates.min_by_key(|id| self.files[id].live_blocks).copied();
-        if let Some(id) = self.upkeep.draining.filter(|id| self.files[id].stage == Stage::Open) {
+        let Some(&id) = candidates.min_by_key(|id| self.files[id].live_blocks) else { return };
+        let file = &self.files[&id];
+        let end = match fits_elsewhere(file) {
+            true => FILE_BLOCKS,
+            false => file.tail_with((2 * file.live_blocks).min(file.free_blocks / 2)),
+        };
+        self.upkeep.draining = Some((id, end));
+        if end == FILE_BLOCKS && file.stage == Stage::Open {
             self.change(id, |file| file.stage = Stage::Retiring);
         }
     }

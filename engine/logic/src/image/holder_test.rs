@@ -1,0 +1,256 @@
+//! What a core does with the chunks that it finds at a start, and how it moves them.
+
+use std::sync::Arc;
+
+use proto::error::Refusal;
+use proto::ids::{
+    Address, CoreId, Fingerprint, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, RingEpoch, Sequence,
+    SessionId,
+};
+use proto::peer::PeerMessage;
+use proto::ring::{Member, Ring};
+use proto::versions::Version;
+
+use crate::group::forecast::config;
+use crate::image::store::layout::FILE_BLOCKS;
+use crate::image::store::slot::Slot;
+use crate::seam::io::{
+    Body, BufId, ChunkFileStart, Claim, CoreNote, DriveId, Effect, Extent, FileId, Input, Now, Room, Scanned, View,
+};
+use crate::seam::limits::{LACKING_MAX, SWEEP_IMAGES_MAX, TICK_US};
+use crate::seam::start::{ShardConfig, ShardStart};
+use crate::shard::Shard;
+
+/// A core on a full disk. Changes of files are done at once; reads and writes wait in `effects`.
+struct Core {
+    shard: Shard,
+    now: Now,
+    effects: Vec<Effect>,
+}
+
+/// The only chunk of an image of ten bytes, whose checksum is its number.
+fn slot(number: u64, file: u64, block: u32) -> Slot {
+    let image = ImageId { session: SessionId(1), sequence: Sequence(number) };
+    let object = ObjectId { image, fingerprint: Fingerprint { length: 10, checksum: number } };
+    Slot {
+        object,
+        chunk: 0,
+        length: 10,
+        crc32: 0,
+        crc64: number,
+        extent: Extent { file: FileId(file), block, blocks: 1 },
+        birth: file,
+    }
+}
+
+fn file(slots: &[Slot]) -> ChunkFileStart {
+    ChunkFileStart {
+        file: slots[0].extent.file,
+        signature: 7,
+        table: slots.iter().flat_map(|slot| slot.encode(7)).collect(),
+    }
+}
+
+impl Core {
+    fn new(slots: &[Slot]) -> Core {
+        let config = ShardConfig { address: Address { node: NodeId(1), core: CoreId(1) }, ..config(NodeId(1), 2) };
+        let files = slots.chunk_by(|one, next| one.extent.file == next.extent.file).map(file).collect();
+        let start = ShardStart { files, room: Room::default(), group: None };
+        let shard = Shard::new(config, start, Now::default(), &mut Vec::new()).unwrap();
+        let mut core = Core { shard, now: Now::default(), effects: Vec::new() };
+        let ring = Ring::new(RingEpoch(1), vec![Member::new(NodeId(1))]);
+        core.note(CoreNote::View(Arc::new(View { ring, enabled: Version::OWN, ..View::default() })));
+        core
+    }
+
+    fn claim(&mut self, slots: &[Slot]) {
+        let claim = |slot: &Slot| Claim {
+            image: slot.object.image,
+            fingerprint: slot.object.fingerprint,
+            index: LogIndex(9),
+            is_coming: false,
+        };
+        self.note(CoreNote::Claims(slots.iter().map(claim).collect()));
+        self.note(CoreNote::ClaimsComplete);
+    }
+
+    fn step(&mut self, input: Input) {
+        let mut effects = Vec::new();
+        self.shard.step(self.now, input, &mut effects);
+        self.shard.step(self.now, Input::Turn, &mut effects);
+        for effect in effects {
+            match effect {
+                Effect::FileOpen { file, .. } => self.step(Input::FileOpened { file }),
+                Effect::FileClose { file, .. } => self.step(Input::FileClosed { file }),
+                other => self.effects.push(other),
+            }
+        }
+    }
+
+    fn note(&mut self, note: CoreNote) {
+        self.step(Input::Core { from: CoreId(0), note });
+    }
+
+    fn ticks(&mut self, count: u32) {
+        for _ in 0..count {
+            self.now = self.now.after(TICK_US);
+            self.step(Input::Tick);
+        }
+    }
+
+    /// The last effect of a kind.
+    fn take<T>(&mut self, pick: impl Fn(&Effect) -> Option<T>) -> Option<T> {
+        let at = self.effects.iter().rposition(|effect| pick(effect).is_some())?;
+        pick(&self.effects.remove(at))
+    }
+
+    /// Another core asks for the chunk. Returns the refusal, if it gets one at once.
+    fn fetch(&mut self, slot: &Slot) -> Option<Refusal> {
+        let ObjectId { image, fingerprint } = slot.object;
+        let message = PeerMessage::Fetch { request: RequestId(1), image, fingerprint, offset: 0 };
+        self.step(Input::Peer { from: Address::default(), incarnation: Incarnation(1), link: 0, message, body: None });
+        self.refusal()
+    }
+
+    fn refusal(&mut self) -> Option<Refusal> {
+        self.take(|effect| {
+            if let Effect::Send { message: PeerMessage::FetchFailed { refusal, .. }, .. } = effect {
+                Some(*refusal)
+            } else {
+                None
+            }
+        })
+    }
+
+    /// The last read finds the bytes of this image. Returns its file.
+    fn read(&mut self, number: u64) -> u64 {
+        let read = self.take(|effect| {
+            if let Effect::ChunkRead { ticket, extent, .. } = effect { Some((*ticket, extent.file)) } else { None }
+        });
+        let (ticket, file) = read.unwrap();
+        self.step(Input::ChunkRead {
+            ticket,
+            result: Ok(Body { buf: BufId(ticket.0), length: 10, crc32: 0, crc64: number }),
+        });
+        file.0
+    }
+
+    fn write(&mut self) {
+        let ticket =
+            self.take(|effect| if let Effect::ChunkWrite { ticket, .. } = effect { Some(*ticket) } else { None });
+        self.step(Input::ChunkWritten { ticket: ticket.unwrap() });
+    }
+
+    /// Chunks that take space.
+    fn stored(&mut self) -> u64 {
+        self.note(CoreNote::ReportAsk);
+        let bytes = |effect: &Effect| {
+            if let Effect::Tell { note: CoreNote::Report(.., store), .. } = effect {
+                Some(store.drives[0].image_bytes)
+            } else {
+                None
+            }
+        };
+        self.take(bytes).unwrap() / 10
+    }
+}
+
+#[test]
+fn loading_core_takes_no_claims_and_never_says_that_it_lacks_a_chunk() {
+    let late = slot(1, 5, 0);
+    let mut core = Core::new(&[]);
+    core.step(Input::DriveScanned { drive: DriveId(0), scanned: Scanned::Loading { last: FileId(5) } });
+    core.step(Input::Space { drive: DriveId(0), room: Room { free_bytes: 1 << 30 } });
+    assert!(core.effects.iter().any(|effect| matches!(effect, Effect::FileCreate { file: FileId(6) })));
+    core.note(CoreNote::ClaimsAsk);
+    let taken = |effect: &Effect| matches!(effect, Effect::Tell { note: CoreNote::ClaimsTaken, .. }).then_some(());
+    assert_eq!((core.fetch(&late), core.take(taken)), (Some(Refusal::NotReady), None));
+    core.step(Input::FileFound(file(&[late])));
+    core.step(Input::DriveScanned { drive: DriveId(0), scanned: Scanned::All });
+    assert!(core.take(taken).is_some());
+    core.claim(&[late]);
+    assert_eq!((core.fetch(&late), core.read(1)), (None, 5));
+}
+
+#[test]
+fn another_image_that_a_lost_write_left_in_its_place_is_not_served() {
+    let slots = [slot(1, 1, 0)];
+    let mut core = Core::new(&slots);
+    core.claim(&slots);
+    core.fetch(&slots[0]);
+    core.read(2);
+    assert_eq!((core.refusal(), core.shard.load().repairs), (Some(Refusal::NotHeld), 1));
+}
+
+#[test]
+fn slots_of_a_drained_backlog_are_unpacked_a_few_at_a_time() {
+    let slots: Vec<Slot> = (0..5000).map(|block| slot(u64::from(block) + 1, 1, block)).collect();
+    let mut core = Core::new(&slots);
+    core.claim(&slots[..10]);
+    for _ in 0..6 {
+        let unclaimed = |effect: &Effect| {
+            if let Effect::Tell { note: CoreNote::Unclaimed { images }, .. } = effect {
+                Some(images.clone())
+            } else {
+                None
+            }
+        };
+        while let Some(images) = core.take(unclaimed) {
+            assert!(images.len() <= SWEEP_IMAGES_MAX);
+            core.note(CoreNote::Finished { images });
+        }
+        core.ticks(1);
+    }
+    assert_eq!(core.stored(), 10);
+}
+
+#[test]
+fn claims_beyond_the_queue_of_repairs_count_and_end_like_others() {
+    let lost: Vec<Slot> = (1..=LACKING_MAX as u64 + 5).map(|number| slot(number, 1, 0)).collect();
+    let mut core = Core::new(&[]);
+    core.claim(&lost);
+    for slot in [lost[0], lost[LACKING_MAX + 4]] {
+        core.note(CoreNote::Free { image: slot.object.image, index: LogIndex(9) });
+        core.ticks(1);
+    }
+    assert_eq!(core.shard.load().repairs, LACKING_MAX as u64 + 3);
+}
+
+/// The chunk in the middle of file 1 was read, to be moved into file 2. No file can be made.
+fn moving() -> (Core, Slot) {
+    let slots = [slot(1, 1, FILE_BLOCKS / 2), slot(2, 2, 0), slot(3, 2, 1)];
+    let mut core = Core::new(&slots);
+    core.claim(&slots);
+    core.ticks(20);
+    (core, slots[0])
+}
+
+#[test]
+fn move_on_a_full_disk_frees_the_original_after_its_copy_is_durable_and_its_reads_have_ended() {
+    let (mut core, moved) = moving();
+    core.fetch(&moved);
+    core.effects.reverse();
+    assert_eq!((core.read(1), core.stored()), (1, 3));
+    core.write();
+    assert_eq!(core.stored(), 4);
+    assert_eq!((core.read(1), core.refusal(), core.stored()), (1, None, 3));
+    assert_eq!((core.fetch(&moved), core.read(1)), (None, 2));
+}
+
+#[test]
+fn move_does_not_revive_a_chunk_that_was_freed_meanwhile() {
+    let (mut core, moved) = moving();
+    core.read(1);
+    core.note(CoreNote::Free { image: moved.object.image, index: LogIndex(9) });
+    core.write();
+    assert_eq!((core.fetch(&moved), core.stored()), (Some(Refusal::NotHeld), 2));
+}
+
+#[test]
+fn torn_move_does_not_replace_the_intact_original() {
+    let slots = [slot(1, 1, 0), slot(1, 2, 0)];
+    let mut core = Core::new(&slots);
+    core.claim(&slots[..1]);
+    assert_eq!((core.fetch(&slots[0]), core.stored(), core.read(0), core.refusal()), (None, 2, 2, Some(Refusal::Busy)));
+    assert_eq!((core.fetch(&slots[0]), core.read(1), core.refusal(), core.stored()), (None, 1, None, 1));
+}

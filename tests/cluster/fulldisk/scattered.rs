@@ -1,0 +1,36 @@
+//! Small images that stay do not keep a large one out of a disk that was full.
+
+use std::path::Path;
+
+use client::{Routing, Sender};
+use cluster::{Cluster, Ledger, Problem, Setup};
+
+use crate::setup::{HELIO, PATIENCE, hand_over, receive_and_check, register, send, settle};
+
+/// For one chunk file, and for two.
+pub const FILESYSTEM_BYTES: [u64; 2] = [170 << 20, 235 << 20];
+
+pub fn run(folder: &Path) {
+    let mut setup = Setup::new(HELIO);
+    setup.nodes = 1;
+    setup.parent = Some(folder.to_owned());
+    let mut cluster = Cluster::start(setup).unwrap();
+    register(&cluster, &["fast", "slow"]);
+    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let mut ledger = Ledger::new();
+    let is_refused = |number: usize| {
+        let (to, length) = [("slow", 70_000), ("fast", 900_000)][number % 2];
+        settle(hand_over(&sender, &mut ledger, &number.to_string(), &[to], length), &mut ledger).is_err()
+    };
+    let pairs = (0..500).position(is_refused).unwrap() as u64 / 2;
+    receive_and_check(&cluster, &ledger, "fast");
+    let is_freed = |cluster: &mut Cluster| {
+        let room = cluster.status(1)?.cores[0].room_bytes;
+        if room > pairs * 900_000 { Ok(()) } else { Err(Problem(format!("room for {room}"))) }
+    };
+    cluster.wait_for("the space is free", PATIENCE, is_freed).unwrap();
+    send(&sender, &mut ledger, "large", &["slow"], 40 << 20);
+    cluster.kill(1).unwrap();
+    cluster.start_node(1).unwrap();
+    receive_and_check(&cluster, &ledger, "slow");
+}
