@@ -1,8 +1,10 @@
-//! `bench backlog`: what a large state costs. Fills a cluster with small images that nobody receives. Then it measures
-//! how snapshots of them slow down commits, how long a node that was down takes to catch up, and how long the nodes
-//! take to start.
+//! `bench backlog`: what a large state costs. Fills a cluster with small images that nobody receives, and measures their memory,
+//! sending and committing beside them, how long a node takes to catch up and to start, and how soon their space is back.
 
-use std::path::PathBuf;
+mod starts;
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -10,14 +12,15 @@ use std::time::{Duration, Instant};
 
 use ::node::units;
 use clap::Args;
-use client::{Client, Inbox, MemorySource, Options, PendingImage, ProbeLoad, ProbePlan, Routing, Sender};
+use client::{Client, Image, Inbox, MemorySource, Options, PendingImage, ProbeLoad, ProbePlan, Routing, Sender};
 use cluster::Cluster;
 use hdrhistogram::Histogram;
 use proto::client::{NodeStatus, Target};
+use proto::description::{Description, Details, DetailsError};
 
 use crate::load::Snapshot;
 use crate::node;
-use crate::numbers::{at_us, histogram, record, round, table};
+use crate::numbers::{at_us, histogram, median, record, round, table};
 
 /// Time limit for a request to the cluster.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -27,6 +30,9 @@ const WINDOW: usize = 512;
 const LOOK: Duration = Duration::from_millis(20);
 /// Requests in flight while commits are measured.
 const IN_FLIGHT: usize = 64;
+const ROUNDS: u64 = 5;
+/// Records that a node misses at most.
+const MISSED_MAX: u64 = 1_000_000;
 
 /// `bench backlog`. Starts three nodes on loopback.
 #[derive(Args, Debug)]
@@ -52,6 +58,15 @@ pub struct BacklogArguments {
     /// With --receive: send and receive all images this many times.
     #[arg(long, value_name = "N", default_value_t = 1, requires = "receive")]
     turns: u64,
+    /// Give each image a path and three labels.
+    #[arg(long)]
+    details: bool,
+    /// Only fill the cluster, and measure its start.
+    #[arg(long, conflicts_with = "receive")]
+    starts: bool,
+    /// Run the nodes with this `helio`, to compare versions.
+    #[arg(long, value_name = "PROGRAM")]
+    helio: Option<PathBuf>,
     /// Cores of each node.
     #[arg(long, default_value_t = 1, value_name = "N")]
     cores: u16,
@@ -62,32 +77,94 @@ pub struct BacklogArguments {
 
 /// Measures and prints.
 pub fn run(arguments: &BacklogArguments) -> Result<(), String> {
-    let setup = node::setup(&arguments.dir, arguments.cores)?;
-    let mut cluster = Cluster::start(setup).map_err(text)?;
-    cluster.wait_ready(PATIENCE).map_err(text)?;
     let names: Vec<String> = (1..=arguments.receivers.max(1)).map(|number| format!("receiver-{number}")).collect();
-    let mut client = Client::new(options(&cluster)).map_err(text)?;
-    names.iter().try_for_each(|name| client.register(name).map(drop)).map_err(text)?;
-    fill(&cluster, arguments, &names)?;
-    describe(&mut cluster)?;
-    if arguments.receive {
-        for turn in 1..=arguments.turns.max(1) {
-            if turn > 1 {
-                fill(&cluster, arguments, &names)?;
-                describe(&mut cluster)?;
-            }
-            drain(&cluster, arguments, &names)?;
-            let segments = describe(&mut cluster)?;
-            println!("segments of the log that are left: {segments}");
+    let mut cluster = start(arguments, &names)?;
+    let empty_bytes = disk_bytes(cluster.folder());
+    for _ in 0..arguments.turns.max(1) {
+        let mut images = arguments.images;
+        grow(&mut cluster, arguments, &names)?;
+        describe(&mut cluster)?;
+        if arguments.starts {
+            return starts::measure(&mut cluster);
         }
-    } else {
-        commits(&mut cluster, arguments)?;
-        away(&mut cluster, arguments)?;
-        starts(&mut cluster)?;
+        if !arguments.receive {
+            starts::measure(&mut cluster)?;
+            images += beside_empty(&cluster, arguments, &names)?;
+            commits(&mut cluster, arguments)?;
+            away(&mut cluster, arguments)?;
+        }
+        let full_bytes = disk_bytes(cluster.folder());
+        drain(&cluster, images, &names)?;
+        await_space(&cluster, empty_bytes, full_bytes);
+        println!("segments of the log that are left: {}", describe(&mut cluster)?);
     }
     cluster.check_alive().map_err(text)?;
     cluster.stop_all().map_err(text)?;
     Ok(())
+}
+
+fn start(arguments: &BacklogArguments, names: &[String]) -> Result<Cluster, String> {
+    let mut setup = node::setup(&arguments.dir, arguments.cores)?;
+    if arguments.helio.is_some() {
+        setup.program = node::helio(arguments.helio.as_deref())?;
+    }
+    let cluster = Cluster::start(setup).map_err(text)?;
+    let mut client = Client::new(options(&cluster)).map_err(text)?;
+    names.iter().try_for_each(|name| client.register(name).map(drop)).map_err(text)?;
+    Ok(cluster)
+}
+
+/// Sends all images, and prints the memory that those after the first tenth take.
+fn grow(cluster: &mut Cluster, arguments: &BacklogArguments, names: &[String]) -> Result<(), String> {
+    let nodes = processes(cluster).split_off(1);
+    let memory = || nodes.iter().map(|node| resident_kib(*node)).collect::<Vec<_>>();
+    let first = arguments.images / 10;
+    let rest = arguments.images - first;
+    fill(cluster, arguments, names, first)?;
+    let before = memory();
+    let (rate, _) = fill(cluster, arguments, names, rest)?;
+    let most = memory().iter().zip(before).map(|(after, before)| after.saturating_sub(before)).max().unwrap_or(0);
+    println!("{} images of {} bytes accepted: {rate:.0}/s", arguments.images, arguments.size);
+    println!(
+        "after the first {first}, the memory of a node grew by at most {} bytes for each",
+        (most << 10) / rest.max(1)
+    );
+    Ok(())
+}
+
+/// Sends to the cluster and to a new one in turn. Returns how many images each got.
+fn beside_empty(cluster: &Cluster, arguments: &BacklogArguments, names: &[String]) -> Result<u64, String> {
+    let empty = start(arguments, names)?;
+    let images = (arguments.images / 100).max(1);
+    let mut turns = [Vec::new(), Vec::new()];
+    for _ in 0..ROUNDS {
+        turns[0].push(fill(&empty, arguments, names, images)?);
+        turns[1].push(fill(cluster, arguments, names, images)?);
+    }
+    let row = |(what, turns): (&str, Vec<(f64, f64)>)| {
+        let (mut rates, mut waits): (Vec<f64>, Vec<f64>) = turns.into_iter().unzip();
+        vec![what.to_owned(), format!("{:.0}", median(&mut rates)), format!("{:.0}", median(&mut waits))]
+    };
+    let rows: Vec<_> = ["to a new cluster", "beside the backlog"].into_iter().zip(turns).map(row).collect();
+    println!("{}", table(&[&format!("sending, medians of {ROUNDS}"), "images/s", "p99 ms"], &rows));
+    Ok(ROUNDS * images)
+}
+
+/// Prints how much of the space is back a minute after the images were received. A few files always stay, so little says nothing.
+fn await_space(cluster: &Cluster, empty_bytes: u64, full_bytes: u64) {
+    let taken = full_bytes.saturating_sub(empty_bytes);
+    if taken >= 4 << 30 {
+        thread::sleep(Duration::from_secs(60));
+        let back = full_bytes.saturating_sub(disk_bytes(cluster.folder()));
+        println!("a minute later, {} % of the {} MB that they took are back", back * 100 / taken, taken >> 20);
+    }
+}
+
+fn disk_bytes(path: &Path) -> u64 {
+    match path.read_dir() {
+        Ok(entries) => entries.flatten().map(|entry| disk_bytes(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |found| found.len()),
+    }
 }
 
 fn text<E: std::fmt::Display>(error: E) -> String {
@@ -137,57 +214,59 @@ impl Drop for Progress {
     }
 }
 
-/// Sends all images and waits until they are accepted.
-fn fill(cluster: &Cluster, arguments: &BacklogArguments, names: &[String]) -> Result<(), String> {
+/// Sends so many images and waits until they are accepted. Returns their rate, and the p99 of their wait in milliseconds.
+fn fill(cluster: &Cluster, arguments: &BacklogArguments, names: &[String], all: u64) -> Result<(f64, f64), String> {
     let count = Arc::new(AtomicU64::new(0));
-    let progress = Progress::of("accepted", arguments.images, &count);
+    let _progress = Progress::of("accepted", all, &count);
     let started = Instant::now();
     let senders = arguments.senders.max(1);
-    let work = |number: u64| {
-        let (options, count, names) = (options(cluster), count.clone(), names.to_vec());
-        let images = arguments.images / senders + u64::from(number < arguments.images % senders);
-        let bytes = Arc::new(vec![number as u8; arguments.size.max(1)]);
-        thread::spawn(move || -> Result<(), String> {
-            let sender = Sender::connect(options, &format!("sender-{number}")).map_err(text)?;
-            let mut pending: std::collections::VecDeque<PendingImage> = std::collections::VecDeque::new();
-            for image in 0..images {
-                if pending.len() >= WINDOW {
-                    pending.pop_front().expect("it is full").wait().map_err(text)?;
-                    count.fetch_add(1, Ordering::Relaxed);
-                }
-                let name = &names[((number + image) % names.len() as u64) as usize];
-                let source = Arc::new(MemorySource(bytes.clone()));
-                let submitted = sender.submit(source, &format!("{image:08}.jpg"), std::slice::from_ref(name));
-                pending.push_back(submitted.map_err(text)?);
-            }
-            for image in pending {
-                image.wait().map_err(text)?;
+    let options = options(cluster);
+    let work = |number: u64| -> Result<Histogram<u64>, String> {
+        let images = all / senders + u64::from(number < all % senders);
+        let sender = Sender::connect(options.clone(), &format!("sender-{number}")).map_err(text)?;
+        let mut pending: VecDeque<(PendingImage, Instant)> = VecDeque::new();
+        let mut waits = histogram();
+        for image in 0..images {
+            // Equal checksums would pack better than real ones.
+            let mut bytes = vec![number as u8; arguments.size.max(1)];
+            bytes.iter_mut().zip(image.to_le_bytes()).for_each(|(byte, other)| *byte ^= other);
+            let description = description_of(number, image, arguments.details).map_err(text)?;
+            let name = &names[((number + image) % names.len() as u64) as usize];
+            let sent = Image::new(Arc::new(MemorySource(bytes.into()))).to([name]).description(description);
+            pending.push_back((sender.start(sent).map_err(text)?, Instant::now()));
+            let left = if image + 1 < images { WINDOW - 1 } else { 0 };
+            for (pending, began) in pending.drain(..pending.len().saturating_sub(left)) {
+                pending.wait().map_err(text)?;
+                record(&mut waits, began.elapsed());
                 count.fetch_add(1, Ordering::Relaxed);
             }
-            Ok(())
-        })
+        }
+        Ok(waits)
     };
-    let threads: Vec<_> = (0..senders).map(work).collect();
-    for thread in threads {
-        thread.join().map_err(|_| "a sender panicked".to_owned())??;
+    let mut waits = histogram();
+    thread::scope(|scope| {
+        let threads: Vec<_> = (0..senders).map(|number| scope.spawn(move || work(number))).collect();
+        threads
+            .into_iter()
+            .try_for_each(|thread| waits.add(thread.join().map_err(|_| "a sender panicked")??).map_err(text))
+    })?;
+    Ok((all as f64 / started.elapsed().as_secs_f64(), at_us(&waits, 99.0) / 1000.0))
+}
+
+fn description_of(sender: u64, image: u64, has_details: bool) -> Result<Description, DetailsError> {
+    if !has_details {
+        return Ok(Description::named(&format!("{image:08}.jpg")));
     }
-    drop(progress);
-    let seconds = started.elapsed().as_secs_f64();
-    println!(
-        "{} images of {} bytes accepted in {seconds:.0} s: {:.0}/s",
-        arguments.images,
-        arguments.size,
-        arguments.images as f64 / seconds
-    );
-    Ok(())
+    let details = Details::default().with_path(&format!("line-{sender}/2026-12-27/{image:08}.jpg"))?;
+    let details = details.with_label("line", &sender.to_string())?.with_label("serial", &format!("{image:010}"))?;
+    Description::new("", details.with_label("verdict", "ok")?)
 }
 
 /// Receives and acknowledges everything.
-fn drain(cluster: &Cluster, arguments: &BacklogArguments, names: &[String]) -> Result<(), String> {
+fn drain(cluster: &Cluster, all: u64, names: &[String]) -> Result<(), String> {
     let count = Arc::new(AtomicU64::new(0));
-    let progress = Progress::of("received", arguments.images, &count);
+    let progress = Progress::of("received", all, &count);
     let started = Instant::now();
-    let all = arguments.images;
     let lanes = 8.min(names.len());
     let work = |lane: usize| {
         let (options, count) = (options(cluster), count.clone());
@@ -232,11 +311,11 @@ fn describe(cluster: &mut Cluster) -> Result<u64, String> {
         rows.push(vec![
             number.to_string(),
             status.undelivered.to_string(),
-            resident_mb(cluster.process(number).id()).to_string(),
+            (resident_kib(cluster.process(number).id()) >> 10).to_string(),
             log.0.to_string(),
             (log.1 >> 20).to_string(),
             snapshots.0.to_string(),
-            (snapshots.1 >> 20).to_string(),
+            (status.snapshot_bytes >> 20).to_string(),
         ]);
     }
     println!("{}", table(&head, &rows));
@@ -244,16 +323,14 @@ fn describe(cluster: &mut Cluster) -> Result<u64, String> {
 }
 
 /// The number of files with that extension, and their bytes.
-fn files(folder: &std::path::Path, extension: &str) -> (u64, u64) {
+fn files(folder: &Path, extension: &str) -> (u64, u64) {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let its = entries.filter(|entry| entry.path().extension().is_some_and(|found| found == extension));
     its.filter_map(|entry| entry.metadata().ok()).fold((0, 0), |sum, found| (sum.0 + 1, sum.1 + found.len()))
 }
 
-fn resident_mb(process: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or_default();
-    line.split_whitespace().next().and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) >> 10
+fn resident_kib(process: u32) -> u64 {
+    crate::load::figure(process, "status", "RssAnon:")
 }
 
 /// Compares the latency of commits with and without a snapshot being made at the same time.
@@ -333,7 +410,7 @@ fn away(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), Strin
         in_flight: 256,
         payload_bytes: 150,
         duration: Duration::from_secs(3600),
-        count_max: Some(arguments.images),
+        count_max: Some(arguments.images.min(MISSED_MAX)),
     };
     load.run(&missed, |_| {}).map_err(text)?;
     let before = Snapshot::now(&processes(cluster));
@@ -367,34 +444,10 @@ fn away(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), Strin
     println!(
         "node {victim} missed {} records and caught up in {level:.1} s, at {:.0} commits/s \
          (own CPU {}%, others {})",
-        arguments.images,
+        arguments.images.min(MISSED_MAX),
         committed as f64 / level,
         round(machine.ours * 100.0),
         machine.others_percent()
     );
-    Ok(())
-}
-
-/// Stops all nodes, starts them one after the other, and measures how long each takes until it answers.
-fn starts(cluster: &mut Cluster) -> Result<(), String> {
-    cluster.stop_all().map_err(text)?;
-    let mut slowest = 0.0f64;
-    for number in cluster.numbers() {
-        let (before, begin) = (Snapshot::now(&processes(cluster)), Instant::now());
-        cluster.start_node(number).map_err(text)?;
-        while cluster.status(number).is_err() {
-            if begin.elapsed() > PATIENCE {
-                return Err(format!("node {number} does not start: {}", cluster.log_tail(number, 3)));
-            }
-            thread::sleep(Duration::from_millis(10));
-        }
-        let seconds = begin.elapsed().as_secs_f64();
-        let machine = before.until(Snapshot::now(&processes(cluster)));
-        let (own, others) = (round(machine.ours * 100.0), machine.others_percent());
-        println!("node {number} answers {seconds:.2} s after its start (own CPU {own}%, others {others})");
-        slowest = slowest.max(seconds);
-    }
-    cluster.wait_ready(PATIENCE).map_err(text)?;
-    println!("the slowest start took {slowest:.2} s");
     Ok(())
 }

@@ -27,6 +27,12 @@ pub struct Load {
     pub loadavg: f64,
 }
 
+/// The number after `key` in a file of a process in /proc; 0 if there is none.
+pub fn figure(process: u32, file: &str, key: &str) -> u64 {
+    let text = fs::read_to_string(format!("/proc/{process}/{file}")).unwrap_or_default();
+    text.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok()).unwrap_or(0)
+}
+
 impl Snapshot {
     /// The times now. `ours` are this process and its nodes on this machine.
     pub fn now(ours: &[u32]) -> Snapshot {

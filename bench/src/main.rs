@@ -16,6 +16,7 @@ mod load;
 mod loopback;
 mod model;
 mod node;
+mod nodes;
 mod numbers;
 mod placement;
 mod pool;
@@ -52,6 +53,7 @@ Examples:
   bench backlog --images 1000000              how a million undelivered images affect commits, recovery and starts
   bench backlog --images 2000000 --receive    what is left on disk after all images were received
   bench state --images 10000000 --clients 1000000
+  bench nodes --count 100                     nodes join and are killed under load; what each costs
   bench placement                             10 million clients on 1,000 nodes
 
 Sizes and durations take units: --size 256K, --seconds 2m.";
@@ -94,6 +96,8 @@ enum Command {
     State(state::StateArguments),
     /// Measure how evenly clients are spread over a large cluster, and what a change of its nodes costs
     Placement(placement::PlacementArguments),
+    /// Many real nodes join and are killed while images are sent; what each costs
+    Nodes(nodes::NodesArguments),
     /// Run one node of a cluster that this program has started
     #[command(hide = true)]
     Node(node::NodeArguments),
@@ -116,6 +120,7 @@ fn main() -> ExitCode {
         Command::Backlog(arguments) => backlog::run(&arguments),
         Command::State(arguments) => state::run(&arguments),
         Command::Placement(arguments) => placement::run(&arguments),
+        Command::Nodes(arguments) => nodes::run(&arguments),
         Command::Commit(arguments) => commit::run(&arguments),
         Command::Images(arguments) => images::run(&arguments),
         Command::Failover(arguments) => failover::run(&arguments),

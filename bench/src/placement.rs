@@ -158,6 +158,28 @@ fn row(what: &str, histogram: &Histogram<u64>) -> Vec<String> {
     vec![what.to_owned(), histogram.len().to_string(), at(50.0), at(99.0), at(100.0)]
 }
 
+/// That of a core without the replicated state.
+pub fn shard_config() -> ShardConfig {
+    ShardConfig {
+        address: ADDRESS,
+        cores: CORES,
+        entropy: [1; 4],
+        members: Vec::new(),
+        copies: 2,
+        image_bytes_max: 1 << 20,
+        segment_bytes: 16 << 20,
+        cache_bytes: 1 << 20,
+        reserve_bytes: 0,
+        upload_idle_us: 1_000_000,
+        session_idle_ms: 1_000,
+        scrub_pass_us: 0,
+        copy_bytes_per_second: 0,
+        memory_bytes: 1 << 30,
+        beginning: Beginning::Forms,
+        version: Version::OWN,
+    }
+}
+
 /// The second core of node 1: the first one has the replicated state.
 struct Core {
     shard: Shard,
@@ -167,27 +189,9 @@ struct Core {
 impl Core {
     /// With receivers whose home it is.
     fn new(view: &Arc<View>, receivers: u64) -> Result<Core, String> {
-        let config = ShardConfig {
-            address: ADDRESS,
-            cores: CORES,
-            entropy: [1; 4],
-            members: Vec::new(),
-            copies: 2,
-            image_bytes_max: 1 << 20,
-            segment_bytes: 16 << 20,
-            cache_bytes: 1 << 20,
-            reserve_bytes: 0,
-            upload_idle_us: 1_000_000,
-            session_idle_ms: 1_000,
-            scrub_pass_us: 0,
-            copy_bytes_per_second: 0,
-            memory_bytes: 1 << 30,
-            beginning: Beginning::Forms,
-            version: Version::OWN,
-        };
         let start = ShardStart { files: Vec::new(), room: Room { free_bytes: 0 }, group: None };
         let mut effects = Vec::new();
-        let shard = Shard::new(config, start, NOW, &mut effects).map_err(|error| error.text)?;
+        let shard = Shard::new(shard_config(), start, NOW, &mut effects).map_err(|error| error.text)?;
         let mut core = Core { shard, effects };
         core.step(Input::Core { from: CoreId(0), note: CoreNote::View(Arc::clone(view)) });
         let at_home = |name: &String| view.ring.home(name).is_some_and(|home| home.core_for(name) == ADDRESS);

@@ -1,24 +1,34 @@
-//! `bench state`: the memory that the replicated state takes on every node, for each client and each undelivered image.
+//! `bench state`: the memory that a node needs for each client, idempotency key, undelivered image and stored chunk, and what a
+//! snapshot of all that costs.
 
-use std::fs;
+mod chunks;
+mod snapshots;
+
+use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::Args;
 use logic::group::state::{Outcome, State};
+use logic::seam::limits::DESCRIPTIONS_UNSTORED_BYTES;
 use proto::description::Description;
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, Sequence,
-    SessionId,
+    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ObjectId, Sequence, SessionId,
 };
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
+use proto::versions::Version;
 
+use self::snapshots::Snapshots;
 use crate::failure::failed;
 use crate::numbers::{round, table};
 
 const NODES: u64 = 3;
 const COPIES: u8 = 2;
 const SENDERS: u64 = 64;
+/// Images before the snapshot that is measured.
+const FURTHER: u64 = 100_000;
+const KEYS_MAX: u64 = 5_000_000;
 
 #[derive(Args, Debug)]
 pub struct StateArguments {
@@ -28,6 +38,12 @@ pub struct StateArguments {
     /// Registered clients.
     #[arg(long, default_value_t = 100_000, value_name = "N")]
     clients: u64,
+    /// Those of them that get images, in turn.
+    #[arg(long, default_value_t = 50, value_name = "N")]
+    receivers: usize,
+    /// Directory for the page files, which are removed afterwards. They take about 130 bytes for each image.
+    #[arg(long, default_value = ".", value_name = "DIR")]
+    dir: PathBuf,
 }
 
 /// A state, and the index of the last record applied to it.
@@ -53,41 +69,103 @@ pub fn run(arguments: &StateArguments) -> Result<(), String> {
         image_bytes_max: 64 << 20,
         is_new: false,
     });
+    growing.apply(RecordBody::Enable { version: Version::OWN, is_new: true });
+    let mut snapshots = Snapshots::new(&arguments.dir).map_err(failed("--dir"))?;
     let mut rows = Vec::new();
-    let (before, start) = (resident()?, Instant::now());
-    let inboxes: Vec<InboxId> =
-        (0..arguments.clients.max(1)).filter_map(|number| register(&mut growing, number)).collect();
-    let list = inboxes.len() as u64 * size_of::<InboxId>() as u64;
-    rows.push(row("clients", arguments.clients.max(1), resident()?.saturating_sub(before + list), start));
+    let mut inboxes = measured(&mut rows, "clients", arguments.clients.max(1), |count| {
+        Ok((0..count).filter_map(|number| register(&mut growing, number)).collect::<Vec<_>>())
+    })?;
+    inboxes.truncate(arguments.receivers.max(1));
     let sessions: Vec<SessionId> = (0..SENDERS).filter_map(|number| open_session(&mut growing, number)).collect();
-    let (before, start) = (resident()?, Instant::now());
-    for number in 0..arguments.images {
-        let (session, turn) = (sessions[(number % SENDERS) as usize], number / SENDERS + 1);
-        let ready = Ready {
-            image: ImageId { session, sequence: Sequence(turn) },
-            // As if the sender had eight images in flight.
-            low_water: Sequence(turn.saturating_sub(8).max(1)),
-            fingerprint: Fingerprint { length: 2_000_000, checksum: number.wrapping_mul(0x9E37_79B9_7F4A_7C15) },
-            description: Description::named(&format!("IMG_{number:08}.jpg")),
-            receivers: vec![inboxes[(number % inboxes.len() as u64) as usize]],
-            holders: holders(number),
-            origin: None,
-            after: None,
-            input: None,
-        };
-        let outcome = growing.apply(RecordBody::Ready(ready));
-        if !matches!(&outcome, Outcome::Ready(_)) {
-            return Err(format!("image {number} was not accepted: {outcome:?}"));
+    let object = |number: u64| object_of(number, sessions[(number % SENDERS) as usize], number / SENDERS + 1);
+    let _core =
+        measured(&mut rows, "stored chunks", arguments.images, |count| chunks::core_with((0..count).map(object)))?;
+    measured(&mut rows, "idempotency keys", arguments.images.min(KEYS_MAX), |count| {
+        (SENDERS..SENDERS + count).try_for_each(|number| {
+            let session = open_session(&mut growing, number).ok_or("a key was refused")?;
+            accept(&mut growing, number, object_of(number, session, 1), inboxes[0])?;
+            growing.apply(RecordBody::Acked { upto: vec![(inboxes[0], InboxSeq(u64::MAX))] });
+            Ok(())
+        })
+    })?;
+    let mut send = |numbers: std::ops::Range<u64>| {
+        for number in numbers {
+            if growing.state.unstored_bytes() >= DESCRIPTIONS_UNSTORED_BYTES {
+                snapshots.make(&mut growing.state).map_err(failed("a snapshot"))?;
+            }
+            accept(&mut growing, number, object(number), inboxes[number as usize % inboxes.len()])?;
         }
-    }
-    rows.push(row("undelivered images", arguments.images, resident()?.saturating_sub(before), start));
+        snapshots.make(&mut growing.state).map_err(failed("a snapshot"))
+    };
+    measured(&mut rows, "undelivered images", arguments.images, |count| send(0..count))?;
     println!("{}", table(&["what", "count", "bytes each", "MB", "seconds"], &rows));
-    println!("A node that stores an image needs more memory for its index: see `bench backlog`.");
-    let (clients, _, undelivered) = growing.state.counts();
-    if (clients, undelivered) == (inboxes.len() as u64, arguments.images) {
+    let further = arguments.images.clamp(1, FURTHER);
+    let (bytes, longest) = send(arguments.images..arguments.images + further)?;
+    println!(
+        "a snapshot after {further} more images writes {:.1} MB; its longest step takes {} ms",
+        bytes as f64 / 1e6,
+        longest.as_millis()
+    );
+    let counts = std::mem::take(&mut growing.state).counts();
+    let began = Instant::now();
+    let loaded = snapshots.load(ClusterId(1)).map_err(failed("loading"))?;
+    println!("loading it takes {:.1} s", began.elapsed().as_secs_f64());
+    if loaded.counts() == counts && counts.2 == arguments.images + further {
         Ok(())
     } else {
-        Err(format!("the state has {clients} clients and {undelivered} undelivered images"))
+        Err(format!("clients, sessions and images: {counts:?} in the state, {:?} in its snapshot", loaded.counts()))
+    }
+}
+
+/// Adds a row with the memory that `grow` takes for so many items.
+fn measured<T>(
+    rows: &mut Vec<Vec<String>>,
+    what: &str,
+    count: u64,
+    grow: impl FnOnce(u64) -> Result<T, String>,
+) -> Result<T, String> {
+    let resident = || crate::load::figure(std::process::id(), "status", "RssAnon:") << 10;
+    let before = resident();
+    let began = Instant::now();
+    let grown = grow(count)?;
+    rows.push(row(what, count, resident().saturating_sub(before), began));
+    Ok(grown)
+}
+
+fn scrambled(number: u64) -> u64 {
+    number.wrapping_mul(0x9E37_79B9_7F4A_7C15)
+}
+
+/// An image of 128 to 384 KiB.
+fn object_of(number: u64, session: SessionId, sequence: u64) -> ObjectId {
+    let checksum = scrambled(number);
+    ObjectId {
+        image: ImageId { session, sequence: Sequence(sequence) },
+        fingerprint: Fingerprint { length: (128 << 10) + (checksum >> 46), checksum },
+    }
+}
+
+fn accept(
+    growing: &mut Growing,
+    number: u64,
+    ObjectId { image, fingerprint }: ObjectId,
+    inbox: InboxId,
+) -> Result<(), String> {
+    let ready = Ready {
+        image,
+        // As if the sender had eight images in flight.
+        low_water: Sequence(image.sequence.0.saturating_sub(8).max(1)),
+        fingerprint,
+        description: Description::named(&format!("IMG_{number:08}.jpg")),
+        receivers: vec![inbox],
+        holders: holders(number),
+        origin: None,
+        after: None,
+        input: None,
+    };
+    match growing.apply(RecordBody::Ready(ready)) {
+        Outcome::Ready(_) => Ok(()),
+        outcome => Err(format!("image {number} was not accepted: {outcome:?}")),
     }
 }
 
@@ -110,7 +188,8 @@ fn register(growing: &mut Growing, number: u64) -> Option<InboxId> {
 }
 
 fn open_session(growing: &mut Growing, number: u64) -> Option<SessionId> {
-    match growing.apply(RecordBody::OpenSession { sender: format!("camera-{number}"), key: number.into() }) {
+    let key = u128::from(scrambled(number)) << 64 | u128::from(scrambled(!number));
+    match growing.apply(RecordBody::OpenSession { sender: format!("camera-{}", number % SENDERS), key }) {
         Outcome::SessionOpened(session, ..) => Some(session),
         _ => None,
     }
@@ -131,11 +210,4 @@ fn holders(number: u64) -> Vec<Holder> {
         incarnation: Incarnation(1),
     };
     (0..u64::from(COPIES)).map(holder).collect()
-}
-
-/// Bytes of memory that this process uses.
-fn resident() -> Result<u64, String> {
-    let text = fs::read_to_string("/proc/self/statm").map_err(failed("/proc/self/statm"))?;
-    let pages: Option<u64> = text.split_whitespace().nth(1).and_then(|pages| pages.parse().ok());
-    pages.map(|pages| pages * 4096).ok_or_else(|| "cannot read /proc/self/statm".to_owned())
 }

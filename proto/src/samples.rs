@@ -7,6 +7,7 @@ mod health;
 mod pages;
 mod pools;
 
+use crate::condition::Condition;
 use crate::description::{Description, Details};
 use crate::grants::{Grant, GrantPage, KeyId};
 use crate::terms::{Secret, SignIn, SignInStep, Terms};
@@ -477,6 +478,11 @@ pub fn client_replies() -> Vec<ClientReply> {
         ClientReply::Status {
             request: REQUEST,
             condition: Some(Box::new(health::condition())),
+            status: Box::default(),
+        },
+        ClientReply::Status {
+            request: REQUEST,
+            condition: Some(Box::new(Condition { memory: Some(pages::MEMORY), ..health::condition() })),
             status: Box::default(),
         },
         ClientReply::Previewed { request: REQUEST, tally: pools::TALLY },

@@ -102,6 +102,35 @@ fn stored_sealed_image_opens_with_the_stored_key() {
     site.run("$ sh check opened sealed-1.png");
 }
 
+/// Kills all nodes while they give their chunk files lists, and again while they write their first pages. Then runs `stored`.
+fn kill_while_converting(mut site: Site, stored: &str) {
+    let starts: Vec<&str> = stored.lines().filter(|line| line.starts_with("& n")).take(3).collect();
+    let mut round = |steps: &str| {
+        site.run(&starts.join("\n"));
+        site.run(&format!("$ helio cluster upgraded\n    soon\n{steps}\n! n1 KILL\n! n2 KILL\n! n3 KILL"));
+    };
+    round("");
+    round(
+        "$ helio register filler; deep=filler/$(printf %0250d/ 1 2 3); mkdir -p $deep; seq 6000 | split -l 1 -a 4 - $deep\n\
+         & filler helio send -r filler --to filler\n\
+         $ until ls node?/snapshots | grep -q pages; do sleep 0.002; done",
+    );
+    round("! filler KILL\n$ helio unregister filler --yes\n    soon");
+    site.run(stored);
+}
+
+#[test]
+fn stored_cluster_of_238621f_is_whole_after_kills_while_it_converts() {
+    kill_while_converting(unpacked(), include_str!("238621f/stored.steps"));
+}
+
+#[test]
+fn stored_cluster_of_981ba18_is_whole_after_kills_while_it_converts() {
+    let mut site = site();
+    site.run(include_str!("981ba18/unpack.steps"));
+    kill_while_converting(site, include_str!("981ba18/stored.steps"));
+}
+
 /// What 981ba18 added.
 mod second_release {
     use super::{frozen, site};

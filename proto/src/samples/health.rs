@@ -18,13 +18,7 @@ pub(super) fn condition() -> Condition {
         copies_min: 1,
         sole_copies: vec![(NodeId(1), 5)],
         in_one_zone: 4,
-        memory: Some(crate::capacity::Memory {
-            node: NodeId(2),
-            image_bytes: 1,
-            image_bytes_max: 6,
-            key_bytes: 3,
-            key_bytes_max: 2,
-        }),
+        memory: None,
     }
 }
 

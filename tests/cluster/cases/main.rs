@@ -7,6 +7,7 @@
 
 mod addresses;
 mod basics;
+mod capacity;
 mod crashes;
 mod crowd;
 mod details;

@@ -70,7 +70,9 @@ fn damaged_snapshot_costs_only_its_damaged_pieces() {
     (0..3).for_each(|_| site.fill_log());
     site.stop();
     for (at, code) in [(20, 0), (600, 12)] {
-        files(&site.path("node1/snapshots")).iter().for_each(|path| overwrite(path, at, b"damage"));
+        let mut all = files(&site.path("node1/snapshots"));
+        all.retain(|path| !text(path).ends_with("-b.pages"));
+        all.iter().for_each(|path| overwrite(path, at, b"damage"));
         let saved = site.salvage(&site.directories(), &[]);
         assert!(saved.all == site.waiting && saved.ran.code == code, "{saved:?}");
     }

@@ -88,7 +88,8 @@ fn image_is_found_and_sent_on_once_with_all_its_details() {
     let inbox = format!("inbox={}", search("").json()["inbox"].as_str().unwrap());
     let at = |method: &str, path: &str| any(&format!("{method} /v1/pools/review/{path}&{inbox}"), b"");
     assert_eq!(at("PUT", "leases/0000000000000001?place=2").json()["was_failed"], false);
-    check("state=leased,fresh", json!([[2, 3], null]));
+    check("state=leased,fresh", json!([[1, 2, 3], null]));
+    check("state=fresh", json!([[1, 3], null]));
     at("POST", "leases/0000000000000001/back?how=rejected");
     check("state=failed", json!([[2], null]));
     assert_eq!(at("PUT", "leases/0000000000000002?place=2").json()["was_failed"], true);

@@ -350,15 +350,26 @@ def test_proxy_is_a_gateway_that_knows_no_labels(ground):
     assert helio.waiting(ground.name)[1].labels == DETAILS["labels"]
 
 
+def answer_is_lost(exchange):
+    exchange.fetch()
+    exchange.answer(502, {}, b"")
+
+
+def route_is_unknown(exchange):
+    exchange.read()
+    exchange.answer(404, {}, b'{"detail": "there is nothing here; see docs/http.md"}')
+
+
+def test_typescript_sends_many_pictures_under_one_key(ground):
+    lies = [answer_is_lost, route_is_unknown, None, None, route_is_unknown, None]
+    proxy = ground.proxy(lambda exchange: "/after/" in exchange.route and (lie := lies.pop(0)) and lie(exchange))
+    assert User(ground, "send_in_turn", proxy, texts="abcde").result() == "12312"
+    assert b"".join(image.read() for image in helio.waiting(ground.name)) == b"abcde"
+
+
 def test_proxy_fails_a_picture_that_follows_another(ground):
-    def lost(exchange):
-        exchange.fetch()
-        exchange.answer(502, {}, b"")
-
-    def older(exchange):
-        exchange.read()
-        exchange.answer(404, {}, b'{"detail": "there is nothing here; see docs/http.md"}')
-
+    lost = answer_is_lost
+    older = route_is_unknown
     lies = []
     proxy = ground.proxy(lambda exchange: "/after/" in exchange.route and lies and lies.pop(0)(exchange))
     own = Heliograph(proxy.address, key_file=arguments.key_file, patience=2)

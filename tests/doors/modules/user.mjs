@@ -43,6 +43,12 @@ async function workSideBySide() {
   await Promise.all([1, 2, 3, 4].map(() => helio.work(job.name, wait, { forever: false })));
 }
 
+async function sendInTurn() {
+  const sequences = [];
+  for (const text of job.texts) sequences.push((await sent(Buffer.from(text))).image.split(".")[1]);
+  return sequences.join("");
+}
+
 async function sendOpen() {
   const file = await open(job.path);
   return sent(file).finally(() => file.close());
@@ -252,6 +258,7 @@ const jobs = {
   many,
   waiting,
   send: async () => sent(await openAsBlob(job.path, { type: job.path.endsWith(".jpg") ? "image/jpeg" : "" })),
+  send_in_turn: sendInTurn,
   send_open: sendOpen,
   receive: () => helio.receive(job.name, handle, { forever: job.forever }),
   work,

@@ -143,7 +143,9 @@ fn body(script: &mut Script<'_>, model: &Model) -> RecordBody {
             cluster: ClusterId(u128::from(script.byte())),
             members: samples::ring().members()[..script.below(4)].iter().map(|member| Member::clone(member)).collect(),
             copies: script.byte() % 9,
-            image_bytes_max: script.number(1 << 31), is_new: false },
+            image_bytes_max: script.number(1 << 31),
+            is_new: false,
+        },
     }
 }
 

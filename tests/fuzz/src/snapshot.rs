@@ -11,6 +11,7 @@ use logic::group::log::SnapshotMark;
 use logic::group::snapshot::layout::put_piece;
 use logic::group::snapshot::{Loading, SnapshotHeader, load};
 use logic::group::state::State;
+use logic::seam::start::NO_PAGES;
 use proto::codec::{Encoder, encode_piece};
 use proto::ids::{ClusterId, LogIndex, Term};
 use proto::samples;
@@ -28,11 +29,12 @@ const PIECES_MAX: usize = 16;
 pub fn check(data: &[u8]) {
     let Some((form, rest)) = data.split_first() else { return };
     let file = if form % 2 == 0 { rest.to_vec() } else { forged(&mut Script::new(rest)) };
-    let loaded = memory::within(HEAP_PER_BYTE * file.len() + HEAP_BYTES, || load(&file, CLUSTER).ok());
+    let loaded = memory::within(HEAP_PER_BYTE * file.len() + HEAP_BYTES, || load(&file, CLUSTER, &NO_PAGES).ok());
     check_parts(&file, loaded.is_some());
     let Some((mark, mut state)) = loaded else { return };
     let again = written(&mut state, mark);
-    let (same_mark, mut same) = load(&again, CLUSTER).expect("a state that was loaded is written completely");
+    let (same_mark, mut same) =
+        load(&again, CLUSTER, &NO_PAGES).expect("a state that was loaded is written completely");
     assert_eq!((same_mark, same.counts()), (mark, state.counts()));
     assert_eq!(written(&mut same, mark), again);
 }
@@ -45,7 +47,7 @@ fn check_parts(file: &[u8], is_good: bool) {
     }
     let mut loading = Loading::new(header);
     let fed = file.chunks(512).try_for_each(|part| loading.feed(part));
-    assert_eq!(fed.is_ok() && loading.finish().is_ok(), is_good);
+    assert_eq!(fed.is_ok() && loading.finish_from(&NO_PAGES).is_ok(), is_good);
 }
 
 /// A file with correct header, frames and checksums around any payloads.

@@ -177,7 +177,7 @@ impl Run {
         self.world.checks.fullest().0
     }
 
-    fn receive_all(&mut self) {
+    pub(crate) fn receive_all(&mut self) {
         self.send_away(false);
         let done = self.settle();
         assert_eq!((done.lost_copies, done.damaged), (0, 0), "copies given up, and images damaged");
@@ -193,7 +193,7 @@ impl Run {
         self.pass(SECOND_US);
     }
 
-    fn restart_now(&mut self, node: NodeId) {
+    pub(crate) fn restart_now(&mut self, node: NodeId) {
         self.world.crash(node, Fault::Kill);
         assert!(self.world.start(node));
     }
@@ -204,7 +204,7 @@ impl Run {
         })
     }
 
-    fn until_nothing_is_reported(&mut self) {
+    pub(crate) fn until_nothing_is_reported(&mut self) {
         for node in self.world.nodes() {
             self.eventually("the status is clear", |run| {
                 let Condition { failed_drives, unreadable, stranded, is_log_unreadable, .. } = run.condition_of(node);
@@ -213,7 +213,7 @@ impl Run {
         }
     }
 
-    fn eventually(&mut self, what: &str, holds: impl Fn(&mut Run) -> bool) {
+    pub(crate) fn eventually(&mut self, what: &str, holds: impl Fn(&mut Run) -> bool) {
         let deadline_us = self.world.now_us + PATIENCE_US;
         while !holds(self) {
             assert!(self.world.now_us < deadline_us, "not in time: {what}");
@@ -221,18 +221,18 @@ impl Run {
         }
     }
 
-    fn node(&mut self, id: NodeId) -> &mut Node {
+    pub(crate) fn node(&mut self, id: NodeId) -> &mut Node {
         self.world.nodes.get_mut(&id).expect("a known node")
     }
 
-    fn condition_of(&mut self, node: NodeId) -> Condition {
+    pub(crate) fn condition_of(&mut self, node: NodeId) -> Condition {
         match self.ask_node(node, ClientRequest::Status { request: RequestId(1) }) {
             ClientReply::Status { condition: Some(condition), .. } => *condition,
             other => panic!("{node} answers {other:?}"),
         }
     }
 
-    fn ask_node(&mut self, node: NodeId, request: ClientRequest) -> ClientReply {
+    pub(crate) fn ask_node(&mut self, node: NodeId, request: ClientRequest) -> ClientReply {
         let conn = self.world.connect(Address { node, core: CoreId(0) }, hello(Target::Any));
         self.world.request(conn, request, None);
         let deadline_us = self.world.now_us + PATIENCE_US;

@@ -29,6 +29,7 @@ mod members;
 pub mod mutants;
 mod network;
 mod node;
+mod page_runs;
 mod pool_checks;
 mod power;
 mod query_checks;

@@ -1,11 +1,13 @@
 //! Wrong decisions planted into logic: a simulator that does not catch them is worth nothing.
 
 pub use logic::seam::mutant::Mutant;
+use logic::seam::mutant::with_tiny_pages;
 
 use crate::cuts::Cut;
 use crate::faults::{Fault, Mask};
-use crate::scenario::Limits;
+use crate::scenario::{Limits, Run, plan};
 use crate::shrink::{Failure, try_run, try_with};
+use crate::world::Plan;
 
 /// They need schedules that are seldom drawn: tests of `logic` have them.
 pub const CAUGHT_BY_LOGIC: [Mutant; 4] =
@@ -51,6 +53,7 @@ pub fn focus(mutant: Mutant) -> Mask {
         Mutant::AgeByWallClock | Mutant::GraceByWallClock | Mutant::SlipByLogTime => &[Fault::ClockJump],
         Mutant::SnapshotForgetsAttempts => &[Fault::Kill, Fault::Overload],
         Mutant::ConfirmOnFailedDrive => &[Fault::FailedDrive, Fault::Overload],
+        Mutant::SettledBeforeRoot => &[Fault::FullDisk, Fault::Isolate, Fault::Kill, Fault::Overload],
         Mutant::AdmitOlder => &[Fault::Join],
         Mutant::DropIdleCopy => &[Fault::Clog],
         Mutant::MarkAheadOfAck => &[Fault::PowerAll],
@@ -104,6 +107,16 @@ pub fn is_of_visitors(mutant: Mutant) -> bool {
     )
 }
 
+/// Runs `Run::claim_comes_from_a_snapshot` in a world that makes many snapshots.
+pub fn try_late_claim(seed: u64, mutant: Mutant) -> Result<(), Failure> {
+    let limits = Limits { mutant, versions: false, links: false, pools: false, visitors: false, ..Limits::FULL };
+    let schedule = |run: &mut Run| {
+        *run = Run::new(Plan { nodes: 3, cores: 1, segment_bytes: 16 << 10, ..plan(8 + seed, limits) });
+        run.claim_comes_from_a_snapshot();
+    };
+    with_tiny_pages(|| try_with(seed, limits, schedule))
+}
+
 /// Runs seeds from `from` on until one catches the mutant, at most `seeds_max`.
 pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
     (from..from + seeds_max).enumerate().find_map(|(count, seed)| {
@@ -121,6 +134,7 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
             Mutant::FollowUncompared | Mutant::OneContradicts => {
                 try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(30, 0)).err()?
             }
+            Mutant::DecidedDuringWalk => try_late_claim(seed, mutant).err()?,
             Mutant::TrackExpires => try_with(seed, scheduled, |run| run.track_outlasts_sessions(seed)).err()?,
             Mutant::RepairsUntold => try_with(seed, scheduled, |run| run.audit(Mask::of(&[Fault::ChunkRot]))).err()?,
             Mutant::CopiesStayInZone => {

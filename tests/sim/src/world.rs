@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use logic::group::consensus::RaftManager;
 use logic::group::membership::identity::Identity;
 use logic::image::store::slot::Slot;
-use logic::seam::io::{Body, BufId, ConnId, DriveId, Effect, Input, Room};
+use logic::seam::io::{Body, BufId, ConnId, CoreNote, DriveId, Effect, Input, Room};
 use logic::seam::limits::TICK_US;
+use logic::seam::mutant::sized;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{Address, CoreId, Fingerprint, Holder, ImageId, Incarnation, NodeId, ObjectId};
 use proto::links::Relay;
@@ -58,6 +59,11 @@ pub(crate) enum Event {
         node: NodeId,
         start: u64,
     },
+    /// A core asks for more claims. That takes a while, so that other things happen during a walk.
+    ClaimsTaken {
+        at: Address,
+        start: u64,
+    },
     Turn {
         at: Address,
         start: u64,
@@ -93,9 +99,10 @@ impl Event {
         match self {
             Event::Tick { node, start } | Event::Space { node, start } => Some((*node, *start)),
             Event::Input { to, start, .. } | Event::HungUp { to, start, .. } => Some((to.node, *start)),
-            Event::Done { at, start, .. } | Event::Turn { at, start } | Event::Unreachable { at, start, .. } => {
-                Some((at.node, *start))
-            }
+            Event::Done { at, start, .. }
+            | Event::Turn { at, start }
+            | Event::ClaimsTaken { at, start }
+            | Event::Unreachable { at, start, .. } => Some((at.node, *start)),
             Event::Moving(Pulse::Lane { to, start, .. }) => Some((to.node, *start)),
             Event::Pulse
             | Event::Pause(_)
@@ -251,6 +258,8 @@ pub struct World {
     pub snapshots: u64,
     /// How often a node installed a snapshot of another node.
     pub caught_up: u64,
+    /// When each node last told a core to drop bytes that it has no claim for.
+    pub(crate) finished_us: BTreeMap<NodeId, u64>,
 }
 
 impl World {
@@ -284,6 +293,7 @@ impl World {
             torn_rounds: 0,
             snapshots: 0,
             caught_up: 0,
+            finished_us: BTreeMap::new(),
         };
         world.after(PULSE_US, Event::Pulse);
         for node in 1..=plan.nodes {
@@ -366,6 +376,12 @@ impl World {
                         self.input(Address { node, core: CoreId(core) }, Input::Space { drive, room });
                     }
                 }
+            }
+            Event::ClaimsTaken { at, .. } => {
+                self.input(
+                    Address { core: CoreId(0), ..at },
+                    Input::Core { from: at.core, note: CoreNote::ClaimsTaken },
+                );
             }
             Event::Turn { at, .. } => {
                 self.core(at).is_turn_due = false;
@@ -563,7 +579,14 @@ impl World {
                 self.checks.told_ready(at, *index, leader);
             }
             match effect {
+                Effect::Tell { note: CoreNote::ClaimsTaken, .. } => {
+                    let wait_us = self.random.within(10, sized(300, 40_000));
+                    self.after(wait_us, Event::ClaimsTaken { at, start: self.nodes[&at.node].start });
+                }
                 Effect::Tell { core, note } => {
+                    if matches!(note, CoreNote::Finished { .. }) {
+                        self.finished_us.insert(at.node, self.now_us);
+                    }
                     inputs.push_back((Address { node: at.node, core }, Input::Core { from: at.core, note }));
                 }
                 Effect::Send { to, message, body, .. } if to == at => {

@@ -1,5 +1,6 @@
 //! Logs and snapshots that rot on disk while their node runs.
 
+use logic::seam::mutant::with_tiny_pages;
 use sim::scenario::{Limits, Run, plan};
 use sim::world::Plan;
 
@@ -51,5 +52,45 @@ fn a_lagging_node_gets_a_snapshot_instead_of_rotten_entries() {
     for seed in 1..=5 {
         let caught_up = world(seed, 3, 1 << 20).logs_rot_while_one_lags();
         assert!(caught_up > 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn one_damaged_copy_of_every_page_costs_nothing() {
+    for seed in 1..=3 {
+        with_tiny_pages(|| world(seed, 1 + seed / 2 * 2, 16 << 10).one_copy_of_all_pages_rots(seed as u8 % 2));
+    }
+}
+
+#[test]
+fn names_that_both_copies_have_lost_come_from_another_node() {
+    for seed in 1..=3 {
+        with_tiny_pages(|| world(seed, 3, 16 << 10).pages_come_back_from_another_node());
+    }
+}
+
+#[test]
+fn images_wait_while_no_node_has_their_names() {
+    for seed in 1..=3 {
+        with_tiny_pages(|| world(seed, 1 + seed / 2 * 2, 16 << 10).images_wait_for_their_names());
+    }
+}
+
+#[test]
+fn transfer_keeps_its_root_and_the_later_log() {
+    for seed in 1..=3 {
+        with_tiny_pages(|| world(seed, 3, 16 << 10).transfer_outlasts_newer_snapshots());
+    }
+}
+
+#[test]
+fn holder_keeps_an_accepted_copy_while_it_waits_for_its_claims() {
+    assert_eq!(sim::mutants::try_late_claim(1, Limits::FULL.mutant).map_err(|failure| failure.text), Ok(()));
+}
+
+#[test]
+fn copies_leave_a_full_node_without_a_command() {
+    for seed in 1..=3 {
+        with_tiny_pages(|| world(seed, 2 + seed, 1 << 20).full_node_is_relieved());
     }
 }

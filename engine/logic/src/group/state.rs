@@ -75,6 +75,8 @@ pub use self::sessions::{Standing, content_of, earlier_content_of, with_input};
 pub use self::tables::images_in;
 pub(crate) use self::tables::{PageId, Tables, texts_of};
 pub(crate) use self::texts::Texts;
+#[cfg(all(test, feature = "mutants"))]
+pub(crate) use self::{frozen::tests::Life, rebuild::picture};
 use crate::seam::io::Claim;
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 use crate::seam::mutant::Mutant;

@@ -252,8 +252,6 @@ mutants! {
     QueryWithoutBarrier = "query-without-barrier",
     /// A core hears that an image is decided before a walk has told its claim (P1).
     DecidedDuringWalk = "decided-during-walk",
-    /// A move ends without a look at whether its chunk is still there (P3).
-    MoveUnchecked = "move-unchecked",
     /// A root becomes durable before its pages (P4).
     RootBeforePages = "root-before-pages",
     /// Descriptions leave memory before their snapshot is durable (P4).
@@ -320,7 +318,7 @@ pub fn with_grants_max<R>(count: usize, act: impl FnOnce() -> R) -> R {
 }
 
 /// A limit, or what takes its place in `with_tiny_pages`.
-pub(crate) fn sized<T>(usual: T, tiny: T) -> T {
+pub fn sized<T>(usual: T, tiny: T) -> T {
     #[cfg(feature = "mutants")]
     let is_tiny = IS_TINY.get();
     #[cfg(not(feature = "mutants"))]

@@ -132,6 +132,8 @@ fn run_trials(site: &Site, directories: &[PathBuf], parity: u64) {
                 ".seg",
                 ".snap",
                 ".snap",
+                ".pages",
+                ".pages",
                 ".chk",
                 ".chk",
                 "identity",

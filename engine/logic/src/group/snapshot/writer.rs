@@ -262,3 +262,8 @@ impl Output {
         self.offset
     }
 }
+
+#[cfg(all(test, feature = "mutants"))]
+#[allow(clippy::unwrap_used)]
+#[path = "writer_test.rs"]
+mod tests;

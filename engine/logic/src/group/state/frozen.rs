@@ -114,4 +114,4 @@ pub(super) fn inbox_item(inbox: InboxId, state: &Inbox) -> InboxItem {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 #[path = "frozen_test.rs"]
-mod tests;
+pub(super) mod tests;

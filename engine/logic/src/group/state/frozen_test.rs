@@ -11,6 +11,7 @@ use proto::snapshot::Piece;
 
 use crate::group::state::rebuild::picture;
 use crate::group::state::{BadSnapshot, Outcome, Rebuild, State};
+use crate::seam::mutant::with_tiny_pages;
 
 /// Deterministic noise (xorshift64*).
 struct Noise(u64);
@@ -25,8 +26,8 @@ impl Noise {
 }
 
 /// A state that lives through random records.
-struct Life {
-    state: State,
+pub(crate) struct Life {
+    pub state: State,
     noise: Noise,
     inboxes: Vec<InboxId>,
     sessions: Vec<SessionId>,
@@ -34,7 +35,7 @@ struct Life {
 }
 
 impl Life {
-    fn new(seed: u64) -> Life {
+    pub fn new(seed: u64) -> Life {
         let mut life = Life {
             state: State::default(),
             noise: Noise(seed * 77 + 1),
@@ -53,7 +54,7 @@ impl Life {
         life
     }
 
-    fn apply(&mut self, body: RecordBody) -> Outcome {
+    pub fn apply(&mut self, body: RecordBody) -> Outcome {
         let index = LogIndex(self.state.applied().0 + 1);
         self.state.apply(index, &Record { time_ms: self.time_ms, behind_s: 0, body })
     }
@@ -62,7 +63,7 @@ impl Life {
         (!from.is_empty()).then(|| from[self.noise.below(from.len() as u64) as usize])
     }
 
-    fn step(&mut self) {
+    pub fn step(&mut self) {
         self.time_ms += self.noise.below(20);
         match self.noise.below(20) {
             0 => {
@@ -82,7 +83,8 @@ impl Life {
             }
             2 if self.noise.below(20) == 0 => {
                 let idle_since_ms = self.time_ms.saturating_sub(self.noise.below(3000));
-                self.apply(RecordBody::ExpireSessions { idle_since_ms });
+                // All nodes must agree on how many rows one record ends.
+                with_tiny_pages(|| self.apply(RecordBody::ExpireSessions { idle_since_ms }));
             }
             3 if self.noise.below(20) == 0 => self.begin_life(),
             4 if self.noise.below(4) == 0 => self.drop_images(),

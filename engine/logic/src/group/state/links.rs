@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use proto::error::Refusal;
 use proto::ids::{ClusterId, InboxId, SessionId};
-use proto::limits::{LINKS_MAX, OUTBOX_IMAGES_MAX};
+use proto::limits::LINKS_MAX;
 use proto::links::{self, Link, LinkAction, LinkChange, OUTBOXES, Origin, link_of, queue_of};
 use proto::seals::number_of;
 

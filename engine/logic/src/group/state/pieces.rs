@@ -94,6 +94,11 @@ impl State {
         SNAPSHOT_ITEM_BYTES * (items + self.numbered() + pages / 2) + 2 * ROW_BYTES * changed
     }
 
+    /// Bytes of the descriptions that no snapshot has taken out of memory.
+    pub fn unstored_bytes(&self) -> u64 {
+        self.descriptions.unstored_bytes()
+    }
+
     /// The rows of all tables that a snapshot has.
     pub fn rows(&self) -> u64 {
         self.readies.len() + self.places.len() + self.sessions.len() + self.sessions.decisions.len()

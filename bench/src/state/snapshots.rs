@@ -1,0 +1,69 @@
+//! Writes and loads the snapshots of a state as a node does, without its pace.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use disk::PageFolder;
+use logic::group::log::SnapshotMark;
+use logic::group::snapshot::{Base, Catalog, Step, Writer, load};
+use logic::group::state::State;
+use logic::seam::io::SnapshotFile;
+use proto::ids::{ClusterId, LogIndex, Term};
+use tempfile::TempDir;
+
+/// A folder with the newest snapshot.
+pub struct Snapshots {
+    folder: TempDir,
+    catalog: Arc<Catalog>,
+    newest: Option<LogIndex>,
+}
+
+impl Snapshots {
+    pub fn new(parent: &Path) -> io::Result<Snapshots> {
+        Ok(Snapshots { folder: tempfile::tempdir_in(parent)?, catalog: Arc::default(), newest: None })
+    }
+
+    /// Returns the bytes that were written, and the longest time for which the state was held up.
+    pub fn make(&mut self, state: &mut State) -> io::Result<(u64, Duration)> {
+        let folder = PageFolder::list(self.folder.path())?;
+        let mark = SnapshotMark { index: state.applied(), term: Term(1) };
+        let mut began = Instant::now();
+        let mut writer = Writer::new(state, mark, Base { catalog: self.catalog.clone(), ..Base::default() });
+        let mut longest = Duration::ZERO;
+        let mut written = 0;
+        let mut open = BTreeMap::new();
+        loop {
+            let step = writer.step(state);
+            longest = longest.max(began.elapsed());
+            match step {
+                Step::Write(file, offset, bytes) => {
+                    if offset == 0 {
+                        open.insert(file, File::create(folder.path_of(file))?);
+                    }
+                    (&open[&file]).write_all(&bytes)?;
+                    written += bytes.len() as u64;
+                }
+                Step::Finish(file) => open.remove(&file).expect("it was written").sync_all()?,
+                Step::Fetch(..) => unreachable!("no file is carried over"),
+                Step::Done => break,
+            }
+            began = Instant::now();
+        }
+        self.catalog = Arc::new(writer.finish(state).catalog);
+        longest = longest.max(began.elapsed());
+        if let Some(older) = self.newest.replace(mark.index) {
+            fs::remove_file(folder.path_of(SnapshotFile::Root(older)))?;
+        }
+        Ok((written, longest))
+    }
+
+    pub fn load(&self, cluster: ClusterId) -> io::Result<State> {
+        let folder = PageFolder::list(self.folder.path())?;
+        let root = fs::read(folder.path_of(SnapshotFile::Root(self.newest.unwrap_or_default())))?;
+        load(&root, cluster, &folder).map(|(_, state)| state).map_err(io::Error::other)
+    }
+}

@@ -1,0 +1,210 @@
+//! Snapshots with pages, from a state to files and back; and the queries that need those files.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto::class::Freshness;
+use proto::client::{ClientReply, ClientRequest};
+use proto::error::Refusal;
+use proto::grants::Grant;
+use proto::ids::{CoreId, InboxSeq, LogIndex, RequestId, Term};
+use proto::record::{Copies, RecordBody};
+use proto::rules::Rules;
+use proto::versions::Version;
+
+use super::{Base, Step, Writer};
+use crate::group::log::SnapshotMark;
+use crate::group::queries::Queries;
+use crate::group::snapshot::load::read_page;
+use crate::group::snapshot::local::Local;
+use crate::group::snapshot::{Catalog, Loading, SnapshotHeader, describe, load};
+use crate::group::state::{Life, PoolFeed, State, picture};
+use crate::seam::context::Context;
+use crate::seam::io::{ConnId, CoreNote, Effect, Now, SnapshotFile};
+use crate::seam::mutant::with_tiny_pages;
+
+const ENABLE: RecordBody = RecordBody::Enable { version: Version::PAGES, is_new: false };
+
+#[derive(Default)]
+struct Disk {
+    files: BTreeMap<SnapshotFile, Vec<u8>>,
+    catalog: Arc<Catalog>,
+}
+
+impl Disk {
+    fn begin(&self, state: &mut State, carries: bool) -> Writer {
+        let carried = self.catalog.files().filter(|_| carries).collect();
+        Writer::new(
+            state,
+            SnapshotMark { index: state.applied(), term: Term(1) },
+            Base { catalog: self.catalog.clone(), carried, ..Base::default() },
+        )
+    }
+
+    /// Returns whether more steps follow.
+    fn step(&mut self, writer: &mut Writer, state: &mut State) -> bool {
+        match writer.step(state) {
+            Step::Write(file, _, bytes) => self.files.entry(file).or_default().extend(bytes),
+            Step::Finish(_) => {}
+            Step::Fetch(_, page) => assert!(writer.supply(Some(&read_page(&self.files, &page).unwrap()))),
+            Step::Done => return false,
+        }
+        true
+    }
+
+    /// Returns the bytes of its page files.
+    fn snapshot(&mut self, state: &mut State, carries: bool) -> u64 {
+        let mut writer = self.begin(state, carries);
+        while self.step(&mut writer, state) {}
+        let written = writer.finish(state);
+        self.catalog = Arc::new(written.catalog);
+        2 * written.files.values().sum::<u64>()
+    }
+
+    fn load(&self, like: &State) -> State {
+        load(&self.files[&SnapshotFile::Root(like.applied())], like.cluster(), &self.files).unwrap().1
+    }
+
+    fn described(&self, mut state: State) -> State {
+        describe(&mut state, LogIndex(0)..=LogIndex(u64::MAX), &self.files).unwrap();
+        state
+    }
+}
+
+fn inbox(images: usize) -> PoolFeed {
+    let mut feed = PoolFeed::of(false, Rules::default());
+    feed.apply(ENABLE);
+    feed.with(images)
+}
+
+#[test]
+fn node_with_tiny_pages_snapshots_and_restarts_judges_like_one_without() {
+    for seed in 0..6 {
+        let [mut plain, mut paged] = [seed; 2].map(Life::new);
+        assert_eq!(plain.apply(ENABLE), paged.apply(ENABLE));
+        let mut disk = Disk::default();
+        for round in 0..6 {
+            let then = plain.state.clone();
+            let mut writer = disk.begin(&mut paged.state, round % 2 == 1);
+            let mut steps = 0;
+            while with_tiny_pages(|| disk.step(&mut writer, &mut paged.state)) || steps < 400 {
+                plain.step();
+                with_tiny_pages(|| paged.step());
+                steps += 1;
+            }
+            disk.catalog = Arc::new(with_tiny_pages(|| writer.finish(&mut paged.state)).catalog);
+            assert_eq!(picture(&disk.described(disk.load(&then))), picture(&then), "seed {seed}");
+            if round == 2 {
+                disk.snapshot(&mut paged.state, false);
+                paged.state = disk.load(&paged.state);
+                disk.catalog = Arc::default();
+                assert_eq!(plain.apply(ENABLE), paged.apply(ENABLE));
+            }
+        }
+        assert_eq!(picture(&disk.described(paged.state)), picture(&plain.state), "seed {seed}");
+    }
+}
+
+#[test]
+fn snapshot_writes_what_changed_and_the_reserve_covers_writing_all_rows() {
+    let mut feed = inbox(50_000);
+    let mut disk = Disk::default();
+    let all = disk.snapshot(&mut feed.state, false);
+    feed.apply(RecordBody::Acked { upto: vec![(feed.inbox, InboxSeq(10))] });
+    let mut feed = feed.with(10);
+    assert!(disk.snapshot(&mut feed.state, false) < all / 40);
+    feed.apply(ENABLE);
+    disk.catalog = Arc::default();
+    assert!((all / 10..Local::default().pages_bound(&feed.state) / 2).contains(&disk.snapshot(&mut feed.state, false)));
+}
+
+#[test]
+fn receiver_of_a_snapshot_needs_only_the_later_descriptions() {
+    with_tiny_pages(|| {
+        let mut feed = inbox(100);
+        let mut own = feed.state.clone();
+        Disk::default().snapshot(&mut own, false);
+        feed = feed.with(10);
+        let mut source = Disk::default();
+        source.snapshot(&mut feed.state, false);
+        let root = &source.files[&SnapshotFile::Root(feed.state.applied())];
+        let mut loading = Loading::after(SnapshotHeader::decode(root).unwrap(), &own);
+        loading.feed(root).unwrap();
+        let state = loading.finish_from(&source.files).unwrap().state;
+        let foreign = state.descriptions.stored_after(LogIndex(0)).filter(|(_, page)| page.index != own.applied());
+        assert_eq!(foreign.map(|(first, _)| first.0 - own.applied().0).collect::<Vec<_>>(), [1, 3, 9]);
+    });
+}
+
+#[test]
+fn damage_notice_needs_no_read_and_keeps_the_name_after_the_original_has_gone() {
+    let mut feed = inbox(1);
+    let record = feed.state.applied();
+    let mut disk = Disk::default();
+    disk.snapshot(&mut feed.state, false);
+    feed.state = disk.load(&feed.state);
+    disk.catalog = Arc::new(Catalog { used_bytes: disk.catalog.used_bytes.clone(), ..Catalog::default() });
+    feed.apply(RecordBody::Register { name: "cam".into(), seal: String::new() });
+    while let Some(&[holder, ..]) = feed.state.holders_of(record) {
+        feed.apply(RecordBody::Lost(Copies { holder, records: vec![record] }));
+    }
+    feed.apply(RecordBody::Acked { upto: vec![(feed.inbox, InboxSeq(1))] });
+    disk.snapshot(&mut feed.state, true);
+    let notices = disk.described(disk.load(&feed.state)).reader().waiting_after("cam", InboxSeq(0)).unwrap().images;
+    assert_eq!((notices.len(), &*notices[0].name, notices[0].is_damaged), (1, "a.png", true));
+}
+
+/// What a listing of two images gets if a record is applied while their names are read.
+fn listed_despite(meanwhile: impl FnOnce(&PoolFeed) -> RecordBody) -> Result<Vec<(u64, String)>, Refusal> {
+    let mut feed = inbox(2);
+    let grant = Grant { name: "viewer".into(), receive: vec!["a".into()], ..Grant::default() };
+    feed.apply(RecordBody::Grant(grant.clone()));
+    let mut disk = Disk::default();
+    disk.snapshot(&mut feed.state, false);
+    feed.state = disk.load(&feed.state);
+    let mut queries = Queries::default();
+    let mut cx = Context {
+        now: Now::default(),
+        me: Default::default(),
+        view: &Arc::default(),
+        suspects: &mut Default::default(),
+        backlogs: &mut Default::default(),
+        requests: &mut Default::default(),
+        tickets: &mut Default::default(),
+        counts: &mut Default::default(),
+        out: &mut Vec::new(),
+        dismissed: Vec::new(),
+    };
+    let message = ClientRequest::Waiting {
+        request: RequestId(1),
+        name: "a".into(),
+        after: InboxSeq(0),
+        is_fresh: false,
+        wait_ms: 0,
+    };
+    let note =
+        CoreNote::ClientAsk { conn: ConnId(1), message, freshness: Freshness::Applied, grant: Some(grant.into()) };
+    queries.on_note(&mut cx, &feed.state, CoreId(0), note);
+    queries.describe(&mut cx, &feed.state, |_, _| true);
+    assert!(cx.out.is_empty());
+    feed.apply(meanwhile(&feed));
+    queries.describe(&mut cx, &disk.described(feed.state), |_, _| panic!("all are in memory"));
+    let Some(Effect::Tell { note: CoreNote::ClientTold { message, .. }, .. }) = cx.out.pop() else {
+        panic!("no answer")
+    };
+    match message {
+        ClientReply::Waiting { page, .. } => {
+            Ok(page.images.into_iter().map(|image| (image.seq.0, image.name)).collect())
+        }
+        ClientReply::Failure { refusal, .. } => Err(refusal),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn rows_and_rights_are_looked_at_again_after_a_read() {
+    let dropped =
+        listed_despite(|feed| RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(1), unregister: false });
+    assert_eq!(dropped, Ok(vec![(2, "a.png".to_owned())]));
+    assert_eq!(listed_despite(|_| RecordBody::Revoke { key: Default::default() }), Err(Refusal::Busy));
+}

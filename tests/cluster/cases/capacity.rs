@@ -1,0 +1,124 @@
+//! The budget for memory, and a backlog whose names are in page files.
+
+use std::fs;
+use std::path::PathBuf;
+
+use client::{Client, Image, Routing, SendError, Sender};
+use cluster::{Cluster, Ledger, Problem, Setup};
+use proto::error::Refusal;
+use serde_json::Value;
+
+use crate::setup::{HELIO, PATIENCE, hand_over, helio, receive_and_check, register, send, settle};
+
+fn lone_node(memory: &str) -> Cluster {
+    let mut setup = Setup::new(HELIO);
+    setup.nodes = 1;
+    setup.settings.push(format!("memory_bytes = \"{memory}\""));
+    let mut cluster = Cluster::start(setup).unwrap();
+    register(&cluster, &["gallery"]);
+    until(&mut cluster, "the budget is known", |status| status["memory"].is_object());
+    cluster
+}
+
+fn sender(cluster: &Cluster) -> Sender {
+    Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap()
+}
+
+fn until(cluster: &mut Cluster, what: &str, holds: impl Fn(&Value) -> bool) {
+    let look = |cluster: &mut Cluster| {
+        let status = helio(&cluster.address(1).client, &["status", "--json"]).stdout;
+        serde_json::from_str(&status).ok().filter(&holds).ok_or(Problem(status))
+    };
+    cluster.wait_for(what, PATIENCE, look).unwrap();
+}
+
+fn until_trouble(cluster: &mut Cluster, state: &str, kind: &str) {
+    until(cluster, kind, |status| {
+        status["health"]["state"] == state && status["health"]["troubles"][0]["kind"] == kind
+    });
+}
+
+fn restart(cluster: &mut Cluster) {
+    cluster.start_node(1).unwrap();
+    cluster.wait_ready(PATIENCE).unwrap();
+}
+
+#[test]
+fn full_memory_is_announced_and_refuses_images_while_restarting_and_receiving_work() {
+    let mut cluster = lone_node("64K");
+    let mut ledger = Ledger::new();
+    let camera = sender(&cluster);
+    let mut send_all = |numbers: std::ops::Range<u32>| {
+        let flying: Vec<_> =
+            numbers.map(|number| hand_over(&camera, &mut ledger, &format!("{number}"), &["gallery"], 10)).collect();
+        flying.into_iter().map(|flying| settle(flying, &mut ledger)).fold(None, |_, outcome| outcome.err())
+    };
+    assert!((0..6).all(|batch| send_all(batch * 100..batch * 100 + 100).is_none()));
+    until_trouble(&mut cluster, "degraded", "image_memory");
+    send_all(600..700);
+    let refused = send_all(700..701).unwrap();
+    assert!(
+        matches!(refused, SendError::Refused { refusal: Refusal::NoSpace, .. })
+            && refused.to_string().contains("memory_bytes")
+    );
+    cluster.kill(1).unwrap();
+    restart(&mut cluster);
+    until_trouble(&mut cluster, "stopped", "image_memory");
+    receive_and_check(&cluster, &ledger, "gallery");
+    send(&sender(&cluster), &mut ledger, "again", &["gallery"], 10);
+}
+
+#[test]
+fn full_share_of_keys_refuses_only_new_keys() {
+    let mut cluster = lone_node("64K");
+    let camera = sender(&cluster);
+    let keyed =
+        |key: u32| camera.send(Image::from_bytes(vec![1], "a.png").to(["gallery"]).idempotency_key(key.to_string()));
+    let first = keyed(0).unwrap();
+    let refused = (1..200).find_map(|key| keyed(key).err()).unwrap();
+    assert!(matches!(refused, SendError::Refused { refusal: Refusal::NoSpace, .. }), "{refused}");
+    until_trouble(&mut cluster, "degraded", "key_memory");
+    assert_eq!(keyed(0).unwrap().image, first.image);
+    send(&sender(&cluster), &mut Ledger::new(), "without a key", &["gallery"], 10);
+}
+
+/// A killed node with one image, whose record is no longer in the log. Damages its name in the page files that end so.
+fn with_damaged_name(ending: &str) -> (Cluster, Ledger, String) {
+    let mut cluster = lone_node("1G");
+    let mut ledger = Ledger::new();
+    let image = send(&sender(&cluster), &mut ledger, "unusual-name", &["gallery"], 3000).image;
+    let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let data = cluster.data_path(1);
+    assert!((0..50_000).any(|_| client.probe(&[7; 1024]).is_ok() && !data.join("log/0000000000000001.seg").exists()));
+    cluster.kill(1).unwrap();
+    let files: Vec<PathBuf> =
+        fs::read_dir(data.join("snapshots")).unwrap().map(|entry| entry.unwrap().path()).collect();
+    for path in files.iter().filter(|path| path.to_str().unwrap().ends_with(ending)) {
+        let mut bytes = fs::read(path).unwrap();
+        memchr::memmem::find(&bytes, b"unusual-name").into_iter().for_each(|at| bytes[at] ^= 1);
+        fs::write(path, bytes).unwrap();
+    }
+    assert!(helio("", &["log", "verify", data.to_str().unwrap()]).ok().stdout.contains("-a.pages: damaged"));
+    (cluster, ledger, image.to_string())
+}
+
+#[test]
+fn node_and_tools_read_a_name_from_the_other_copy_of_its_page() {
+    let (mut cluster, ledger, image) = with_damaged_name("-a.pages");
+    let data = cluster.data_path(1);
+    assert!(helio("", &["trace", &image, "--data", data.to_str().unwrap()]).ok().stdout.contains("unusual-name"));
+    restart(&mut cluster);
+    receive_and_check(&cluster, &ledger, "gallery");
+}
+
+#[test]
+fn image_whose_name_no_node_has_waits_until_an_operator_gives_the_name_up() {
+    let (mut cluster, ledger, _) = with_damaged_name(".pages");
+    restart(&mut cluster);
+    let node = cluster.address(1).client.clone();
+    assert_ne!(helio(&node, &["peek", "gallery", "--timeout", "1"]).code, 0);
+    until_trouble(&mut cluster, "degraded", "stranded");
+    helio(&node, &["cluster", "give-up", "1", "--yes"]).ok();
+    let received = cluster::ledger::receive(cluster.options(Routing::Any, PATIENCE), "gallery", 1, PATIENCE).unwrap();
+    assert_eq!((&*received[0].name, &received[0].bytes), ("", &*ledger.sent()[0].bytes));
+}
