@@ -35,6 +35,13 @@ groups:
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} is running out of room. Receive or drop images, or give it a larger disk."
+      - alert: HeliographLittleMemory
+        expr: >-
+          max(heliograph_memory_image_bytes / heliograph_memory_image_limit_bytes) >= 0.8
+          or max(heliograph_memory_key_bytes / heliograph_memory_key_limit_bytes) >= 0.8
+        for: 5m
+        annotations:
+          summary: The budget for memory is running out. `helio status` has the remedy.
       - alert: HeliographDriveFailed
         expr: heliograph_drives_failed + heliograph_log_unreadable > 0
         for: 1m
