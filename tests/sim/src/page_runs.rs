@@ -4,6 +4,7 @@ use logic::seam::io::SnapshotFile;
 use proto::client::ClientRequest;
 use proto::ids::{NodeId, RequestId};
 
+use crate::faults::Fault;
 use crate::scenario::Run;
 
 const SECOND_US: u64 = 1_000_000;
@@ -90,6 +91,22 @@ impl Run {
         self.eventually("it installs a snapshot", |run| run.world.caught_up > caught_up);
         self.pass(10 * SECOND_US);
         assert_eq!(self.world.finished_us.get(&away).copied(), finished_us, "{away} dropped an accepted copy");
+        self.receive_all();
+    }
+
+    /// One inbox gets more than its holders keep up with, though they are no slower than the others. Then all nodes store for it.
+    pub fn busy_inbox_is_spread(&mut self) {
+        self.pile_up(20);
+        let nodes = self.world.nodes();
+        assert!(self.world.checks.state().stored().len() < nodes.len(), "spread without need");
+        nodes.iter().for_each(|node| self.world.crawl(*node, Fault::DyingDisk, 5 * SECOND_US));
+        for _ in 0..500 {
+            self.submit_one(100);
+            self.pass(SECOND_US / 200);
+        }
+        self.eventually("the images are accepted", |run| run.book.open() == 0);
+        let stored = self.world.checks.state().stored();
+        assert!(stored.len() == nodes.len() && self.world.checks.marked_slow == 0, "{stored:?}");
         self.receive_all();
     }
 

@@ -94,3 +94,10 @@ fn copies_leave_a_full_node_without_a_command() {
         with_tiny_pages(|| world(seed, 2 + seed, 1 << 20).full_node_is_relieved());
     }
 }
+
+#[test]
+fn busy_inbox_uses_all_nodes() {
+    for seed in 1..=3 {
+        world(seed, 5, 1 << 20).busy_inbox_is_spread();
+    }
+}
