@@ -15,7 +15,8 @@ use crate::group::forecast::config;
 use crate::image::store::layout::FILE_BLOCKS;
 use crate::image::store::slot::Slot;
 use crate::seam::io::{
-    Body, BufId, ChunkFileStart, Claim, CoreNote, DriveId, Effect, Extent, FileId, Input, Now, Room, Scanned, View,
+    Body, BufId, ChunkFileStart, Claim, CoreNote, DiskError, DriveId, Effect, Extent, FileId, Input, Now, Room,
+    Scanned, View,
 };
 use crate::seam::limits::{LACKING_MAX, SWEEP_IMAGES_MAX, TICK_US};
 use crate::seam::start::{ShardConfig, ShardStart};
@@ -253,4 +254,22 @@ fn torn_move_does_not_replace_the_intact_original() {
     core.claim(&slots[..1]);
     assert_eq!((core.fetch(&slots[0]), core.stored(), core.read(0), core.refusal()), (None, 2, 2, Some(Refusal::Busy)));
     assert_eq!((core.fetch(&slots[0]), core.read(1), core.refusal(), core.stored()), (None, 1, None, 1));
+}
+
+#[test]
+fn bad_older_slot_of_an_unjudged_chunk_does_not_cost_the_younger_one() {
+    let slots = [slot(5, 1, 0), slot(1, 1, 1), slot(1, 2, 0)];
+    let mut core = Core::new(&slots);
+    let ObjectId { image, fingerprint } = slots[0].object;
+    core.note(CoreNote::Claims(vec![Claim { image, fingerprint, index: LogIndex(8), is_coming: false }]));
+    core.fetch(&slots[0]);
+    // After a failed read, the drive's other chunks are probed.
+    let ticket =
+        core.take(|effect| if let Effect::ChunkRead { ticket, .. } = effect { Some(*ticket) } else { None }).unwrap();
+    core.step(Input::ChunkRead { ticket, result: Err(DiskError::Unreadable) });
+    core.ticks(1);
+    core.effects.retain(|effect| matches!(effect, Effect::ChunkRead { extent, .. } if *extent == slots[1].extent));
+    assert_eq!(core.read(0), 1);
+    core.claim(&slots[2..]);
+    assert_eq!((core.fetch(&slots[2]), core.read(1), core.refusal()), (None, 2, None));
 }

@@ -25,11 +25,12 @@ impl Holder {
         if read.is_ok() && !self.spares.has(object) {
             return;
         }
+        // Only this decides which of two slots counts.
+        self.unpack(object.image, cx.now);
         if self.chunk(id).and_then(|chunk| chunk.slot()) != Some(slot) {
             // Nothing would try a spare again, so it would be reported for ever.
             return self.chunks.space.forget_unreadable(slot.extent);
         }
-        self.unpack(object.image, cx.now);
         self.to_pack.push(object);
         match read {
             Ok(()) => return self.spares.free(&mut self.chunks, id),
