@@ -211,7 +211,14 @@ pub fn read_errors(case: &mut Case) -> Result<(), Problem> {
 
 fn unreadable_log(case: &mut Case) -> Result<(), Problem> {
     let mut site = Site::new(case, "log", 1, true)?;
-    site.volume().fail_reads(ALL_SECTORS)?;
+    // Each record that the node writes by itself brings the log's only block back into the cache above the drive.
+    let volume = site.volume.as_ref().expect("it is mounted");
+    site.cluster.wait_for("the scrub reaches the drive", PATIENCE, |cluster| {
+        volume.fail_reads(ALL_SECTORS)?;
+        let output = cluster::command(HELIO).args(["status", "--nodes", &cluster.address(1).client]).output();
+        let said = String::from_utf8_lossy(&output.map_err(problem("helio status"))?.stdout).into_owned();
+        if said.contains("degraded") { Ok(()) } else { Err(Problem(said)) }
+    })?;
     wait_troubles(&mut site.cluster, "reads of the log fail", &["log_unreadable"])?;
     site.volume().fail_reads(None)?;
     site.wait_clear()?;
