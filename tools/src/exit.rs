@@ -65,7 +65,7 @@ Exit codes:
    6  port taken
    7  machine unsuitable (`helio doctor` says why)
    8  the node ended itself to keep a promise, e.g. after a failed sync
-   9  no space on the cluster's disks, or its queues are full
+   9  the cluster's disks, memory or queues are full
   10  a local file is missing, empty, or cannot be read or written
 `log verify`, and `log repair` without --yes; the worst finding counts:
   11  the last write to the log was never finished: the node drops it

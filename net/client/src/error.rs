@@ -278,7 +278,7 @@ fn refusal_words(refusal: Refusal) -> (&'static str, &'static str) {
             ("image too large", "send a smaller one, or raise the limit with `helio cluster set --image-bytes-max`")
         }
         Refusal::ImageEmpty => ("image empty", "an image has at least one byte"),
-        Refusal::NoSpace => ("no space", "free disk space on the nodes, or let receivers fetch their images"),
+        Refusal::NoSpace => ("no space", "`helio status` shows what is full, and the remedy"),
         Refusal::Busy => ("the cluster is busy", "try again later"),
         Refusal::NoLeader => ("no majority of the nodes is reachable", "start the nodes that are down"),
         Refusal::WrongCluster => ("wrong cluster", "check the node's address and the cluster id"),

@@ -16,6 +16,7 @@ use proto::pools::{InboxAction, InboxChange, InboxChanged};
 use proto::record::{Ready, RecordBody};
 use proto::ring::Member;
 use proto::terms::SignInStep;
+use proto::tracks::is_track;
 use proto::versions::Version;
 
 use crate::group::consensus::{Desk, LogRoom, ProposeError, Request, group_address};
@@ -121,7 +122,7 @@ impl Desk for LeaderDesk<'_> {
                     let text = "another sender uses this key for its images";
                     refuse(self.out, asker, Refusal::NotPermitted, text);
                 }
-                None if let Err((refusal, text)) = self.state.check_session(&sender, is_temporary) => {
+                None if let Err((refusal, text)) = self.state.check_session(&sender, is_temporary || is_track(key)) => {
                     refuse(self.out, asker, refusal, &text)
                 }
                 _ => self.admission.propose(Some(asker), RecordBody::OpenSession { sender, key }),

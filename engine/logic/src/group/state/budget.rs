@@ -67,9 +67,9 @@ impl State {
         Err((Refusal::NoSpace, text))
     }
 
-    /// The same for a session. Those that end with their senders have a reserve, so that idempotency keys stop nobody else.
-    pub fn check_session(&self, sender: &str, is_temporary: bool) -> Result<(), (Refusal, String)> {
-        let percent_max = if is_temporary { 150 } else { 100 };
+    /// The same for a session. Tracks and temporary ones have a reserve, so that idempotency keys stop nobody else.
+    pub fn check_session(&self, sender: &str, has_reserve: bool) -> Result<(), (Refusal, String)> {
+        let percent_max = if has_reserve { 150 } else { 100 };
         let Some(memory) = self.memory().filter(|memory| memory.key_percent() >= percent_max && !is_link(sender))
         else {
             return Ok(());
