@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use client::{Client, Image, Routing, SendError, Sender};
-use cluster::{Cluster, Ledger, Problem, Setup};
+use cluster::{Cluster, Ledger, Problem, Process, Setup};
 use proto::error::Refusal;
 use serde_json::Value;
 
@@ -80,6 +80,18 @@ fn full_share_of_keys_refuses_only_new_keys() {
     until_trouble(&mut cluster, "degraded", "key_memory");
     assert_eq!(keyed(0).unwrap().image, first.image);
     send(&sender(&cluster), &mut Ledger::new(), "without a key", &["gallery"], 10);
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("watched.png"), "picture").unwrap();
+    let mut command = cluster::command(HELIO);
+    command
+        .args(["send", "--to", "gallery", "--remove", "--nodes", &cluster.address(1).client, "--watch"])
+        .arg(folder.path());
+    let _watcher =
+        Process::start(command.env("XDG_STATE_HOME", cluster.folder()), &cluster.folder().join("watcher.log")).unwrap();
+    let is_sent = |_: &mut Cluster| {
+        if folder.path().join("watched.png").exists() { Err(Problem("it is there".into())) } else { Ok(()) }
+    };
+    cluster.wait_for("a new watcher sends", PATIENCE, is_sent).unwrap();
 }
 
 /// A killed node with one image, whose record is no longer in the log. Damages its name in the page files that end so.
@@ -98,7 +110,11 @@ fn with_damaged_name(ending: &str) -> (Cluster, Ledger, String) {
         memchr::memmem::find(&bytes, b"unusual-name").into_iter().for_each(|at| bytes[at] ^= 1);
         fs::write(path, bytes).unwrap();
     }
-    assert!(helio("", &["log", "verify", data.to_str().unwrap()]).ok().stdout.contains("-a.pages: damaged"));
+    let verified = helio("", &["log", "verify", data.to_str().unwrap()]);
+    assert!(
+        verified.stdout.contains("-a.pages: damaged") && (verified.code == 13) == (ending == ".pages"),
+        "{verified:?}"
+    );
     (cluster, ledger, image.to_string())
 }
 
@@ -121,4 +137,23 @@ fn image_whose_name_no_node_has_waits_until_an_operator_gives_the_name_up() {
     helio(&node, &["cluster", "give-up", "1", "--yes"]).ok();
     let received = cluster::ledger::receive(cluster.options(Routing::Any, PATIENCE), "gallery", 1, PATIENCE).unwrap();
     assert_eq!((&*received[0].name, &received[0].bytes), ("", &*ledger.sent()[0].bytes));
+}
+
+#[test]
+fn node_without_its_page_files_changes_nothing_until_they_are_back() {
+    let (mut cluster, ledger, _) = with_damaged_name("-a.pages");
+    let snapshots = cluster.data_path(1).join("snapshots");
+    let aside = cluster.folder().to_owned();
+    let carry = |from: &PathBuf, to: &PathBuf| {
+        let names = fs::read_dir(from).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        names
+            .filter(|name| name.ends_with(".pages"))
+            .for_each(|name| fs::rename(from.join(&name), to.join(name)).unwrap());
+    };
+    carry(&snapshots, &aside);
+    let Problem(said) = cluster.start_node(1).and_then(|()| cluster.wait_ready(PATIENCE).map(drop)).unwrap_err();
+    assert!(said.contains(".pages are missing. Nothing was changed"), "{said}");
+    carry(&aside, &snapshots);
+    restart(&mut cluster);
+    receive_and_check(&cluster, &ledger, "gallery");
 }

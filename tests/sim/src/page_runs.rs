@@ -49,6 +49,20 @@ impl Run {
         self.until_nothing_is_reported();
     }
 
+    /// Only a node that is cut off has the names. An operator's order does not give them up.
+    pub fn names_wait_for_an_absent_node(&mut self) {
+        self.pile_up(40);
+        let nodes = self.world.nodes();
+        self.world.isolate(nodes[0], true);
+        nodes[1..].iter().for_each(|node| self.spoil_pages(*node, &[0, 1]));
+        self.eventually("the loss is reported", |run| run.condition_of(nodes[1]).stranded > 0);
+        self.ask_node(nodes[1], ClientRequest::GiveUp { request: RequestId(1), node: nodes[1] });
+        assert!(self.condition_of(nodes[1]).stranded > 0);
+        self.world.isolate(nodes[0], false);
+        self.until_nothing_is_reported();
+        self.receive_all();
+    }
+
     /// A node with a slow disk receives a snapshot while the others make many more. It needs only one for its descriptions.
     pub fn transfer_outlasts_newer_snapshots(&mut self) {
         self.pile_up(40);

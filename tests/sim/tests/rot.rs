@@ -101,3 +101,8 @@ fn busy_inbox_uses_all_nodes() {
         world(seed, 5, 1 << 20).busy_inbox_is_spread();
     }
 }
+
+#[test]
+fn names_are_not_given_up_while_a_node_is_away() {
+    with_tiny_pages(|| world(1, 3, 16 << 10).names_wait_for_an_absent_node());
+}

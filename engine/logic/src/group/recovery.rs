@@ -9,6 +9,7 @@ use crate::group::log::{Log, LogConfig, RecoverError, RecoverInput, SnapshotMark
 use crate::group::membership::identity::{Identity, Membership};
 use crate::group::snapshot::{Catalog, Kept, LoadError, Preloaded, SnapshotHeader, Snapshots, files_of};
 use crate::group::state::{Outcome, State};
+use crate::seam::io::PageFile;
 use crate::seam::mutant::Mutant;
 use crate::seam::start::{GroupStart, ShardConfig, StartError};
 
@@ -34,7 +35,7 @@ impl Recovered {
         newest: Option<Preloaded>,
     ) -> Result<Recovered, StartError> {
         let mut vote = read_vote(identity, membership, start)?;
-        let Found { mut state, catalog, kept, bad, unreadable } = Found::read(start, newest, membership.cluster);
+        let Found { mut state, catalog, kept, bad, doubt } = Found::read(start, newest, membership.cluster);
         let marks: Vec<SnapshotMark> = kept.iter().map(|kept| kept.mark).collect();
         let input = RecoverInput {
             segments: &start.segments,
@@ -51,11 +52,8 @@ impl Recovered {
         };
         let log = replay(input, &mut state);
         // Healing would cut off the log that continues the snapshot.
-        if let Some(error) = unreadable.filter(|_| !log.as_ref().is_ok_and(|log| log.lost() == Healing::Whole)) {
-            return Err(StartError::new(format!(
-                "a snapshot is needed, and {error}. It may be intact, and nothing was changed: check its permissions and the disk \
-                 (`dmesg`), then start the node again"
-            )));
+        if let Some(doubt) = doubt.filter(|_| !log.as_ref().is_ok_and(|log| log.lost() == Healing::Whole)) {
+            return Err(StartError::new(format!("a snapshot is needed, and {doubt}")));
         }
         let log = log?;
         if let Some(finding) = log.finding() {
@@ -136,14 +134,29 @@ pub(super) fn apply(state: &mut State, index: LogIndex, data: &[u8]) -> Result<O
     Ok(Some((outcome, record)))
 }
 
+/// Files that cannot be read or found may come back; wrong bytes do not.
+fn doubt_about(error: &LoadError, start: &GroupStart<'_>) -> Option<String> {
+    let is_missing = |file: &PageFile| start.pages.files().keys().all(|found| !file.copies().contains(found));
+    match error {
+        LoadError::Unreadable(_) => Some(format!(
+            "{error}. It may be intact, and nothing was changed: check its permissions and the disk (`dmesg`), then start the node again"
+        )),
+        LoadError::Page(file) if is_missing(file) => Some(format!(
+            "its files snapshots/{:016}-{}-*.pages are missing. Nothing was changed: {FOR_GOOD}",
+            file.index.0, file.part
+        )),
+        _ => None,
+    }
+}
+
 /// The readable snapshots found at start.
 #[derive(Default)]
 struct Found {
     state: State,    // of the last one
     kept: Vec<Kept>, // ascending
     bad: Vec<LogIndex>,
-    catalog: Catalog, // of the last one
-    unreadable: Option<LoadError>,
+    catalog: Catalog,      // of the last one
+    doubt: Option<String>, // why a bad one may be intact after all, and what to do
 }
 
 impl Found {
@@ -181,9 +194,7 @@ impl Found {
                 Err(error) => {
                     found.bad.push(index);
                     tracing::warn!(index = index.0, %error, "ignoring a damaged snapshot");
-                    if matches!(error, LoadError::Unreadable(_)) {
-                        found.unreadable = Some(error);
-                    }
+                    found.doubt = found.doubt.take().or_else(|| doubt_about(&error, start));
                 }
             }
         }

@@ -194,9 +194,16 @@ impl Running {
             CoreNote::Awaited(nodes) => nodes.into_iter().for_each(|node| self.reach.doubt(node)),
             CoreNote::ClaimsTaken => self.claims.on_taken(cx, &self.state),
             CoreNote::Unclaimed { .. } if self.claims.is_walking() => {}
+            // A node that may come back may have the names.
+            CoreNote::GiveUp if self.misses_a_member() => {}
             CoreNote::GiveUp => self.snapshots.give_up(&mut self.state),
             query => self.queries.on_note(cx, &self.state, from, query),
         }
+    }
+
+    fn misses_a_member(&self) -> bool {
+        let mut expected = self.state.ring().members().iter().filter(|member| !self.state.is_gone(member.node));
+        expected.any(|member| !member.up || self.reach.unreached().contains(&member.node))
     }
 
     /// Continues the answers that wait for descriptions.

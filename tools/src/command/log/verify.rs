@@ -9,7 +9,7 @@ use disk::{LogFiles, PageFolder};
 use logic::group::consensus::Outlook;
 use logic::group::log::Reader;
 use logic::group::log::vote::Healing;
-use logic::group::snapshot::{SnapshotHeader, check_copy, files_of, load};
+use logic::group::snapshot::{SnapshotHeader, check_copy, check_descriptions, files_of, load};
 use logic::seam::io::{PageFile, SnapshotFile};
 use node::{Forecast, forecast};
 use serde_json::{Value, json};
@@ -21,6 +21,8 @@ use crate::table::{counted, grouped};
 
 /// Maximum damaged places that are listed for one segment. Entries after them still show in the counts.
 const PLACES_MAX: usize = 16;
+const NAMES_LOST: &str = "rot: both copies of a page with names and labels are damaged; the node will start, and those images wait \
+                          until another node supplies them. Without one, restore the files or see `helio cluster give-up`";
 
 /// Prints the findings. The exit code is that of the worst one.
 pub fn run(arguments: &VerifyArguments) -> Result<(), Failure> {
@@ -42,10 +44,19 @@ pub fn run(arguments: &VerifyArguments) -> Result<(), Failure> {
         print(&segments, &snapshots, (&forecast, &steps))
     })?;
     match cause(&forecast.outlook) {
+        None | Some(Cause::Torn) if lacks_names(&snapshots) => {
+            Err(Failure::new(Cause::Rot, format!("{}: {NAMES_LOST}", arguments.path.display())))
+        }
         None => Ok(()),
         Some(Cause::Refuses) => Err(refusal(&arguments.path, &forecast.outlook)),
         Some(cause) => Err(Failure::new(cause, format!("{}: {}", arguments.path.display(), forecast.outlook))),
     }
+}
+
+/// Whether the snapshot that a start uses does.
+fn lacks_names(snapshots: &[Snapshot]) -> bool {
+    let usable = snapshots.iter().filter(|snapshot| snapshot.is_usable);
+    usable.max_by_key(|snapshot| snapshot.index).is_some_and(|snapshot| snapshot.lacks_names)
 }
 
 /// The failure for a node that would not start.
@@ -80,6 +91,7 @@ struct Snapshot {
     bytes: usize,
     error: Option<String>,
     damaged_pages: Vec<String>, // copies of its page files, unless an older snapshot has named them
+    lacks_names: bool,          // no copy has some page of descriptions
     is_usable: bool,            // as the start judges, which reads only the header of older ones
 }
 
@@ -91,7 +103,9 @@ impl Snapshot {
         (pages, checked): (&PageFolder, &mut BTreeSet<PageFile>),
     ) -> Snapshot {
         let cluster = SnapshotHeader::decode(bytes).map(|header| header.cluster).unwrap_or_default();
-        let error = match load(bytes, cluster, pages) {
+        let loaded = load(bytes, cluster, pages);
+        let lacks_names = loaded.as_ref().is_ok_and(|(_, state)| check_descriptions(state, pages).is_err());
+        let error = match loaded {
             Ok((mark, _)) if mark.index.0 == index && is_usable => None,
             Ok((mark, _)) if mark.index.0 == index => Some(format!("it is of cluster {cluster}")),
             Ok((mark, _)) => Some(format!("it is the snapshot of index {}", mark.index)),
@@ -102,7 +116,7 @@ impl Snapshot {
         let damaged = copies.filter(|&copy| check_copy(pages, copy, cluster).is_err());
         let damaged_pages =
             damaged.map(|(file, copy)| pages.path_of(SnapshotFile::Pages(file, copy)).display().to_string()).collect();
-        Snapshot { index, bytes: bytes.len(), error, damaged_pages, is_usable }
+        Snapshot { index, bytes: bytes.len(), error, damaged_pages, lacks_names, is_usable }
     }
 }
 
@@ -161,7 +175,7 @@ pub(super) fn cause(outlook: &Outlook) -> Option<Cause> {
 
 fn print(segments: &[Look], snapshots: &[Snapshot], (forecast, steps): (&Forecast, &[String])) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    for Snapshot { index, bytes, error, damaged_pages, is_usable } in snapshots {
+    for Snapshot { index, bytes, error, damaged_pages, is_usable, .. } in snapshots {
         let use_of_it = if *is_usable { "and not needed, a newer one is whole" } else { "and not used" };
         let found = error.as_ref().map_or("whole".to_owned(), |error| format!("damaged, {use_of_it}: {error}"));
         writeln!(out, "snapshot of index {index}  {} bytes, {found}", grouped(*bytes as u64))?;
@@ -206,6 +220,9 @@ fn print(segments: &[Look], snapshots: &[Snapshot], (forecast, steps): (&Forecas
     if let Some(evidence) = forecast.outlook.evidence() {
         writeln!(out, "evidence: {evidence}")?;
     }
+    if lacks_names(snapshots) && forecast.outlook == Outlook::Serves {
+        return writeln!(out, "{NAMES_LOST}");
+    }
     writeln!(out, "{}", forecast.outlook)
 }
 
@@ -213,7 +230,7 @@ fn print_json(segments: &[Look], snapshots: &[Snapshot], (forecast, steps): (&Fo
     let slot = |(path, slots): &(PathBuf, usize)| json!({"file": path.to_string_lossy(), "slots": slots});
     let snapshots: Vec<Value> = snapshots
         .iter()
-        .map(|Snapshot { index, bytes, error, damaged_pages, is_usable }| json!({"index": index, "bytes": bytes, "error": error, "usable": is_usable, "damaged_pages": damaged_pages}))
+        .map(|Snapshot { index, bytes, error, damaged_pages, lacks_names, is_usable }| json!({"index": index, "bytes": bytes, "error": error, "usable": is_usable, "damaged_pages": damaged_pages, "lacks_names": lacks_names}))
         .collect();
     let segments: Vec<Value> = segments
         .iter()

@@ -222,14 +222,9 @@ impl Loading {
         self.rebuild.finish().map_err(|error| LoadError::State { number: self.checking.number, error })
     }
 
-    /// The root has no more bytes: reads its rows from this node's own files.
+    /// The root has no more bytes: reads its rows from this node's own files. It is usable even if descriptions are missing.
     pub fn finish_from(mut self, pages: &dyn PageSource) -> Result<Preloaded, LoadError> {
         self.checking.finish()?;
-        let found = pages.files();
-        if let Some(file) = self.catalog.files().find(|file| !file.copies().iter().any(|copy| found.contains_key(copy)))
-        {
-            return Err(LoadError::Page(file));
-        }
         while let Some(page) = self.pages.front() {
             self.feed_page(&read_page(pages, page)?)?;
         }

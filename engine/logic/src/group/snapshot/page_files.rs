@@ -55,6 +55,10 @@ impl PageFiles {
             lengths.insert(file, length);
             files.damaged.extend(file.copies().iter().any(|copy| found.get(copy) != Some(&length)).then_some(file));
         }
+        for file in catalog.files() {
+            files.damaged.extend((!lengths.contains_key(&file)).then_some(file));
+            lengths.entry(file).or_default();
+        }
         files.add(lengths, catalog);
         files
     }

@@ -17,11 +17,13 @@ use crate::group::log::SnapshotMark;
 use crate::group::queries::Queries;
 use crate::group::snapshot::load::read_page;
 use crate::group::snapshot::local::Local;
-use crate::group::snapshot::{Catalog, Loading, SnapshotHeader, describe, load};
+use crate::group::snapshot::page_files::PageFiles;
+use crate::group::snapshot::{Catalog, Loading, Preloaded, SnapshotHeader, check_descriptions, describe, load};
 use crate::group::state::{Life, PoolFeed, State, picture};
 use crate::seam::context::Context;
 use crate::seam::io::{ConnId, CoreNote, Effect, Now, SnapshotFile};
 use crate::seam::mutant::with_tiny_pages;
+use crate::seam::start::PageSource;
 
 const ENABLE: RecordBody = RecordBody::Enable { version: Version::PAGES, is_new: false };
 
@@ -116,6 +118,20 @@ fn snapshot_writes_what_changed_and_the_reserve_covers_writing_all_rows() {
     feed.apply(ENABLE);
     disk.catalog = Arc::default();
     assert!((all / 10..Local::default().pages_bound(&feed.state) / 2).contains(&disk.snapshot(&mut feed.state, false)));
+}
+
+#[test]
+fn root_is_usable_without_a_file_that_has_only_descriptions() {
+    let mut disk = Disk::default();
+    let mut feed = with_tiny_pages(|| inbox(500));
+    with_tiny_pages(|| disk.snapshot(&mut feed.state, false));
+    let first = disk.catalog.files().next().unwrap();
+    disk.files.retain(|file, _| !first.copies().contains(file));
+    let root = &disk.files[&SnapshotFile::Root(feed.state.applied())];
+    let Preloaded { state, catalog, .. } = Preloaded::read(root, feed.state.cluster(), &disk.files).unwrap();
+    assert!(state.counts() == feed.state.counts() && check_descriptions(&state, &disk.files).is_err());
+    let files = PageFiles::new(&disk.files.files(), catalog);
+    assert!(files.needs_tidying(false) && files.base(LogIndex(u64::MAX)).carried.contains(&first));
 }
 
 #[test]
