@@ -93,7 +93,8 @@ impl Slowness {
             false => (lag_us, lags_us.len() / 2 + 1),
             true => (lag_us.saturating_mul(2), (lags_us.len() / 2).max(1)),
         };
-        lag_us >= SLOW_LAG_US && (lags_us[faster - 1] <= lag_us / SLOW_FACTOR || Mutant::SlowAmongEquals.is_planted())
+        let is_behind = lags_us.get(faster - 1).is_some_and(|other_us| *other_us <= lag_us / SLOW_FACTOR);
+        lag_us >= SLOW_LAG_US && (is_behind || Mutant::SlowAmongEquals.is_planted())
     }
 
     fn probation_us(&self, node: NodeId) -> u64 {
@@ -135,6 +136,14 @@ mod tests {
         for lags in [&[0, 29, 0][..], &[100, 100, 100], &[40, 150, 40], &[0, 100, 100], &[0, 100], &[100]] {
             check(&[(30, lags)], "");
         }
+    }
+
+    #[test]
+    fn nobody_is_slow_while_all_count_as_down() {
+        let ring = Ring::new(RingEpoch(1), vec![Member { up: false, ..Member::new(NodeId(1)) }]);
+        let mut slowness = Slowness::default();
+        slowness.on_lag(NodeId(1), 1_000_000, Now::default());
+        assert_eq!(slowness.on_tick(&ring, Now::default()), []);
     }
 
     #[test]
