@@ -10,8 +10,14 @@ use crate::shrink::{Failure, try_run, try_with};
 use crate::world::Plan;
 
 /// They need schedules that are seldom drawn: tests of `logic` have them.
-pub const CAUGHT_BY_LOGIC: [Mutant; 4] =
-    [Mutant::InputWithoutResult, Mutant::VotersTwice, Mutant::ReadyWithFormerLife, Mutant::SessionOfOthers];
+pub const CAUGHT_BY_LOGIC: [Mutant; 6] = [
+    Mutant::InputWithoutResult,
+    Mutant::VotersTwice,
+    Mutant::ReadyWithFormerLife,
+    Mutant::SessionOfOthers,
+    Mutant::SnapshotTorn,
+    Mutant::SettledBeforeRoot,
+];
 
 /// Seeds within which each mutant must be caught.
 pub const SEEDS_MAX: u64 = 400;

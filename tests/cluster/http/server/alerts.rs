@@ -28,7 +28,9 @@ fn every_metric_of_the_alert_rules_is_served() {
             site.keys(&["renew", "--days", "9"]).ok(); // So that there is a trouble.
             Vec::from_iter(has_inboxes.then(|| "--metrics-inboxes=100".to_owned()))
         });
-        let page = prometheus(&site)("/metrics");
+        let get = prometheus(&site);
+        until("the node has told its memory", || get("/metrics").contains("heliograph_memory_"));
+        let page = get("/metrics");
         let served: Vec<&str> = page.lines().filter_map(|line| line.split([' ', '{']).next()).collect();
         let words = RULES.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let used: Vec<&str> = words.filter(|word| word.starts_with("heliograph_")).collect();

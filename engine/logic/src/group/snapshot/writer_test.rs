@@ -22,7 +22,7 @@ use crate::group::snapshot::{Catalog, Loading, Preloaded, SnapshotHeader, check_
 use crate::group::state::{Life, PoolFeed, State, picture};
 use crate::seam::context::Context;
 use crate::seam::io::{ConnId, CoreNote, Effect, Now, SnapshotFile};
-use crate::seam::mutant::with_tiny_pages;
+use crate::seam::mutant::{Mutant, with_tiny_pages};
 use crate::seam::start::PageSource;
 
 const ENABLE: RecordBody = RecordBody::Enable { version: Version::PAGES, is_new: false };
@@ -105,6 +105,25 @@ fn node_with_tiny_pages_snapshots_and_restarts_judges_like_one_without() {
         }
         assert_eq!(picture(&disk.described(paged.state)), picture(&plain.state), "seed {seed}");
     }
+}
+
+#[test]
+fn that_comparison_catches_a_torn_snapshot() {
+    let planted =
+        || Mutant::SnapshotTorn.while_planted(node_with_tiny_pages_snapshots_and_restarts_judges_like_one_without);
+    assert!(std::panic::catch_unwind(planted).is_err());
+}
+
+#[test]
+fn abandoned_snapshot_leaves_the_descriptions_in_memory() {
+    let keeps_names = || {
+        let mut feed = inbox(100);
+        let mut abandoned = Disk::default();
+        let mut writer = abandoned.begin(&mut feed.state, false);
+        while abandoned.step(&mut writer, &mut feed.state) {}
+        check_descriptions(&feed.state, &Disk::default().files).is_ok()
+    };
+    assert!(keeps_names() && !Mutant::SettledBeforeRoot.while_planted(keeps_names));
 }
 
 #[test]
