@@ -15,6 +15,8 @@ use crate::failure::failed;
 pub struct NodeArguments {
     #[arg(long)]
     config: PathBuf,
+    #[arg(long, default_value = "")]
+    join: String,
     #[arg(long)]
     exit_with_parent: bool,
     #[arg(long, default_value = "info")]
@@ -33,7 +35,10 @@ pub fn setup(dir: &Path, cores: u16) -> Result<Setup, String> {
 pub fn run(arguments: &NodeArguments) -> Result<(), String> {
     let filter = tracing_subscriber::EnvFilter::try_new(&arguments.log).map_err(failed("--log"))?;
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
-    let config = NodeConfig::load(&arguments.config).map_err(|error| error.to_string())?;
+    let mut config = NodeConfig::load(&arguments.config).map_err(|error| error.to_string())?;
+    if !arguments.join.is_empty() {
+        config.join.clone_from(&arguments.join);
+    }
     let stop = StopHandle::new();
     for signal in [SIGINT, SIGTERM] {
         signal_hook::flag::register(signal, stop.flag()).map_err(failed("signal"))?;

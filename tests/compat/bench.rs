@@ -28,3 +28,8 @@ fn commands_of_the_second_release_measure() {
 fn links_are_measured() {
     check(include_str!("238621f/bench_links.steps"));
 }
+
+#[test]
+fn nodes_join_and_are_killed() {
+    check("$ bench nodes --count 4 --seconds 1\n    says lost 0, duplicates 0");
+}
