@@ -5,6 +5,7 @@
 //! before encoding, since it is our own mistake to send a message that the other end would refuse.
 
 mod client;
+mod history;
 mod peer;
 mod pools;
 mod record;

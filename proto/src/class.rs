@@ -1,6 +1,7 @@
 //! What a client's request is: its kind, the right that it needs, and how fresh its answer must be.
 
 use crate::client::{Begin, ClientRequest};
+use crate::history::{Forwarding, HistoryAction};
 use crate::ids::RequestId;
 use crate::inboxes::InboxRequest;
 use crate::postponing::ALL_INBOXES;
@@ -56,6 +57,8 @@ pub enum Right<'a> {
     SendTo(&'a [String]),
     /// To send to all of these, and to receive for that pool.
     SendResult(&'a [String], &'a str),
+    /// To read the inbox, and to send under that name to those receivers.
+    Forward(&'a Forwarding),
     /// To send under the first name to the second.
     SendAsTo(&'a str, &'a String),
     /// To send to each of these, or to receive for it.
@@ -102,6 +105,17 @@ impl ClientRequest {
             }
             Self::Peek { request, name, .. } => (Some(request), Query(CommittedIfAbsent), Right::Receive(name)),
             Self::Search { request, search } => (Some(request), Query(CommittedIfAbsent), Right::Receive(&search.name)),
+            Self::Query { request, query: asked } => {
+                let right = if asked.name.is_empty() { Right::Any } else { Right::Receive(&asked.name) };
+                (Some(request), query(asked.seen.0 == 0, CommittedIfAbsent), right)
+            }
+            Self::Histories { request, .. } => (Some(request), Query(Applied), Right::Any),
+            Self::Forward { request, forwarding } => (Some(request), Leader, Right::Forward(forwarding)),
+            Self::ChangeHistory { request, change } => match change.body {
+                _ if change.name.is_empty() => (Some(request), Leader, Right::Administer),
+                HistoryAction::DeleteWaiting { .. } => (Some(request), Leader, Right::Receive(&change.name)),
+                _ => (Some(request), Leader, Right::Manage(&change.name)),
+            },
             Self::Seals { request, names } => (Some(request), Query(Committed), Right::SendToOrReceive(names)),
             Self::Slip { request, sender, name, .. } => {
                 (Some(request), Query(Committed), Right::SendAsTo(sender, name))

@@ -22,8 +22,10 @@ use crate::condition::Condition;
 use crate::counts::Counts;
 use crate::description::{Description, Details};
 use crate::error::Refusal;
+use crate::finding::{Findings, Query};
 use crate::grants::{Grant, GrantPage, KeyId};
 use crate::guide::Guide;
+use crate::history::{Forwarded, Forwarding, Histories, HistoryChange};
 use crate::ids::{
     ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId,
     Sequence, SessionId, Term,
@@ -247,6 +249,8 @@ pub enum ClientRequest {
         seq: InboxSeq,
         /// Of the first byte; a multiple of `CHUNK_BYTES_MAX`.
         offset: u64,
+        /// The image may be a retained one. Nodes before `Version::HISTORY` have none.
+        with_history: bool,
     },
     /// Asks for which public keys images for these receivers must be sealed. The node first applies everything that was committed
     /// before the question.
@@ -347,6 +351,38 @@ pub enum ClientRequest {
         step: SignInStep,
         /// That key.
         secret: Secret,
+    },
+    /// Finds images that wait or are retained. Needs `Version::HISTORY`. Answered by `Findings`.
+    #[wire(kind = 0x0122)]
+    Query {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// Which.
+        query: Box<Query>,
+    },
+    /// Lists what is retained. Needs `Version::HISTORY`.
+    #[wire(kind = 0x0123)]
+    Histories {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// From this inbox on.
+        first: InboxId,
+    },
+    /// Changes what is retained. Needs `Version::HISTORY`. Answered by `InboxChanged`.
+    #[wire(kind = 0x0124)]
+    ChangeHistory {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// What.
+        change: HistoryChange,
+    },
+    /// Sends images again, without their bytes. Needs `Version::HISTORY`. Answered by `Forwarded`.
+    #[wire(kind = 0x0125)]
+    Forward {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// Which, and to whom.
+        forwarding: Forwarding,
     },
 }
 
@@ -684,6 +720,32 @@ pub enum ClientReply {
         /// The changes.
         page: PostponedPage,
     },
+    /// Answers `Query`.
+    #[wire(kind = 0x0220)]
+    Findings {
+        /// From the request.
+        request: RequestId,
+        /// The images.
+        findings: Findings,
+    },
+    /// Answers `Histories`.
+    #[wire(kind = 0x0221)]
+    Histories {
+        /// From the request.
+        request: RequestId,
+        /// With at most `HISTORIES_PAGE` inboxes.
+        histories: Histories,
+        /// The inbox with which the next page begins; 0 after the last page.
+        next: InboxId,
+    },
+    /// Answers `Forward`.
+    #[wire(kind = 0x0222)]
+    Forwarded {
+        /// From the request.
+        request: RequestId,
+        /// How far it has come.
+        forwarded: Forwarded,
+    },
 }
 
 impl ClientReply {
@@ -722,6 +784,9 @@ impl ClientReply {
             | ClientReply::Seals { .. }
             | ClientReply::Slip { .. }
             | ClientReply::Found { .. }
+            | ClientReply::Findings { .. }
+            | ClientReply::Histories { .. }
+            | ClientReply::Forwarded { .. }
             | ClientReply::Previewed { .. }
             | ClientReply::Postponed { .. }
             | ClientReply::Peeked { .. }
@@ -845,9 +910,9 @@ pub struct NodeStatus {
     /// What this node has done since it started.
     #[wire(with = optional)]
     pub counts: Counts,
-    /// Undelivered images that fewer nodes store than the settings ask for.
+    /// Waiting or retained images that fewer nodes store than the settings ask for.
     pub few_copies: u64,
-    /// How many undelivered images each node stores, for those that store any.
+    /// How many waiting or retained images each node stores, for those that store any.
     #[wire(with = sparse)]
     pub stored: Vec<(NodeId, u64)>,
     /// Images that wait at this node, as leader, for their bytes or their turn.
@@ -869,7 +934,7 @@ pub struct NodeStatus {
     pub drives: Vec<DriveStatus>,
     /// How long reading all images of this node takes, if that is longer than its setting `scrub_seconds`; else 0.
     pub scrub_seconds: u64,
-    /// Undelivered images with a copy on a node that is down. 0 from a node of the first release.
+    /// Waiting or retained images with a copy on a node that is down. 0 from a node of the first release.
     pub copies_down: u64,
     /// Undelivered images whose bytes no node has any more. 0 from a node of the first release.
     pub damaged: u64,

@@ -11,7 +11,7 @@ use crate::limits::{
     CONTENT_TYPE_BYTES_MAX, ETAG_BYTES_MAX, FILE_NAME_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX,
     PATH_BYTES_MAX,
 };
-use crate::name::{check_file_name, check_name};
+use crate::name::{check_file_name, check_inner_name, check_name};
 
 /// The file name of an image and its details. Cloning it allocates nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +76,7 @@ impl Description {
         put(b'm', details.modified_ns().map(|ns| ns.to_string()).as_deref());
         put(b't', details.content_type());
         put(b'e', details.etag());
+        put(b'o', details.origin());
         details.0.iter().flat_map(|fields| &fields.labels).for_each(|label| put(b'l', Some(label)));
     }
 
@@ -90,11 +91,48 @@ impl Description {
                 ("m", text) => details = details.with_modified_ns(text.parse().ok()?),
                 ("t", text) => details = details.with_content_type(text).ok()?,
                 ("e", text) => details = details.with_etag(text).ok()?,
+                ("o", text) => details = details.with_origin(text).ok()?,
                 ("l", text) => details = details.with_label_text(text).ok()?,
                 _ => return None,
             }
         }
         Description::new(name, details).ok()
+    }
+}
+
+/// A description as `Description::pack` wrote it. Looking at it allocates nothing.
+#[derive(Clone, Copy, Debug)]
+pub struct Packed<'a>(pub &'a [u8]);
+
+impl<'a> Packed<'a> {
+    /// See `Description::shown`.
+    pub fn shown(self) -> &'a str {
+        self.text(b'p').or_else(|| self.text(b'n')).unwrap_or_default()
+    }
+
+    /// See `Details::modified_ns`.
+    pub fn modified_ns(self) -> Option<i64> {
+        self.text(b'm')?.parse().ok()
+    }
+
+    /// See `Details::origin`.
+    pub fn origin(self) -> Option<&'a str> {
+        self.text(b'o')
+    }
+
+    /// See `Details::has_labels_of`.
+    pub fn has_labels_of(self, wanted: &Details) -> bool {
+        // Both ascend by key.
+        let mut own = self.fields(b'l');
+        wanted.0.iter().flat_map(|fields| &fields.labels).all(|label| own.any(|own| own == label.as_bytes()))
+    }
+
+    fn text(self, letter: u8) -> Option<&'a str> {
+        str::from_utf8(self.fields(letter).next()?).ok()
+    }
+
+    fn fields(self, letter: u8) -> impl Iterator<Item = &'a [u8]> {
+        self.0.split(|byte| *byte == 0).filter_map(move |field| field.strip_prefix(&[letter]))
     }
 }
 
@@ -125,6 +163,7 @@ pub(crate) struct Fields {
     #[wire(with = sparse)]
     labels: Vec<String>, // "key=value", ascending by key
     etag: Option<String>,
+    origin: Option<String>,
 }
 
 /// Why details are refused.
@@ -164,6 +203,9 @@ pub enum DetailsError {
     /// The text is no ETag.
     #[error("an ETag has 1 to {ETAG_BYTES_MAX} hex digits and dashes")]
     Etag,
+    /// The text is no name of a sender.
+    #[error("an origin is the name of a sender")]
+    Origin,
 }
 
 impl Details {
@@ -244,6 +286,23 @@ impl Details {
         Ok(self.change(|fields| fields.etag = Some(text.to_owned())))
     }
 
+    /// The first sender of an image that was forwarded. Like a label, a sender may also state it.
+    pub fn origin(&self) -> Option<&str> {
+        self.0.as_ref()?.origin.as_deref()
+    }
+
+    /// With this origin.
+    pub fn with_origin(self, sender: &str) -> Result<Details, DetailsError> {
+        check_inner_name(sender).map_err(|_| DetailsError::Origin)?;
+        Ok(self.change(|fields| fields.origin = Some(sender.to_owned())))
+    }
+
+    /// Without an origin.
+    #[must_use]
+    pub fn without_origin(self) -> Details {
+        self.change(|fields| fields.origin = None)
+    }
+
     /// Keys and values, ascending by key.
     pub fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().flat_map(|fields| &fields.labels).filter_map(|label| label.split_once('='))
@@ -274,6 +333,12 @@ impl Details {
         }
         let place = self.labels().take_while(|(own, _)| *own < key).count();
         Ok(self.change(|fields| fields.labels.insert(place, label)))
+    }
+
+    /// Without the label that has this key.
+    #[must_use]
+    pub fn without_label(self, key: &str) -> Details {
+        self.change(|fields| fields.labels.retain(|label| label.split('=').next() != Some(key)))
     }
 
     /// With one more label, written as `key=value`.
@@ -341,6 +406,9 @@ impl Details {
         }
         if let Some(text) = fields.content_type {
             details = details.with_content_type(&text)?;
+        }
+        if let Some(sender) = fields.origin {
+            details = details.with_origin(&sender)?;
         }
         if let Some(text) = fields.etag {
             details = details.with_etag(&text)?;

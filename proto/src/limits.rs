@@ -54,8 +54,13 @@ pub const LABEL_BYTES_MAX: usize = 2048;
 /// Bytes of an ETag.
 pub const ETAG_BYTES_MAX: usize = 40;
 /// Bytes of all details of an image when they are encoded.
-pub const DETAILS_BYTES_MAX: usize =
-    PATH_BYTES_MAX + CONTENT_TYPE_BYTES_MAX + ETAG_BYTES_MAX + LABEL_BYTES_MAX + LABELS_MAX * 13 + 112;
+pub const DETAILS_BYTES_MAX: usize = PATH_BYTES_MAX
+    + CONTENT_TYPE_BYTES_MAX
+    + ETAG_BYTES_MAX
+    + LABEL_BYTES_MAX
+    + LABELS_MAX * 13
+    + INNER_NAME_BYTES_MAX
+    + 128;
 /// Bytes of the public key with which images for a receiver are sealed.
 pub const SEAL_BYTES_MAX: usize = 128;
 /// Bytes of an address, "host:port".

@@ -15,11 +15,13 @@ impl RecordBody {
     /// The oldest version that applies this record correctly. No leader proposes it before that version is enabled.
     pub fn needs(&self) -> Version {
         match self {
+            RecordBody::ChangeHistory(_) | RecordBody::Forward(_) => Version::HISTORY,
             RecordBody::Capacity(_) => Version::PAGES,
             RecordBody::Enable { version, is_new: _ } => *version,
             RecordBody::ChangeInbox(_, None) => Version::POOLS,
             RecordBody::ChangeInbox(_, Some(_)) => Version::WORKERS,
             RecordBody::Postpone(_) => Version::EVIDENCE,
+            RecordBody::Ready(ready) if ready.description.details().origin().is_some() => Version::HISTORY,
             RecordBody::Ready(ready) if ready.input.is_some() => Version::POOLS,
             RecordBody::Ready(ready) => ready.description.details().needs().max(needs_of_order(ready.after)),
             RecordBody::Refused { refusal, .. } => refusal.needs(),
@@ -58,6 +60,7 @@ impl LeaderRequest {
             LeaderRequest::ChangeCluster(change) => change.needs(),
             // The leader leaves the worker out until it may record it.
             LeaderRequest::ChangeInbox(..) => Version::POOLS,
+            LeaderRequest::ChangeHistory(_) | LeaderRequest::Forward(_) => Version::HISTORY,
             LeaderRequest::Postpone(_) => Version::EVIDENCE,
             LeaderRequest::Intent(intent) if intent.input.is_some() => Version::POOLS,
             LeaderRequest::Intent(intent) => intent.description.details().needs().max(needs_of_order(intent.after)),

@@ -15,6 +15,7 @@ use crate::chain::Comparison;
 use crate::description::Description;
 use crate::error::Refusal;
 use crate::grants::Grant;
+use crate::history::{Forwarded, Forwarding, HistoryChange};
 use crate::ids::{
     Address, ClusterId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId,
     Sequence, SessionId, Term,
@@ -553,6 +554,10 @@ pub enum LeaderRequest {
     Restrict(#[wire(name = grant)] Grant),
     /// A key for the console is made, exchanged or revoked.
     SignIn(#[wire(name = sign_in)] SignIn),
+    /// See `ClientRequest::ChangeHistory`.
+    ChangeHistory(#[wire(name = change)] HistoryChange),
+    /// See `ClientRequest::Forward`. Answered by `Forwarded` or `SessionOpened`.
+    Forward(#[wire(name = forwarding)] Forwarding),
 }
 
 /// See `LeaderRequest::Intent`.
@@ -636,6 +641,8 @@ pub enum LeaderAnswer {
     },
     /// To `ChangeInbox`.
     InboxChanged(#[wire(name = changed)] InboxChanged),
+    /// To `Forward`, if nothing was proposed.
+    Forwarded(#[wire(name = forwarded)] Forwarded),
 }
 
 /// A raft message, field by field (raft 0.7 `eraftpb::Message`), never protobuf.

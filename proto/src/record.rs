@@ -6,6 +6,7 @@ use crate::capacity::Capacity;
 use crate::description::Description;
 use crate::error::Refusal;
 use crate::grants::{Grant, KeyId};
+use crate::history::{Forward, HistoryChange};
 use crate::ids::{
     ClusterId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence, SessionId,
 };
@@ -221,6 +222,10 @@ pub enum RecordBody {
     SignIn(#[wire(name = sign_in)] SignIn),
     /// A node's memory, or how full it is, has changed.
     Capacity(#[wire(name = capacity)] Capacity),
+    /// A retention changes, or images are deleted without being retained.
+    ChangeHistory(#[wire(name = change)] HistoryChange),
+    /// An image is accepted that has the bytes and the description of another one.
+    Forward(Forward),
 }
 
 impl RecordBody {

@@ -4,6 +4,7 @@
 //! so that a codec that mixes up two fields does not survive its round trip.
 
 mod health;
+mod history;
 mod pages;
 mod pools;
 
@@ -317,7 +318,13 @@ pub fn client_requests() -> Vec<ClientRequest> {
             wait_ms: 900,
         },
         ClientRequest::Seals { request: REQUEST, names: names(&["gallery", "b@east"]) },
-        ClientRequest::Peek { request: REQUEST, name: "gallery".to_owned(), seq: InboxSeq(16), offset: CHUNK_OFFSET },
+        ClientRequest::Peek {
+            request: REQUEST,
+            name: "gallery".to_owned(),
+            seq: InboxSeq(16),
+            offset: CHUNK_OFFSET,
+            with_history: false,
+        },
         ClientRequest::ChangeCluster { request: REQUEST, change: ClusterChange::Grant(grant()) },
         ClientRequest::ChangeCluster { request: REQUEST, change: ClusterChange::Gone(NodeId(3)) },
         ClientRequest::ChangeCluster { request: REQUEST, change: ClusterChange::Set(settings()) },
@@ -327,6 +334,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
         ClientRequest::Received { request: REQUEST, records: vec![LogIndex(1234), LogIndex(1236)], wait_ms: 5000 },
     ]
     .into_iter()
+    .chain(history::requests(REQUEST))
     .chain(pools::changes(INBOX, SEAL).map(|change| ClientRequest::ChangeInbox {
         request: REQUEST,
         change,
@@ -370,7 +378,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
 
 /// Samples of every `ClientReply`.
 pub fn client_replies() -> Vec<ClientReply> {
-    vec![
+    let all = vec![
         ClientReply::Welcome {
             version: 1,
             cluster: CLUSTER,
@@ -510,7 +518,8 @@ pub fn client_replies() -> Vec<ClientReply> {
             next: Sequence(3),
             accepted: Sequence(2),
         },
-    ]
+    ];
+    [all, history::replies(REQUEST)].concat()
 }
 
 fn slip() -> crate::slips::Slip {
@@ -865,6 +874,8 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::ChangeInbox(pools::renewal(INBOX), Some(pools::worker())),
         LeaderRequest::Restrict(grant()),
         LeaderRequest::SignIn(SIGN_IN),
+        LeaderRequest::ChangeHistory(history::change(crate::history::HistoryAction::Retain { retention: None })),
+        LeaderRequest::Forward(history::forwarding()),
     ]
 }
 
@@ -877,6 +888,7 @@ pub fn leader_answers() -> Vec<LeaderAnswer> {
         LeaderAnswer::Acked { upto: vec![(INBOX, InboxSeq(15))] },
         LeaderAnswer::Applied { index: LogIndex(1236) },
         LeaderAnswer::Noted,
+        LeaderAnswer::Forwarded(history::forwarded()),
         LeaderAnswer::Refused { refusal: Refusal::OutOfWindow, text: "1024 above".to_owned() },
         LeaderAnswer::Dropped(inbox_dropped()),
         LeaderAnswer::InboxChanged(pools::changed(INBOX, waiting_image())),
@@ -959,6 +971,7 @@ pub fn records() -> Vec<Record> {
         .chain([RecordBody::Postpone(pools::postponement(INBOX))])
         .chain([RecordBody::ChangeInbox(pools::renewal(INBOX), Some(pools::worker()))])
         .chain([RecordBody::Restrict(grant()), RecordBody::SignIn(SIGN_IN), RecordBody::Capacity(pages::CAPACITY)])
+        .chain(history::records())
         .enumerate()
         .map(with_time)
         .collect()
@@ -981,6 +994,7 @@ pub fn pieces() -> Vec<Piece> {
         is_new: false,
         has_own_images_max: false,
         has_own_bytes_max: false,
+        retain_ms: 0,
         capacities: Vec::new(),
         down: vec![(NodeId(3), Down { since_ms: 1_763_803_300_000, is_gone: true })],
         gone_s: 900,

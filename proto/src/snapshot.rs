@@ -18,6 +18,7 @@ use crate::chain::Checkpoint;
 use crate::description::Description;
 use crate::error::Refusal;
 use crate::grants::Grant;
+use crate::history::Retention;
 use crate::ids::{
     ClusterId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence, SessionId,
 };
@@ -142,6 +143,8 @@ pub struct Head {
     /// What members said about their room, ascending.
     #[wire(with = sparse)]
     pub capacities: Vec<Capacity>,
+    /// See `Histories::default_ms`.
+    pub retain_ms: u64,
 }
 
 /// What a member said last about its version.
@@ -264,6 +267,8 @@ pub struct ExtraItem {
     pub dropped: u64,
     /// A change of its limits that has not begun.
     pub postponed: Option<Postponed>,
+    /// `None` if it has the cluster's default.
+    pub retention: Option<Retention>,
 }
 
 /// An image of a pool that is not fresh.

@@ -38,6 +38,8 @@ impl Version {
     pub const WORKERS: Version = Version(9);
     /// Snapshots of what changed, lists in chunk files, and a budget for memory.
     pub const PAGES: Version = Version(9);
+    /// Received images are retained, and can be found, forwarded and erased.
+    pub const HISTORY: Version = Version(9);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

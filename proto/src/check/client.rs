@@ -35,9 +35,12 @@ impl ClientRequest {
                 length("path", path.len(), 0, crate::limits::PATH_BYTES_MAX)
             }
             ClientRequest::Search { request: _, search } => search.check(),
+            ClientRequest::Query { request: _, query } => query.check(),
+            ClientRequest::ChangeHistory { request: _, change } => change.check(),
+            ClientRequest::Forward { request: _, forwarding } => forwarding.check(),
             ClientRequest::Preview { name, change, .. } => client_name("name", name).and(change.check()),
             ClientRequest::Postpone { request: _, postponement } => postponement.check(),
-            ClientRequest::Postponed { .. } | ClientRequest::SignIn { .. } => Ok(()),
+            ClientRequest::Histories { .. } | ClientRequest::Postponed { .. } | ClientRequest::SignIn { .. } => Ok(()),
             ClientRequest::Restrict { request: _, grant: wanted } => grant(wanted),
             ClientRequest::GiveUp { request: _, node: id } => node("node", *id),
             ClientRequest::Seals { request: _, names } => receiver_names(names, false),
@@ -59,7 +62,7 @@ impl ClientRequest {
                 names.into_iter().try_for_each(check)
             }
             ClientRequest::Waiting { request: _, name, after: _, is_fresh: _, wait_ms: _ } => inner_name("name", name),
-            ClientRequest::Peek { request: _, name, seq, offset } => {
+            ClientRequest::Peek { request: _, name, seq, offset, with_history: _ } => {
                 inner_name("name", name)?;
                 at_least_one("seq", seq.0)?;
                 chunk_offset(*offset)
@@ -169,7 +172,8 @@ impl ClientReply {
                 placed.image.check()
             }
             ClientReply::Slip { request: _, slip } => slip.iter().try_for_each(crate::slips::Slip::check),
-            ClientReply::Previewed { .. } => Ok(()),
+            ClientReply::Findings { request: _, findings } => findings.check(),
+            ClientReply::Histories { .. } | ClientReply::Forwarded { .. } | ClientReply::Previewed { .. } => Ok(()),
             ClientReply::Postponed { request: _, page } => length("changes", page.changes.len(), 0, POSTPONED_PAGE),
             ClientReply::Found { request: _, found } => {
                 found.inbox.check()?;

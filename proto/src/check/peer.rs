@@ -172,6 +172,8 @@ impl LeaderRequest {
             LeaderRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
             LeaderRequest::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
             LeaderRequest::Postpone(postponement) => postponement.check(),
+            LeaderRequest::ChangeHistory(change) => change.check(),
+            LeaderRequest::Forward(forwarding) => forwarding.check(),
             LeaderRequest::Restrict(wanted) => grant(wanted),
             LeaderRequest::SignIn(_) => Ok(()),
             LeaderRequest::Intent(intent) => {
@@ -216,7 +218,10 @@ impl LeaderAnswer {
             LeaderAnswer::Acked { upto } => acknowledgements(upto, 0),
             LeaderAnswer::InboxChanged(changed) => changed.check(),
             LeaderAnswer::Dropped(dropped) => dropped.left.check(),
-            LeaderAnswer::Applied { .. } | LeaderAnswer::Noted | LeaderAnswer::Refused { .. } => Ok(()),
+            LeaderAnswer::Applied { .. }
+            | LeaderAnswer::Forwarded(_)
+            | LeaderAnswer::Noted
+            | LeaderAnswer::Refused { .. } => Ok(()),
         }
     }
 }

@@ -32,6 +32,8 @@ impl RecordBody {
             RecordBody::EndSession { session } => range("session", session.0, 1, u64::MAX),
             RecordBody::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
             RecordBody::Postpone(postponement) => postponement.check(),
+            RecordBody::ChangeHistory(change) => change.check(),
+            RecordBody::Forward(forward) => forward.check(),
             RecordBody::Ready(ready) => ready.check(),
             RecordBody::Acked { upto } => acknowledgements(upto, 1),
             RecordBody::RingChange {

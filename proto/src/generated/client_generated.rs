@@ -3161,6 +3161,7 @@ impl<'a> Peek<'a> {
   pub const VT_NAME: ::flatbuffers::VOffsetT = 6;
   pub const VT_SEQ: ::flatbuffers::VOffsetT = 8;
   pub const VT_OFFSET: ::flatbuffers::VOffsetT = 10;
+  pub const VT_WITH_HISTORY: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3176,6 +3177,7 @@ impl<'a> Peek<'a> {
     builder.add_seq(args.seq);
     builder.add_request(args.request);
     if let Some(x) = args.name { builder.add_name(x); }
+    builder.add_with_history(args.with_history);
     builder.finish()
   }
 
@@ -3208,6 +3210,13 @@ impl<'a> Peek<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Peek::VT_OFFSET, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn with_history(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Peek::VT_WITH_HISTORY, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Peek<'_> {
@@ -3220,6 +3229,7 @@ impl ::flatbuffers::Verifiable for Peek<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
      .visit_field::<u64>("seq", Self::VT_SEQ, false)?
      .visit_field::<u64>("offset", Self::VT_OFFSET, false)?
+     .visit_field::<bool>("with_history", Self::VT_WITH_HISTORY, false)?
      .finish();
     Ok(())
   }
@@ -3229,6 +3239,7 @@ pub struct PeekArgs<'a> {
     pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub seq: u64,
     pub offset: u64,
+    pub with_history: bool,
 }
 impl<'a> Default for PeekArgs<'a> {
   #[inline]
@@ -3238,6 +3249,7 @@ impl<'a> Default for PeekArgs<'a> {
       name: None, // required field
       seq: 0,
       offset: 0,
+      with_history: false,
     }
   }
 }
@@ -3264,6 +3276,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PeekBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Peek::VT_OFFSET, offset, 0);
   }
   #[inline]
+  pub fn add_with_history(&mut self, with_history: bool) {
+    self.fbb_.push_slot::<bool>(Peek::VT_WITH_HISTORY, with_history, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PeekBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PeekBuilder {
@@ -3286,6 +3302,7 @@ impl ::core::fmt::Debug for Peek<'_> {
       ds.field("name", &self.name());
       ds.field("seq", &self.seq());
       ds.field("offset", &self.offset());
+      ds.field("with_history", &self.with_history());
       ds.finish()
   }
 }
@@ -4285,6 +4302,461 @@ impl ::core::fmt::Debug for GiveUp<'_> {
     let mut ds = f.debug_struct("GiveUp");
       ds.field("request", &self.request());
       ds.field("node", &self.node());
+      ds.finish()
+  }
+}
+pub enum QueryOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Query<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Query<'a> {
+  type Inner = Query<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Query<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_QUERY: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Query { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args QueryArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Query<'bldr>> {
+    let mut builder = QueryBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.query { builder.add_query(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Query::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn query(&self) -> super::ids::Query<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Query>>(Query::VT_QUERY, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Query<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Query>>("query", Self::VT_QUERY, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct QueryArgs<'a> {
+    pub request: u64,
+    pub query: Option<::flatbuffers::WIPOffset<super::ids::Query<'a>>>,
+}
+impl<'a> Default for QueryArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    QueryArgs {
+      request: 0,
+      query: None, // required field
+    }
+  }
+}
+
+pub struct QueryBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QueryBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Query::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_query(&mut self, query: ::flatbuffers::WIPOffset<super::ids::Query<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Query>>(Query::VT_QUERY, query);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> QueryBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    QueryBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Query<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Query::VT_QUERY,"query");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Query<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Query");
+      ds.field("request", &self.request());
+      ds.field("query", &self.query());
+      ds.finish()
+  }
+}
+pub enum HistoriesOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Histories<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Histories<'a> {
+  type Inner = Histories<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Histories<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_FIRST: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Histories { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args HistoriesArgs
+  ) -> ::flatbuffers::WIPOffset<Histories<'bldr>> {
+    let mut builder = HistoriesBuilder::new(_fbb);
+    builder.add_first(args.first);
+    builder.add_request(args.request);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Histories::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn first(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Histories::VT_FIRST, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Histories<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<u64>("first", Self::VT_FIRST, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct HistoriesArgs {
+    pub request: u64,
+    pub first: u64,
+}
+impl<'a> Default for HistoriesArgs {
+  #[inline]
+  fn default() -> Self {
+    HistoriesArgs {
+      request: 0,
+      first: 0,
+    }
+  }
+}
+
+pub struct HistoriesBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HistoriesBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Histories::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_first(&mut self, first: u64) {
+    self.fbb_.push_slot::<u64>(Histories::VT_FIRST, first, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HistoriesBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    HistoriesBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Histories<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Histories<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Histories");
+      ds.field("request", &self.request());
+      ds.field("first", &self.first());
+      ds.finish()
+  }
+}
+pub enum ChangeHistoryOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ChangeHistory<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ChangeHistory<'a> {
+  type Inner = ChangeHistory<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ChangeHistory<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ChangeHistory { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ChangeHistoryArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<ChangeHistory<'bldr>> {
+    let mut builder = ChangeHistoryBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.change { builder.add_change(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(ChangeHistory::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn change(&self) -> super::ids::HistoryChange<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::HistoryChange>>(ChangeHistory::VT_CHANGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ChangeHistory<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::HistoryChange>>("change", Self::VT_CHANGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ChangeHistoryArgs<'a> {
+    pub request: u64,
+    pub change: Option<::flatbuffers::WIPOffset<super::ids::HistoryChange<'a>>>,
+}
+impl<'a> Default for ChangeHistoryArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ChangeHistoryArgs {
+      request: 0,
+      change: None, // required field
+    }
+  }
+}
+
+pub struct ChangeHistoryBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeHistoryBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(ChangeHistory::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::HistoryChange<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::HistoryChange>>(ChangeHistory::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ChangeHistoryBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ChangeHistoryBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ChangeHistory<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, ChangeHistory::VT_CHANGE,"change");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ChangeHistory<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ChangeHistory");
+      ds.field("request", &self.request());
+      ds.field("change", &self.change());
+      ds.finish()
+  }
+}
+pub enum ForwardOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Forward<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Forward<'a> {
+  type Inner = Forward<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Forward<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_FORWARDING: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Forward { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ForwardArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Forward<'bldr>> {
+    let mut builder = ForwardBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.forwarding { builder.add_forwarding(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Forward::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn forwarding(&self) -> super::ids::Forwarding<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Forwarding>>(Forward::VT_FORWARDING, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Forward<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Forwarding>>("forwarding", Self::VT_FORWARDING, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ForwardArgs<'a> {
+    pub request: u64,
+    pub forwarding: Option<::flatbuffers::WIPOffset<super::ids::Forwarding<'a>>>,
+}
+impl<'a> Default for ForwardArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ForwardArgs {
+      request: 0,
+      forwarding: None, // required field
+    }
+  }
+}
+
+pub struct ForwardBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Forward::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_forwarding(&mut self, forwarding: ::flatbuffers::WIPOffset<super::ids::Forwarding<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Forwarding>>(Forward::VT_FORWARDING, forwarding);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ForwardBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Forward<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Forward::VT_FORWARDING,"forwarding");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Forward<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Forward");
+      ds.field("request", &self.request());
+      ds.field("forwarding", &self.forwarding());
       ds.finish()
   }
 }
@@ -10776,6 +11248,365 @@ impl ::core::fmt::Debug for Postponed<'_> {
     let mut ds = f.debug_struct("Postponed");
       ds.field("request", &self.request());
       ds.field("page", &self.page());
+      ds.finish()
+  }
+}
+pub enum FindingsOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Findings<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Findings<'a> {
+  type Inner = Findings<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Findings<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_FINDINGS: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Findings { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args FindingsArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Findings<'bldr>> {
+    let mut builder = FindingsBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.findings { builder.add_findings(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Findings::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn findings(&self) -> super::ids::Findings<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Findings>>(Findings::VT_FINDINGS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Findings<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Findings>>("findings", Self::VT_FINDINGS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct FindingsArgs<'a> {
+    pub request: u64,
+    pub findings: Option<::flatbuffers::WIPOffset<super::ids::Findings<'a>>>,
+}
+impl<'a> Default for FindingsArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    FindingsArgs {
+      request: 0,
+      findings: None, // required field
+    }
+  }
+}
+
+pub struct FindingsBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FindingsBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Findings::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_findings(&mut self, findings: ::flatbuffers::WIPOffset<super::ids::Findings<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Findings>>(Findings::VT_FINDINGS, findings);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FindingsBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    FindingsBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Findings<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Findings::VT_FINDINGS,"findings");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Findings<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Findings");
+      ds.field("request", &self.request());
+      ds.field("findings", &self.findings());
+      ds.finish()
+  }
+}
+pub enum HistoriesOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Histories<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Histories<'a> {
+  type Inner = Histories<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Histories<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_HISTORIES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_NEXT: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Histories { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args HistoriesArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Histories<'bldr>> {
+    let mut builder = HistoriesBuilder::new(_fbb);
+    builder.add_next(args.next);
+    builder.add_request(args.request);
+    if let Some(x) = args.histories { builder.add_histories(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Histories::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn histories(&self) -> super::ids::Histories<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Histories>>(Histories::VT_HISTORIES, None).unwrap()}
+  }
+  #[inline]
+  pub fn next(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Histories::VT_NEXT, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Histories<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Histories>>("histories", Self::VT_HISTORIES, true)?
+     .visit_field::<u64>("next", Self::VT_NEXT, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct HistoriesArgs<'a> {
+    pub request: u64,
+    pub histories: Option<::flatbuffers::WIPOffset<super::ids::Histories<'a>>>,
+    pub next: u64,
+}
+impl<'a> Default for HistoriesArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    HistoriesArgs {
+      request: 0,
+      histories: None, // required field
+      next: 0,
+    }
+  }
+}
+
+pub struct HistoriesBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HistoriesBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Histories::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_histories(&mut self, histories: ::flatbuffers::WIPOffset<super::ids::Histories<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Histories>>(Histories::VT_HISTORIES, histories);
+  }
+  #[inline]
+  pub fn add_next(&mut self, next: u64) {
+    self.fbb_.push_slot::<u64>(Histories::VT_NEXT, next, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HistoriesBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    HistoriesBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Histories<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Histories::VT_HISTORIES,"histories");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Histories<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Histories");
+      ds.field("request", &self.request());
+      ds.field("histories", &self.histories());
+      ds.field("next", &self.next());
+      ds.finish()
+  }
+}
+pub enum ForwardedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Forwarded<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Forwarded<'a> {
+  type Inner = Forwarded<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Forwarded<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_FORWARDED: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Forwarded { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ForwardedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Forwarded<'bldr>> {
+    let mut builder = ForwardedBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.forwarded { builder.add_forwarded(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Forwarded::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn forwarded(&self) -> super::ids::Forwarded<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Forwarded>>(Forwarded::VT_FORWARDED, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Forwarded<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Forwarded>>("forwarded", Self::VT_FORWARDED, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ForwardedArgs<'a> {
+    pub request: u64,
+    pub forwarded: Option<::flatbuffers::WIPOffset<super::ids::Forwarded<'a>>>,
+}
+impl<'a> Default for ForwardedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ForwardedArgs {
+      request: 0,
+      forwarded: None, // required field
+    }
+  }
+}
+
+pub struct ForwardedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Forwarded::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_forwarded(&mut self, forwarded: ::flatbuffers::WIPOffset<super::ids::Forwarded<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Forwarded>>(Forwarded::VT_FORWARDED, forwarded);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ForwardedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Forwarded<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Forwarded::VT_FORWARDED,"forwarded");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Forwarded<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Forwarded");
+      ds.field("request", &self.request());
+      ds.field("forwarded", &self.forwarded());
       ds.finish()
   }
 }

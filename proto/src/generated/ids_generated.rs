@@ -121,6 +121,112 @@ impl<'a> ::flatbuffers::Verifiable for InboxAction {
 impl ::flatbuffers::SimpleToVerifyInSlice for InboxAction {}
 pub struct InboxActionUnionTableOffset {}
 
+#[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
+pub const ENUM_MIN_HISTORY_ACTION: u8 = 0;
+#[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
+pub const ENUM_MAX_HISTORY_ACTION: u8 = 6;
+#[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
+#[allow(non_camel_case_types)]
+pub const ENUM_VALUES_HISTORY_ACTION: [HistoryAction; 7] = [
+  HistoryAction::NONE,
+  HistoryAction::Retain,
+  HistoryAction::RetainByDefault,
+  HistoryAction::DeleteWaiting,
+  HistoryAction::DeleteRetained,
+  HistoryAction::Erase,
+  HistoryAction::Trim,
+];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[repr(transparent)]
+pub struct HistoryAction(pub u8);
+#[allow(non_upper_case_globals)]
+impl HistoryAction {
+  pub const NONE: Self = Self(0);
+  pub const Retain: Self = Self(1);
+  pub const RetainByDefault: Self = Self(2);
+  pub const DeleteWaiting: Self = Self(3);
+  pub const DeleteRetained: Self = Self(4);
+  pub const Erase: Self = Self(5);
+  pub const Trim: Self = Self(6);
+
+  pub const ENUM_MIN: u8 = 0;
+  pub const ENUM_MAX: u8 = 6;
+  pub const ENUM_VALUES: &'static [Self] = &[
+    Self::NONE,
+    Self::Retain,
+    Self::RetainByDefault,
+    Self::DeleteWaiting,
+    Self::DeleteRetained,
+    Self::Erase,
+    Self::Trim,
+  ];
+  /// Returns the variant's name or "" if unknown.
+  pub fn variant_name(self) -> Option<&'static str> {
+    match self {
+      Self::NONE => Some("NONE"),
+      Self::Retain => Some("Retain"),
+      Self::RetainByDefault => Some("RetainByDefault"),
+      Self::DeleteWaiting => Some("DeleteWaiting"),
+      Self::DeleteRetained => Some("DeleteRetained"),
+      Self::Erase => Some("Erase"),
+      Self::Trim => Some("Trim"),
+      _ => None,
+    }
+  }
+}
+impl ::core::fmt::Debug for HistoryAction {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    if let Some(name) = self.variant_name() {
+      f.write_str(name)
+    } else {
+      f.write_fmt(format_args!("<UNKNOWN {:?}>", self.0))
+    }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for HistoryAction {
+  type Inner = Self;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    let b = unsafe { ::flatbuffers::read_scalar_at::<u8>(buf, loc) };
+    Self(b)
+  }
+}
+
+impl ::flatbuffers::Push for HistoryAction {
+    type Output = HistoryAction;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        unsafe { ::flatbuffers::emplace_scalar::<u8>(dst, self.0) };
+    }
+}
+
+impl ::flatbuffers::EndianScalar for HistoryAction {
+  type Scalar = u8;
+  #[inline]
+  fn to_little_endian(self) -> u8 {
+    self.0.to_le()
+  }
+  #[inline]
+  #[allow(clippy::wrong_self_convention)]
+  fn from_little_endian(v: u8) -> Self {
+    let b = u8::from_le(v);
+    Self(b)
+  }
+}
+
+impl<'a> ::flatbuffers::Verifiable for HistoryAction {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    u8::run_verifier(v, pos)
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for HistoryAction {}
+pub struct HistoryActionUnionTableOffset {}
+
 /// A cluster id or a bootstrap nonce.
 // struct U128, aligned to 8
 #[repr(transparent)]
@@ -1066,6 +1172,7 @@ impl<'a> Details<'a> {
   pub const VT_CONTENT_TYPE: ::flatbuffers::VOffsetT = 8;
   pub const VT_LABELS: ::flatbuffers::VOffsetT = 10;
   pub const VT_ETAG: ::flatbuffers::VOffsetT = 12;
+  pub const VT_ORIGIN: ::flatbuffers::VOffsetT = 14;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1078,6 +1185,7 @@ impl<'a> Details<'a> {
   ) -> ::flatbuffers::WIPOffset<Details<'bldr>> {
     let mut builder = DetailsBuilder::new(_fbb);
     if let Some(x) = args.modified_ns { builder.add_modified_ns(x); }
+    if let Some(x) = args.origin { builder.add_origin(x); }
     if let Some(x) = args.etag { builder.add_etag(x); }
     if let Some(x) = args.labels { builder.add_labels(x); }
     if let Some(x) = args.content_type { builder.add_content_type(x); }
@@ -1121,6 +1229,13 @@ impl<'a> Details<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Details::VT_ETAG, None)}
   }
+  #[inline]
+  pub fn origin(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Details::VT_ORIGIN, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Details<'_> {
@@ -1134,6 +1249,7 @@ impl ::flatbuffers::Verifiable for Details<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("content_type", Self::VT_CONTENT_TYPE, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("labels", Self::VT_LABELS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("etag", Self::VT_ETAG, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("origin", Self::VT_ORIGIN, false)?
      .finish();
     Ok(())
   }
@@ -1144,6 +1260,7 @@ pub struct DetailsArgs<'a> {
     pub content_type: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub labels: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
     pub etag: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub origin: Option<::flatbuffers::WIPOffset<&'a str>>,
 }
 impl<'a> Default for DetailsArgs<'a> {
   #[inline]
@@ -1154,6 +1271,7 @@ impl<'a> Default for DetailsArgs<'a> {
       content_type: None,
       labels: None,
       etag: None,
+      origin: None,
     }
   }
 }
@@ -1184,6 +1302,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DetailsBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Details::VT_ETAG, etag);
   }
   #[inline]
+  pub fn add_origin(&mut self, origin: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Details::VT_ORIGIN, origin);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DetailsBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     DetailsBuilder {
@@ -1206,6 +1328,7 @@ impl ::core::fmt::Debug for Details<'_> {
       ds.field("content_type", &self.content_type());
       ds.field("labels", &self.labels());
       ds.field("etag", &self.etag());
+      ds.field("origin", &self.origin());
       ds.finish()
   }
 }
@@ -7607,6 +7730,2778 @@ impl ::core::fmt::Debug for Memory<'_> {
       ds.field("image_bytes_max", &self.image_bytes_max());
       ds.field("key_bytes", &self.key_bytes());
       ds.field("key_bytes_max", &self.key_bytes_max());
+      ds.finish()
+  }
+}
+pub enum RetentionOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+/// What the tables from here on mean stands in src/history.rs and src/finding.rs.
+pub struct Retention<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Retention<'a> {
+  type Inner = Retention<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Retention<'a> {
+  pub const VT_FOR_MS: ::flatbuffers::VOffsetT = 4;
+  pub const VT_BYTES: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Retention { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RetentionArgs
+  ) -> ::flatbuffers::WIPOffset<Retention<'bldr>> {
+    let mut builder = RetentionBuilder::new(_fbb);
+    if let Some(x) = args.bytes { builder.add_bytes(x); }
+    if let Some(x) = args.for_ms { builder.add_for_ms(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn for_ms(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Retention::VT_FOR_MS, None)}
+  }
+  #[inline]
+  pub fn bytes(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Retention::VT_BYTES, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Retention<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("for_ms", Self::VT_FOR_MS, false)?
+     .visit_field::<u64>("bytes", Self::VT_BYTES, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RetentionArgs {
+    pub for_ms: Option<u64>,
+    pub bytes: Option<u64>,
+}
+impl<'a> Default for RetentionArgs {
+  #[inline]
+  fn default() -> Self {
+    RetentionArgs {
+      for_ms: None,
+      bytes: None,
+    }
+  }
+}
+
+pub struct RetentionBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RetentionBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_for_ms(&mut self, for_ms: u64) {
+    self.fbb_.push_slot_always::<u64>(Retention::VT_FOR_MS, for_ms);
+  }
+  #[inline]
+  pub fn add_bytes(&mut self, bytes: u64) {
+    self.fbb_.push_slot_always::<u64>(Retention::VT_BYTES, bytes);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RetentionBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RetentionBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Retention<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Retention<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Retention");
+      ds.field("for_ms", &self.for_ms());
+      ds.field("bytes", &self.bytes());
+      ds.finish()
+  }
+}
+pub enum InboxHistoryOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct InboxHistory<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for InboxHistory<'a> {
+  type Inner = InboxHistory<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> InboxHistory<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 6;
+  pub const VT_RETENTION: ::flatbuffers::VOffsetT = 8;
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 10;
+  pub const VT_BYTES: ::flatbuffers::VOffsetT = 12;
+  pub const VT_OLDEST_MS: ::flatbuffers::VOffsetT = 14;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    InboxHistory { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args InboxHistoryArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<InboxHistory<'bldr>> {
+    let mut builder = InboxHistoryBuilder::new(_fbb);
+    builder.add_oldest_ms(args.oldest_ms);
+    builder.add_bytes(args.bytes);
+    builder.add_images(args.images);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.retention { builder.add_retention(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(InboxHistory::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxHistory::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn retention(&self) -> Option<Retention<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Retention>>(InboxHistory::VT_RETENTION, None)}
+  }
+  #[inline]
+  pub fn images(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxHistory::VT_IMAGES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxHistory::VT_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn oldest_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxHistory::VT_OLDEST_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for InboxHistory<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Retention>>("retention", Self::VT_RETENTION, false)?
+     .visit_field::<u64>("images", Self::VT_IMAGES, false)?
+     .visit_field::<u64>("bytes", Self::VT_BYTES, false)?
+     .visit_field::<u64>("oldest_ms", Self::VT_OLDEST_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct InboxHistoryArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub inbox: u64,
+    pub retention: Option<::flatbuffers::WIPOffset<Retention<'a>>>,
+    pub images: u64,
+    pub bytes: u64,
+    pub oldest_ms: u64,
+}
+impl<'a> Default for InboxHistoryArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    InboxHistoryArgs {
+      name: None, // required field
+      inbox: 0,
+      retention: None,
+      images: 0,
+      bytes: 0,
+      oldest_ms: 0,
+    }
+  }
+}
+
+pub struct InboxHistoryBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxHistoryBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(InboxHistory::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(InboxHistory::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_retention(&mut self, retention: ::flatbuffers::WIPOffset<Retention<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Retention>>(InboxHistory::VT_RETENTION, retention);
+  }
+  #[inline]
+  pub fn add_images(&mut self, images: u64) {
+    self.fbb_.push_slot::<u64>(InboxHistory::VT_IMAGES, images, 0);
+  }
+  #[inline]
+  pub fn add_bytes(&mut self, bytes: u64) {
+    self.fbb_.push_slot::<u64>(InboxHistory::VT_BYTES, bytes, 0);
+  }
+  #[inline]
+  pub fn add_oldest_ms(&mut self, oldest_ms: u64) {
+    self.fbb_.push_slot::<u64>(InboxHistory::VT_OLDEST_MS, oldest_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxHistoryBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    InboxHistoryBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<InboxHistory<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, InboxHistory::VT_NAME,"name");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for InboxHistory<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("InboxHistory");
+      ds.field("name", &self.name());
+      ds.field("inbox", &self.inbox());
+      ds.field("retention", &self.retention());
+      ds.field("images", &self.images());
+      ds.field("bytes", &self.bytes());
+      ds.field("oldest_ms", &self.oldest_ms());
+      ds.finish()
+  }
+}
+pub enum HistoriesOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Histories<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Histories<'a> {
+  type Inner = Histories<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Histories<'a> {
+  pub const VT_DEFAULT_MS: ::flatbuffers::VOffsetT = 4;
+  pub const VT_DEFAULT_IMAGES_MAX: ::flatbuffers::VOffsetT = 6;
+  pub const VT_DEFAULT_BYTES_MAX: ::flatbuffers::VOffsetT = 8;
+  pub const VT_DAMAGED: ::flatbuffers::VOffsetT = 10;
+  pub const VT_INBOXES: ::flatbuffers::VOffsetT = 12;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Histories { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args HistoriesArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Histories<'bldr>> {
+    let mut builder = HistoriesBuilder::new(_fbb);
+    builder.add_damaged(args.damaged);
+    builder.add_default_bytes_max(args.default_bytes_max);
+    builder.add_default_images_max(args.default_images_max);
+    builder.add_default_ms(args.default_ms);
+    if let Some(x) = args.inboxes { builder.add_inboxes(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn default_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Histories::VT_DEFAULT_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn default_images_max(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Histories::VT_DEFAULT_IMAGES_MAX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn default_bytes_max(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Histories::VT_DEFAULT_BYTES_MAX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn damaged(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Histories::VT_DAMAGED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn inboxes(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<InboxHistory<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<InboxHistory>>>>(Histories::VT_INBOXES, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Histories<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("default_ms", Self::VT_DEFAULT_MS, false)?
+     .visit_field::<u64>("default_images_max", Self::VT_DEFAULT_IMAGES_MAX, false)?
+     .visit_field::<u64>("default_bytes_max", Self::VT_DEFAULT_BYTES_MAX, false)?
+     .visit_field::<u64>("damaged", Self::VT_DAMAGED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<InboxHistory>>>>("inboxes", Self::VT_INBOXES, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct HistoriesArgs<'a> {
+    pub default_ms: u64,
+    pub default_images_max: u64,
+    pub default_bytes_max: u64,
+    pub damaged: u64,
+    pub inboxes: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<InboxHistory<'a>>>>>,
+}
+impl<'a> Default for HistoriesArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    HistoriesArgs {
+      default_ms: 0,
+      default_images_max: 0,
+      default_bytes_max: 0,
+      damaged: 0,
+      inboxes: None, // required field
+    }
+  }
+}
+
+pub struct HistoriesBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HistoriesBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_default_ms(&mut self, default_ms: u64) {
+    self.fbb_.push_slot::<u64>(Histories::VT_DEFAULT_MS, default_ms, 0);
+  }
+  #[inline]
+  pub fn add_default_images_max(&mut self, default_images_max: u64) {
+    self.fbb_.push_slot::<u64>(Histories::VT_DEFAULT_IMAGES_MAX, default_images_max, 0);
+  }
+  #[inline]
+  pub fn add_default_bytes_max(&mut self, default_bytes_max: u64) {
+    self.fbb_.push_slot::<u64>(Histories::VT_DEFAULT_BYTES_MAX, default_bytes_max, 0);
+  }
+  #[inline]
+  pub fn add_damaged(&mut self, damaged: u64) {
+    self.fbb_.push_slot::<u64>(Histories::VT_DAMAGED, damaged, 0);
+  }
+  #[inline]
+  pub fn add_inboxes(&mut self, inboxes: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<InboxHistory<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Histories::VT_INBOXES, inboxes);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HistoriesBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    HistoriesBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Histories<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Histories::VT_INBOXES,"inboxes");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Histories<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Histories");
+      ds.field("default_ms", &self.default_ms());
+      ds.field("default_images_max", &self.default_images_max());
+      ds.field("default_bytes_max", &self.default_bytes_max());
+      ds.field("damaged", &self.damaged());
+      ds.field("inboxes", &self.inboxes());
+      ds.finish()
+  }
+}
+pub enum RetainOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Retain<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Retain<'a> {
+  type Inner = Retain<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Retain<'a> {
+  pub const VT_RETENTION: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Retain { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RetainArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Retain<'bldr>> {
+    let mut builder = RetainBuilder::new(_fbb);
+    if let Some(x) = args.retention { builder.add_retention(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn retention(&self) -> Option<Retention<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Retention>>(Retain::VT_RETENTION, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Retain<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Retention>>("retention", Self::VT_RETENTION, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RetainArgs<'a> {
+    pub retention: Option<::flatbuffers::WIPOffset<Retention<'a>>>,
+}
+impl<'a> Default for RetainArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RetainArgs {
+      retention: None,
+    }
+  }
+}
+
+pub struct RetainBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RetainBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_retention(&mut self, retention: ::flatbuffers::WIPOffset<Retention<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Retention>>(Retain::VT_RETENTION, retention);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RetainBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RetainBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Retain<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Retain<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Retain");
+      ds.field("retention", &self.retention());
+      ds.finish()
+  }
+}
+pub enum RetainByDefaultOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct RetainByDefault<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for RetainByDefault<'a> {
+  type Inner = RetainByDefault<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> RetainByDefault<'a> {
+  pub const VT_FOR_MS: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    RetainByDefault { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RetainByDefaultArgs
+  ) -> ::flatbuffers::WIPOffset<RetainByDefault<'bldr>> {
+    let mut builder = RetainByDefaultBuilder::new(_fbb);
+    builder.add_for_ms(args.for_ms);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn for_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RetainByDefault::VT_FOR_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for RetainByDefault<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("for_ms", Self::VT_FOR_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RetainByDefaultArgs {
+    pub for_ms: u64,
+}
+impl<'a> Default for RetainByDefaultArgs {
+  #[inline]
+  fn default() -> Self {
+    RetainByDefaultArgs {
+      for_ms: 0,
+    }
+  }
+}
+
+pub struct RetainByDefaultBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RetainByDefaultBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_for_ms(&mut self, for_ms: u64) {
+    self.fbb_.push_slot::<u64>(RetainByDefault::VT_FOR_MS, for_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RetainByDefaultBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RetainByDefaultBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<RetainByDefault<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for RetainByDefault<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("RetainByDefault");
+      ds.field("for_ms", &self.for_ms());
+      ds.finish()
+  }
+}
+pub enum DeleteWaitingOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct DeleteWaiting<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for DeleteWaiting<'a> {
+  type Inner = DeleteWaiting<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> DeleteWaiting<'a> {
+  pub const VT_UPTO: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    DeleteWaiting { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args DeleteWaitingArgs
+  ) -> ::flatbuffers::WIPOffset<DeleteWaiting<'bldr>> {
+    let mut builder = DeleteWaitingBuilder::new(_fbb);
+    builder.add_upto(args.upto);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn upto(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DeleteWaiting::VT_UPTO, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for DeleteWaiting<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("upto", Self::VT_UPTO, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct DeleteWaitingArgs {
+    pub upto: u64,
+}
+impl<'a> Default for DeleteWaitingArgs {
+  #[inline]
+  fn default() -> Self {
+    DeleteWaitingArgs {
+      upto: 0,
+    }
+  }
+}
+
+pub struct DeleteWaitingBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DeleteWaitingBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_upto(&mut self, upto: u64) {
+    self.fbb_.push_slot::<u64>(DeleteWaiting::VT_UPTO, upto, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DeleteWaitingBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    DeleteWaitingBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<DeleteWaiting<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for DeleteWaiting<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("DeleteWaiting");
+      ds.field("upto", &self.upto());
+      ds.finish()
+  }
+}
+pub enum DeleteRetainedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct DeleteRetained<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for DeleteRetained<'a> {
+  type Inner = DeleteRetained<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> DeleteRetained<'a> {
+  pub const VT_UPTO: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    DeleteRetained { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args DeleteRetainedArgs
+  ) -> ::flatbuffers::WIPOffset<DeleteRetained<'bldr>> {
+    let mut builder = DeleteRetainedBuilder::new(_fbb);
+    builder.add_upto(args.upto);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn upto(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(DeleteRetained::VT_UPTO, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for DeleteRetained<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("upto", Self::VT_UPTO, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct DeleteRetainedArgs {
+    pub upto: u64,
+}
+impl<'a> Default for DeleteRetainedArgs {
+  #[inline]
+  fn default() -> Self {
+    DeleteRetainedArgs {
+      upto: 0,
+    }
+  }
+}
+
+pub struct DeleteRetainedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DeleteRetainedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_upto(&mut self, upto: u64) {
+    self.fbb_.push_slot::<u64>(DeleteRetained::VT_UPTO, upto, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DeleteRetainedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    DeleteRetainedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<DeleteRetained<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for DeleteRetained<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("DeleteRetained");
+      ds.field("upto", &self.upto());
+      ds.finish()
+  }
+}
+pub enum EraseOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Erase<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Erase<'a> {
+  type Inner = Erase<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Erase<'a> {
+  pub const VT_RECORD: ::flatbuffers::VOffsetT = 4;
+  pub const VT_ORIGINAL: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Erase { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args EraseArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Erase<'bldr>> {
+    let mut builder = EraseBuilder::new(_fbb);
+    builder.add_record(args.record);
+    if let Some(x) = args.original { builder.add_original(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn record(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Erase::VT_RECORD, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn original(&self) -> &'a ImageId {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<ImageId>(Erase::VT_ORIGINAL, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Erase<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("record", Self::VT_RECORD, false)?
+     .visit_field::<ImageId>("original", Self::VT_ORIGINAL, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct EraseArgs<'a> {
+    pub record: u64,
+    pub original: Option<&'a ImageId>,
+}
+impl<'a> Default for EraseArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    EraseArgs {
+      record: 0,
+      original: None, // required field
+    }
+  }
+}
+
+pub struct EraseBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> EraseBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_record(&mut self, record: u64) {
+    self.fbb_.push_slot::<u64>(Erase::VT_RECORD, record, 0);
+  }
+  #[inline]
+  pub fn add_original(&mut self, original: &ImageId) {
+    self.fbb_.push_slot_always::<&ImageId>(Erase::VT_ORIGINAL, original);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> EraseBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    EraseBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Erase<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Erase::VT_ORIGINAL,"original");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Erase<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Erase");
+      ds.field("record", &self.record());
+      ds.field("original", &self.original());
+      ds.finish()
+  }
+}
+pub enum TrimOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Trim<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Trim<'a> {
+  type Inner = Trim<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Trim<'a> {
+  pub const VT_BYTES: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Trim { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args TrimArgs
+  ) -> ::flatbuffers::WIPOffset<Trim<'bldr>> {
+    let mut builder = TrimBuilder::new(_fbb);
+    builder.add_bytes(args.bytes);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Trim::VT_BYTES, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Trim<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("bytes", Self::VT_BYTES, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct TrimArgs {
+    pub bytes: u64,
+}
+impl<'a> Default for TrimArgs {
+  #[inline]
+  fn default() -> Self {
+    TrimArgs {
+      bytes: 0,
+    }
+  }
+}
+
+pub struct TrimBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TrimBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_bytes(&mut self, bytes: u64) {
+    self.fbb_.push_slot::<u64>(Trim::VT_BYTES, bytes, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> TrimBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    TrimBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Trim<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Trim<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Trim");
+      ds.field("bytes", &self.bytes());
+      ds.finish()
+  }
+}
+pub enum HistoryChangeOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct HistoryChange<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for HistoryChange<'a> {
+  type Inner = HistoryChange<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> HistoryChange<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 6;
+  pub const VT_BODY_TYPE: ::flatbuffers::VOffsetT = 8;
+  pub const VT_BODY: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    HistoryChange { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args HistoryChangeArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<HistoryChange<'bldr>> {
+    let mut builder = HistoryChangeBuilder::new(_fbb);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.body { builder.add_body(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.add_body_type(args.body_type);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(HistoryChange::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(HistoryChange::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn body_type(&self) -> HistoryAction {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<HistoryAction>(HistoryChange::VT_BODY_TYPE, Some(HistoryAction::NONE)).unwrap()}
+  }
+  #[inline]
+  pub fn body(&self) -> ::flatbuffers::Table<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Table<'a>>>(HistoryChange::VT_BODY, None).unwrap()}
+  }
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_retain(&self) -> Option<Retain<'a>> {
+    if self.body_type() == HistoryAction::Retain {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Retain::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_retain_by_default(&self) -> Option<RetainByDefault<'a>> {
+    if self.body_type() == HistoryAction::RetainByDefault {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { RetainByDefault::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_delete_waiting(&self) -> Option<DeleteWaiting<'a>> {
+    if self.body_type() == HistoryAction::DeleteWaiting {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { DeleteWaiting::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_delete_retained(&self) -> Option<DeleteRetained<'a>> {
+    if self.body_type() == HistoryAction::DeleteRetained {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { DeleteRetained::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_erase(&self) -> Option<Erase<'a>> {
+    if self.body_type() == HistoryAction::Erase {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Erase::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_trim(&self) -> Option<Trim<'a>> {
+    if self.body_type() == HistoryAction::Trim {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Trim::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+}
+
+impl ::flatbuffers::Verifiable for HistoryChange<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_union::<HistoryAction, _>("body_type", Self::VT_BODY_TYPE, "body", Self::VT_BODY, true, |key, v, pos| {
+        match key {
+          HistoryAction::Retain => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Retain>>("HistoryAction::Retain", pos),
+          HistoryAction::RetainByDefault => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<RetainByDefault>>("HistoryAction::RetainByDefault", pos),
+          HistoryAction::DeleteWaiting => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<DeleteWaiting>>("HistoryAction::DeleteWaiting", pos),
+          HistoryAction::DeleteRetained => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<DeleteRetained>>("HistoryAction::DeleteRetained", pos),
+          HistoryAction::Erase => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Erase>>("HistoryAction::Erase", pos),
+          HistoryAction::Trim => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Trim>>("HistoryAction::Trim", pos),
+          _ => Ok(()),
+        }
+     })?
+     .finish();
+    Ok(())
+  }
+}
+pub struct HistoryChangeArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub inbox: u64,
+    pub body_type: HistoryAction,
+    pub body: Option<::flatbuffers::WIPOffset<::flatbuffers::UnionWIPOffset>>,
+}
+impl<'a> Default for HistoryChangeArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    HistoryChangeArgs {
+      name: None, // required field
+      inbox: 0,
+      body_type: HistoryAction::NONE,
+      body: None, // required field
+    }
+  }
+}
+
+pub struct HistoryChangeBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HistoryChangeBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(HistoryChange::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(HistoryChange::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_body_type(&mut self, body_type: HistoryAction) {
+    self.fbb_.push_slot::<HistoryAction>(HistoryChange::VT_BODY_TYPE, body_type, HistoryAction::NONE);
+  }
+  #[inline]
+  pub fn add_body(&mut self, body: ::flatbuffers::WIPOffset<::flatbuffers::UnionWIPOffset>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(HistoryChange::VT_BODY, body);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HistoryChangeBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    HistoryChangeBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<HistoryChange<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, HistoryChange::VT_NAME,"name");
+    self.fbb_.required(o, HistoryChange::VT_BODY,"body");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for HistoryChange<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("HistoryChange");
+      ds.field("name", &self.name());
+      ds.field("inbox", &self.inbox());
+      ds.field("body_type", &self.body_type());
+      match self.body_type() {
+        HistoryAction::Retain => {
+          if let Some(x) = self.body_as_retain() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        HistoryAction::RetainByDefault => {
+          if let Some(x) = self.body_as_retain_by_default() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        HistoryAction::DeleteWaiting => {
+          if let Some(x) = self.body_as_delete_waiting() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        HistoryAction::DeleteRetained => {
+          if let Some(x) = self.body_as_delete_retained() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        HistoryAction::Erase => {
+          if let Some(x) = self.body_as_erase() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        HistoryAction::Trim => {
+          if let Some(x) = self.body_as_trim() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        _ => {
+          let x: Option<()> = None;
+          ds.field("body", &x)
+        },
+      };
+      ds.finish()
+  }
+}
+pub enum ForwardingOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Forwarding<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Forwarding<'a> {
+  type Inner = Forwarding<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Forwarding<'a> {
+  pub const VT_SENDER: ::flatbuffers::VOffsetT = 4;
+  pub const VT_KEY: ::flatbuffers::VOffsetT = 6;
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 8;
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 10;
+  pub const VT_PLACES: ::flatbuffers::VOffsetT = 12;
+  pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 14;
+  pub const VT_FINISHES: ::flatbuffers::VOffsetT = 16;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Forwarding { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ForwardingArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Forwarding<'bldr>> {
+    let mut builder = ForwardingBuilder::new(_fbb);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.receivers { builder.add_receivers(x); }
+    if let Some(x) = args.places { builder.add_places(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    if let Some(x) = args.key { builder.add_key(x); }
+    if let Some(x) = args.sender { builder.add_sender(x); }
+    builder.add_finishes(args.finishes);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn sender(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Forwarding::VT_SENDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn key(&self) -> &'a U128 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<U128>(Forwarding::VT_KEY, None).unwrap()}
+  }
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Forwarding::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Forwarding::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn places(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Forwarding::VT_PLACES, None).unwrap()}
+  }
+  #[inline]
+  pub fn receivers(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Forwarding::VT_RECEIVERS, None).unwrap()}
+  }
+  #[inline]
+  pub fn finishes(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Forwarding::VT_FINISHES, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Forwarding<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("sender", Self::VT_SENDER, true)?
+     .visit_field::<U128>("key", Self::VT_KEY, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("places", Self::VT_PLACES, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("receivers", Self::VT_RECEIVERS, true)?
+     .visit_field::<bool>("finishes", Self::VT_FINISHES, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ForwardingArgs<'a> {
+    pub sender: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub key: Option<&'a U128>,
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub inbox: u64,
+    pub places: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub receivers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub finishes: bool,
+}
+impl<'a> Default for ForwardingArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ForwardingArgs {
+      sender: None, // required field
+      key: None, // required field
+      name: None, // required field
+      inbox: 0,
+      places: None, // required field
+      receivers: None, // required field
+      finishes: false,
+    }
+  }
+}
+
+pub struct ForwardingBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardingBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_sender(&mut self, sender: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Forwarding::VT_SENDER, sender);
+  }
+  #[inline]
+  pub fn add_key(&mut self, key: &U128) {
+    self.fbb_.push_slot_always::<&U128>(Forwarding::VT_KEY, key);
+  }
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Forwarding::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(Forwarding::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_places(&mut self, places: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Forwarding::VT_PLACES, places);
+  }
+  #[inline]
+  pub fn add_receivers(&mut self, receivers: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<&'b  str>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Forwarding::VT_RECEIVERS, receivers);
+  }
+  #[inline]
+  pub fn add_finishes(&mut self, finishes: bool) {
+    self.fbb_.push_slot::<bool>(Forwarding::VT_FINISHES, finishes, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardingBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ForwardingBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Forwarding<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Forwarding::VT_SENDER,"sender");
+    self.fbb_.required(o, Forwarding::VT_KEY,"key");
+    self.fbb_.required(o, Forwarding::VT_NAME,"name");
+    self.fbb_.required(o, Forwarding::VT_PLACES,"places");
+    self.fbb_.required(o, Forwarding::VT_RECEIVERS,"receivers");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Forwarding<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Forwarding");
+      ds.field("sender", &self.sender());
+      ds.field("key", &self.key());
+      ds.field("name", &self.name());
+      ds.field("inbox", &self.inbox());
+      ds.field("places", &self.places());
+      ds.field("receivers", &self.receivers());
+      ds.field("finishes", &self.finishes());
+      ds.finish()
+  }
+}
+pub enum ForwardedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Forwarded<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Forwarded<'a> {
+  type Inner = Forwarded<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Forwarded<'a> {
+  pub const VT_SESSION: ::flatbuffers::VOffsetT = 4;
+  pub const VT_UPTO: ::flatbuffers::VOffsetT = 6;
+  pub const VT_MISSING: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Forwarded { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ForwardedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Forwarded<'bldr>> {
+    let mut builder = ForwardedBuilder::new(_fbb);
+    builder.add_upto(args.upto);
+    builder.add_session(args.session);
+    if let Some(x) = args.missing { builder.add_missing(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn session(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Forwarded::VT_SESSION, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn upto(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Forwarded::VT_UPTO, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn missing(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Forwarded::VT_MISSING, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Forwarded<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("session", Self::VT_SESSION, false)?
+     .visit_field::<u64>("upto", Self::VT_UPTO, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("missing", Self::VT_MISSING, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ForwardedArgs<'a> {
+    pub session: u64,
+    pub upto: u64,
+    pub missing: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+}
+impl<'a> Default for ForwardedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ForwardedArgs {
+      session: 0,
+      upto: 0,
+      missing: None, // required field
+    }
+  }
+}
+
+pub struct ForwardedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_session(&mut self, session: u64) {
+    self.fbb_.push_slot::<u64>(Forwarded::VT_SESSION, session, 0);
+  }
+  #[inline]
+  pub fn add_upto(&mut self, upto: u64) {
+    self.fbb_.push_slot::<u64>(Forwarded::VT_UPTO, upto, 0);
+  }
+  #[inline]
+  pub fn add_missing(&mut self, missing: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Forwarded::VT_MISSING, missing);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ForwardedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Forwarded<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Forwarded::VT_MISSING,"missing");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Forwarded<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Forwarded");
+      ds.field("session", &self.session());
+      ds.field("upto", &self.upto());
+      ds.field("missing", &self.missing());
+      ds.finish()
+  }
+}
+pub enum QueryOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Query<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Query<'a> {
+  type Inner = Query<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Query<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 6;
+  pub const VT_FIRST: ::flatbuffers::VOffsetT = 8;
+  pub const VT_LAST: ::flatbuffers::VOffsetT = 10;
+  pub const VT_BACKWARDS: ::flatbuffers::VOffsetT = 12;
+  pub const VT_LIMIT: ::flatbuffers::VOffsetT = 14;
+  pub const VT_SEEN: ::flatbuffers::VOffsetT = 16;
+  pub const VT_BEFORE: ::flatbuffers::VOffsetT = 18;
+  pub const VT_SINCE_MS: ::flatbuffers::VOffsetT = 20;
+  pub const VT_UNTIL_MS: ::flatbuffers::VOffsetT = 22;
+  pub const VT_MODIFIED_SINCE_MS: ::flatbuffers::VOffsetT = 24;
+  pub const VT_MODIFIED_UNTIL_MS: ::flatbuffers::VOffsetT = 26;
+  pub const VT_IMAGE: ::flatbuffers::VOffsetT = 28;
+  pub const VT_SENDER: ::flatbuffers::VOffsetT = 30;
+  pub const VT_PATH: ::flatbuffers::VOffsetT = 32;
+  pub const VT_EXACT: ::flatbuffers::VOffsetT = 34;
+  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 36;
+  pub const VT_FATES: ::flatbuffers::VOffsetT = 38;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Query { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args QueryArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Query<'bldr>> {
+    let mut builder = QueryBuilder::new(_fbb);
+    if let Some(x) = args.modified_until_ms { builder.add_modified_until_ms(x); }
+    if let Some(x) = args.modified_since_ms { builder.add_modified_since_ms(x); }
+    if let Some(x) = args.until_ms { builder.add_until_ms(x); }
+    if let Some(x) = args.since_ms { builder.add_since_ms(x); }
+    if let Some(x) = args.before { builder.add_before(x); }
+    builder.add_seen(args.seen);
+    if let Some(x) = args.last { builder.add_last(x); }
+    builder.add_first(args.first);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.details { builder.add_details(x); }
+    if let Some(x) = args.path { builder.add_path(x); }
+    if let Some(x) = args.sender { builder.add_sender(x); }
+    if let Some(x) = args.image { builder.add_image(x); }
+    builder.add_limit(args.limit);
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.add_fates(args.fates);
+    builder.add_exact(args.exact);
+    builder.add_backwards(args.backwards);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Query::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Query::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn first(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Query::VT_FIRST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn last(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Query::VT_LAST, None)}
+  }
+  #[inline]
+  pub fn backwards(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Query::VT_BACKWARDS, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn limit(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Query::VT_LIMIT, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn seen(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Query::VT_SEEN, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn before(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Query::VT_BEFORE, None)}
+  }
+  #[inline]
+  pub fn since_ms(&self) -> Option<i64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(Query::VT_SINCE_MS, None)}
+  }
+  #[inline]
+  pub fn until_ms(&self) -> Option<i64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(Query::VT_UNTIL_MS, None)}
+  }
+  #[inline]
+  pub fn modified_since_ms(&self) -> Option<i64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(Query::VT_MODIFIED_SINCE_MS, None)}
+  }
+  #[inline]
+  pub fn modified_until_ms(&self) -> Option<i64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(Query::VT_MODIFIED_UNTIL_MS, None)}
+  }
+  #[inline]
+  pub fn image(&self) -> Option<&'a ImageId> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<ImageId>(Query::VT_IMAGE, None)}
+  }
+  #[inline]
+  pub fn sender(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Query::VT_SENDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn path(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Query::VT_PATH, None).unwrap()}
+  }
+  #[inline]
+  pub fn exact(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Query::VT_EXACT, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn details(&self) -> Option<Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Details>>(Query::VT_DETAILS, None)}
+  }
+  #[inline]
+  pub fn fates(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(Query::VT_FATES, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Query<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<u64>("first", Self::VT_FIRST, false)?
+     .visit_field::<u64>("last", Self::VT_LAST, false)?
+     .visit_field::<bool>("backwards", Self::VT_BACKWARDS, false)?
+     .visit_field::<u32>("limit", Self::VT_LIMIT, false)?
+     .visit_field::<u64>("seen", Self::VT_SEEN, false)?
+     .visit_field::<u64>("before", Self::VT_BEFORE, false)?
+     .visit_field::<i64>("since_ms", Self::VT_SINCE_MS, false)?
+     .visit_field::<i64>("until_ms", Self::VT_UNTIL_MS, false)?
+     .visit_field::<i64>("modified_since_ms", Self::VT_MODIFIED_SINCE_MS, false)?
+     .visit_field::<i64>("modified_until_ms", Self::VT_MODIFIED_UNTIL_MS, false)?
+     .visit_field::<ImageId>("image", Self::VT_IMAGE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("sender", Self::VT_SENDER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("path", Self::VT_PATH, true)?
+     .visit_field::<bool>("exact", Self::VT_EXACT, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Details>>("details", Self::VT_DETAILS, false)?
+     .visit_field::<u8>("fates", Self::VT_FATES, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct QueryArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub inbox: u64,
+    pub first: u64,
+    pub last: Option<u64>,
+    pub backwards: bool,
+    pub limit: u32,
+    pub seen: u64,
+    pub before: Option<u64>,
+    pub since_ms: Option<i64>,
+    pub until_ms: Option<i64>,
+    pub modified_since_ms: Option<i64>,
+    pub modified_until_ms: Option<i64>,
+    pub image: Option<&'a ImageId>,
+    pub sender: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub path: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub exact: bool,
+    pub details: Option<::flatbuffers::WIPOffset<Details<'a>>>,
+    pub fates: u8,
+}
+impl<'a> Default for QueryArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    QueryArgs {
+      name: None, // required field
+      inbox: 0,
+      first: 0,
+      last: None,
+      backwards: false,
+      limit: 0,
+      seen: 0,
+      before: None,
+      since_ms: None,
+      until_ms: None,
+      modified_since_ms: None,
+      modified_until_ms: None,
+      image: None,
+      sender: None, // required field
+      path: None, // required field
+      exact: false,
+      details: None,
+      fates: 0,
+    }
+  }
+}
+
+pub struct QueryBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QueryBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Query::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(Query::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_first(&mut self, first: u64) {
+    self.fbb_.push_slot::<u64>(Query::VT_FIRST, first, 0);
+  }
+  #[inline]
+  pub fn add_last(&mut self, last: u64) {
+    self.fbb_.push_slot_always::<u64>(Query::VT_LAST, last);
+  }
+  #[inline]
+  pub fn add_backwards(&mut self, backwards: bool) {
+    self.fbb_.push_slot::<bool>(Query::VT_BACKWARDS, backwards, false);
+  }
+  #[inline]
+  pub fn add_limit(&mut self, limit: u32) {
+    self.fbb_.push_slot::<u32>(Query::VT_LIMIT, limit, 0);
+  }
+  #[inline]
+  pub fn add_seen(&mut self, seen: u64) {
+    self.fbb_.push_slot::<u64>(Query::VT_SEEN, seen, 0);
+  }
+  #[inline]
+  pub fn add_before(&mut self, before: u64) {
+    self.fbb_.push_slot_always::<u64>(Query::VT_BEFORE, before);
+  }
+  #[inline]
+  pub fn add_since_ms(&mut self, since_ms: i64) {
+    self.fbb_.push_slot_always::<i64>(Query::VT_SINCE_MS, since_ms);
+  }
+  #[inline]
+  pub fn add_until_ms(&mut self, until_ms: i64) {
+    self.fbb_.push_slot_always::<i64>(Query::VT_UNTIL_MS, until_ms);
+  }
+  #[inline]
+  pub fn add_modified_since_ms(&mut self, modified_since_ms: i64) {
+    self.fbb_.push_slot_always::<i64>(Query::VT_MODIFIED_SINCE_MS, modified_since_ms);
+  }
+  #[inline]
+  pub fn add_modified_until_ms(&mut self, modified_until_ms: i64) {
+    self.fbb_.push_slot_always::<i64>(Query::VT_MODIFIED_UNTIL_MS, modified_until_ms);
+  }
+  #[inline]
+  pub fn add_image(&mut self, image: &ImageId) {
+    self.fbb_.push_slot_always::<&ImageId>(Query::VT_IMAGE, image);
+  }
+  #[inline]
+  pub fn add_sender(&mut self, sender: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Query::VT_SENDER, sender);
+  }
+  #[inline]
+  pub fn add_path(&mut self, path: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Query::VT_PATH, path);
+  }
+  #[inline]
+  pub fn add_exact(&mut self, exact: bool) {
+    self.fbb_.push_slot::<bool>(Query::VT_EXACT, exact, false);
+  }
+  #[inline]
+  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Details>>(Query::VT_DETAILS, details);
+  }
+  #[inline]
+  pub fn add_fates(&mut self, fates: u8) {
+    self.fbb_.push_slot::<u8>(Query::VT_FATES, fates, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> QueryBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    QueryBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Query<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Query::VT_NAME,"name");
+    self.fbb_.required(o, Query::VT_SENDER,"sender");
+    self.fbb_.required(o, Query::VT_PATH,"path");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Query<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Query");
+      ds.field("name", &self.name());
+      ds.field("inbox", &self.inbox());
+      ds.field("first", &self.first());
+      ds.field("last", &self.last());
+      ds.field("backwards", &self.backwards());
+      ds.field("limit", &self.limit());
+      ds.field("seen", &self.seen());
+      ds.field("before", &self.before());
+      ds.field("since_ms", &self.since_ms());
+      ds.field("until_ms", &self.until_ms());
+      ds.field("modified_since_ms", &self.modified_since_ms());
+      ds.field("modified_until_ms", &self.modified_until_ms());
+      ds.field("image", &self.image());
+      ds.field("sender", &self.sender());
+      ds.field("path", &self.path());
+      ds.field("exact", &self.exact());
+      ds.field("details", &self.details());
+      ds.field("fates", &self.fates());
+      ds.finish()
+  }
+}
+pub enum WhereaboutsOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Whereabouts<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Whereabouts<'a> {
+  type Inner = Whereabouts<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Whereabouts<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 6;
+  pub const VT_PLACE: ::flatbuffers::VOffsetT = 8;
+  pub const VT_FATE: ::flatbuffers::VOffsetT = 10;
+  pub const VT_SINCE_MS: ::flatbuffers::VOffsetT = 12;
+  pub const VT_ATTEMPTS: ::flatbuffers::VOffsetT = 14;
+  pub const VT_WORKER: ::flatbuffers::VOffsetT = 16;
+  pub const VT_REASON: ::flatbuffers::VOffsetT = 18;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Whereabouts { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args WhereaboutsArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Whereabouts<'bldr>> {
+    let mut builder = WhereaboutsBuilder::new(_fbb);
+    builder.add_since_ms(args.since_ms);
+    builder.add_place(args.place);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.reason { builder.add_reason(x); }
+    if let Some(x) = args.worker { builder.add_worker(x); }
+    builder.add_attempts(args.attempts);
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.add_fate(args.fate);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Whereabouts::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Whereabouts::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn place(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Whereabouts::VT_PLACE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn fate(&self) -> u8 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u8>(Whereabouts::VT_FATE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn since_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Whereabouts::VT_SINCE_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn attempts(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Whereabouts::VT_ATTEMPTS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn worker(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Whereabouts::VT_WORKER, None)}
+  }
+  #[inline]
+  pub fn reason(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Whereabouts::VT_REASON, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Whereabouts<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<u64>("place", Self::VT_PLACE, false)?
+     .visit_field::<u8>("fate", Self::VT_FATE, false)?
+     .visit_field::<u64>("since_ms", Self::VT_SINCE_MS, false)?
+     .visit_field::<u32>("attempts", Self::VT_ATTEMPTS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("worker", Self::VT_WORKER, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("reason", Self::VT_REASON, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct WhereaboutsArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub inbox: u64,
+    pub place: u64,
+    pub fate: u8,
+    pub since_ms: u64,
+    pub attempts: u32,
+    pub worker: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub reason: Option<::flatbuffers::WIPOffset<&'a str>>,
+}
+impl<'a> Default for WhereaboutsArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    WhereaboutsArgs {
+      name: None, // required field
+      inbox: 0,
+      place: 0,
+      fate: 0,
+      since_ms: 0,
+      attempts: 0,
+      worker: None,
+      reason: None,
+    }
+  }
+}
+
+pub struct WhereaboutsBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WhereaboutsBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Whereabouts::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(Whereabouts::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_place(&mut self, place: u64) {
+    self.fbb_.push_slot::<u64>(Whereabouts::VT_PLACE, place, 0);
+  }
+  #[inline]
+  pub fn add_fate(&mut self, fate: u8) {
+    self.fbb_.push_slot::<u8>(Whereabouts::VT_FATE, fate, 0);
+  }
+  #[inline]
+  pub fn add_since_ms(&mut self, since_ms: u64) {
+    self.fbb_.push_slot::<u64>(Whereabouts::VT_SINCE_MS, since_ms, 0);
+  }
+  #[inline]
+  pub fn add_attempts(&mut self, attempts: u32) {
+    self.fbb_.push_slot::<u32>(Whereabouts::VT_ATTEMPTS, attempts, 0);
+  }
+  #[inline]
+  pub fn add_worker(&mut self, worker: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Whereabouts::VT_WORKER, worker);
+  }
+  #[inline]
+  pub fn add_reason(&mut self, reason: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Whereabouts::VT_REASON, reason);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WhereaboutsBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    WhereaboutsBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Whereabouts<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Whereabouts::VT_NAME,"name");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Whereabouts<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Whereabouts");
+      ds.field("name", &self.name());
+      ds.field("inbox", &self.inbox());
+      ds.field("place", &self.place());
+      ds.field("fate", &self.fate());
+      ds.field("since_ms", &self.since_ms());
+      ds.field("attempts", &self.attempts());
+      ds.field("worker", &self.worker());
+      ds.field("reason", &self.reason());
+      ds.finish()
+  }
+}
+pub enum FoundImageOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct FoundImage<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for FoundImage<'a> {
+  type Inner = FoundImage<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> FoundImage<'a> {
+  pub const VT_RECORD: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ORIGINAL: ::flatbuffers::VOffsetT = 8;
+  pub const VT_ORIGINAL_RECORD: ::flatbuffers::VOffsetT = 10;
+  pub const VT_FINGERPRINT: ::flatbuffers::VOffsetT = 12;
+  pub const VT_SENDER: ::flatbuffers::VOffsetT = 14;
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 16;
+  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 18;
+  pub const VT_ACCEPTED_MS: ::flatbuffers::VOffsetT = 20;
+  pub const VT_DAMAGED: ::flatbuffers::VOffsetT = 22;
+  pub const VT_ERASED: ::flatbuffers::VOffsetT = 24;
+  pub const VT_INPUT: ::flatbuffers::VOffsetT = 26;
+  pub const VT_RESULTS: ::flatbuffers::VOffsetT = 28;
+  pub const VT_FORWARDS: ::flatbuffers::VOffsetT = 30;
+  pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 32;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    FoundImage { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args FoundImageArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<FoundImage<'bldr>> {
+    let mut builder = FoundImageBuilder::new(_fbb);
+    if let Some(x) = args.input { builder.add_input(x); }
+    builder.add_accepted_ms(args.accepted_ms);
+    builder.add_original_record(args.original_record);
+    builder.add_record(args.record);
+    if let Some(x) = args.receivers { builder.add_receivers(x); }
+    if let Some(x) = args.forwards { builder.add_forwards(x); }
+    if let Some(x) = args.results { builder.add_results(x); }
+    if let Some(x) = args.details { builder.add_details(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    if let Some(x) = args.sender { builder.add_sender(x); }
+    if let Some(x) = args.fingerprint { builder.add_fingerprint(x); }
+    if let Some(x) = args.original { builder.add_original(x); }
+    if let Some(x) = args.image { builder.add_image(x); }
+    builder.add_erased(args.erased);
+    builder.add_damaged(args.damaged);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn record(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(FoundImage::VT_RECORD, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn image(&self) -> &'a ImageId {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<ImageId>(FoundImage::VT_IMAGE, None).unwrap()}
+  }
+  #[inline]
+  pub fn original(&self) -> &'a ImageId {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<ImageId>(FoundImage::VT_ORIGINAL, None).unwrap()}
+  }
+  #[inline]
+  pub fn original_record(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(FoundImage::VT_ORIGINAL_RECORD, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn fingerprint(&self) -> &'a Fingerprint {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<Fingerprint>(FoundImage::VT_FINGERPRINT, None).unwrap()}
+  }
+  #[inline]
+  pub fn sender(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(FoundImage::VT_SENDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(FoundImage::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn details(&self) -> Option<Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Details>>(FoundImage::VT_DETAILS, None)}
+  }
+  #[inline]
+  pub fn accepted_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(FoundImage::VT_ACCEPTED_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn damaged(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(FoundImage::VT_DAMAGED, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn erased(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(FoundImage::VT_ERASED, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn input(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(FoundImage::VT_INPUT, None)}
+  }
+  #[inline]
+  pub fn results(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(FoundImage::VT_RESULTS, None).unwrap()}
+  }
+  #[inline]
+  pub fn forwards(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(FoundImage::VT_FORWARDS, None).unwrap()}
+  }
+  #[inline]
+  pub fn receivers(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Whereabouts<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Whereabouts>>>>(FoundImage::VT_RECEIVERS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for FoundImage<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("record", Self::VT_RECORD, false)?
+     .visit_field::<ImageId>("image", Self::VT_IMAGE, true)?
+     .visit_field::<ImageId>("original", Self::VT_ORIGINAL, true)?
+     .visit_field::<u64>("original_record", Self::VT_ORIGINAL_RECORD, false)?
+     .visit_field::<Fingerprint>("fingerprint", Self::VT_FINGERPRINT, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("sender", Self::VT_SENDER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Details>>("details", Self::VT_DETAILS, false)?
+     .visit_field::<u64>("accepted_ms", Self::VT_ACCEPTED_MS, false)?
+     .visit_field::<bool>("damaged", Self::VT_DAMAGED, false)?
+     .visit_field::<bool>("erased", Self::VT_ERASED, false)?
+     .visit_field::<u64>("input", Self::VT_INPUT, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("results", Self::VT_RESULTS, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("forwards", Self::VT_FORWARDS, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Whereabouts>>>>("receivers", Self::VT_RECEIVERS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct FoundImageArgs<'a> {
+    pub record: u64,
+    pub image: Option<&'a ImageId>,
+    pub original: Option<&'a ImageId>,
+    pub original_record: u64,
+    pub fingerprint: Option<&'a Fingerprint>,
+    pub sender: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub details: Option<::flatbuffers::WIPOffset<Details<'a>>>,
+    pub accepted_ms: u64,
+    pub damaged: bool,
+    pub erased: bool,
+    pub input: Option<u64>,
+    pub results: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub forwards: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub receivers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Whereabouts<'a>>>>>,
+}
+impl<'a> Default for FoundImageArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    FoundImageArgs {
+      record: 0,
+      image: None, // required field
+      original: None, // required field
+      original_record: 0,
+      fingerprint: None, // required field
+      sender: None, // required field
+      name: None, // required field
+      details: None,
+      accepted_ms: 0,
+      damaged: false,
+      erased: false,
+      input: None,
+      results: None, // required field
+      forwards: None, // required field
+      receivers: None, // required field
+    }
+  }
+}
+
+pub struct FoundImageBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FoundImageBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_record(&mut self, record: u64) {
+    self.fbb_.push_slot::<u64>(FoundImage::VT_RECORD, record, 0);
+  }
+  #[inline]
+  pub fn add_image(&mut self, image: &ImageId) {
+    self.fbb_.push_slot_always::<&ImageId>(FoundImage::VT_IMAGE, image);
+  }
+  #[inline]
+  pub fn add_original(&mut self, original: &ImageId) {
+    self.fbb_.push_slot_always::<&ImageId>(FoundImage::VT_ORIGINAL, original);
+  }
+  #[inline]
+  pub fn add_original_record(&mut self, original_record: u64) {
+    self.fbb_.push_slot::<u64>(FoundImage::VT_ORIGINAL_RECORD, original_record, 0);
+  }
+  #[inline]
+  pub fn add_fingerprint(&mut self, fingerprint: &Fingerprint) {
+    self.fbb_.push_slot_always::<&Fingerprint>(FoundImage::VT_FINGERPRINT, fingerprint);
+  }
+  #[inline]
+  pub fn add_sender(&mut self, sender: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(FoundImage::VT_SENDER, sender);
+  }
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(FoundImage::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Details>>(FoundImage::VT_DETAILS, details);
+  }
+  #[inline]
+  pub fn add_accepted_ms(&mut self, accepted_ms: u64) {
+    self.fbb_.push_slot::<u64>(FoundImage::VT_ACCEPTED_MS, accepted_ms, 0);
+  }
+  #[inline]
+  pub fn add_damaged(&mut self, damaged: bool) {
+    self.fbb_.push_slot::<bool>(FoundImage::VT_DAMAGED, damaged, false);
+  }
+  #[inline]
+  pub fn add_erased(&mut self, erased: bool) {
+    self.fbb_.push_slot::<bool>(FoundImage::VT_ERASED, erased, false);
+  }
+  #[inline]
+  pub fn add_input(&mut self, input: u64) {
+    self.fbb_.push_slot_always::<u64>(FoundImage::VT_INPUT, input);
+  }
+  #[inline]
+  pub fn add_results(&mut self, results: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(FoundImage::VT_RESULTS, results);
+  }
+  #[inline]
+  pub fn add_forwards(&mut self, forwards: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(FoundImage::VT_FORWARDS, forwards);
+  }
+  #[inline]
+  pub fn add_receivers(&mut self, receivers: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Whereabouts<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(FoundImage::VT_RECEIVERS, receivers);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FoundImageBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    FoundImageBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<FoundImage<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, FoundImage::VT_IMAGE,"image");
+    self.fbb_.required(o, FoundImage::VT_ORIGINAL,"original");
+    self.fbb_.required(o, FoundImage::VT_FINGERPRINT,"fingerprint");
+    self.fbb_.required(o, FoundImage::VT_SENDER,"sender");
+    self.fbb_.required(o, FoundImage::VT_NAME,"name");
+    self.fbb_.required(o, FoundImage::VT_RESULTS,"results");
+    self.fbb_.required(o, FoundImage::VT_FORWARDS,"forwards");
+    self.fbb_.required(o, FoundImage::VT_RECEIVERS,"receivers");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for FoundImage<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("FoundImage");
+      ds.field("record", &self.record());
+      ds.field("image", &self.image());
+      ds.field("original", &self.original());
+      ds.field("original_record", &self.original_record());
+      ds.field("fingerprint", &self.fingerprint());
+      ds.field("sender", &self.sender());
+      ds.field("name", &self.name());
+      ds.field("details", &self.details());
+      ds.field("accepted_ms", &self.accepted_ms());
+      ds.field("damaged", &self.damaged());
+      ds.field("erased", &self.erased());
+      ds.field("input", &self.input());
+      ds.field("results", &self.results());
+      ds.field("forwards", &self.forwards());
+      ds.field("receivers", &self.receivers());
+      ds.finish()
+  }
+}
+pub enum FindingsOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Findings<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Findings<'a> {
+  type Inner = Findings<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Findings<'a> {
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 4;
+  pub const VT_NEXT: ::flatbuffers::VOffsetT = 6;
+  pub const VT_APPLIED: ::flatbuffers::VOffsetT = 8;
+  pub const VT_HISTORY: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Findings { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args FindingsArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Findings<'bldr>> {
+    let mut builder = FindingsBuilder::new(_fbb);
+    builder.add_applied(args.applied);
+    if let Some(x) = args.next { builder.add_next(x); }
+    if let Some(x) = args.history { builder.add_history(x); }
+    if let Some(x) = args.images { builder.add_images(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn images(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<FoundImage<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<FoundImage>>>>(Findings::VT_IMAGES, None).unwrap()}
+  }
+  #[inline]
+  pub fn next(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Findings::VT_NEXT, None)}
+  }
+  #[inline]
+  pub fn applied(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Findings::VT_APPLIED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn history(&self) -> Option<InboxHistory<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<InboxHistory>>(Findings::VT_HISTORY, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Findings<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<FoundImage>>>>("images", Self::VT_IMAGES, true)?
+     .visit_field::<u64>("next", Self::VT_NEXT, false)?
+     .visit_field::<u64>("applied", Self::VT_APPLIED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<InboxHistory>>("history", Self::VT_HISTORY, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct FindingsArgs<'a> {
+    pub images: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<FoundImage<'a>>>>>,
+    pub next: Option<u64>,
+    pub applied: u64,
+    pub history: Option<::flatbuffers::WIPOffset<InboxHistory<'a>>>,
+}
+impl<'a> Default for FindingsArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    FindingsArgs {
+      images: None, // required field
+      next: None,
+      applied: 0,
+      history: None,
+    }
+  }
+}
+
+pub struct FindingsBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FindingsBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_images(&mut self, images: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<FoundImage<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Findings::VT_IMAGES, images);
+  }
+  #[inline]
+  pub fn add_next(&mut self, next: u64) {
+    self.fbb_.push_slot_always::<u64>(Findings::VT_NEXT, next);
+  }
+  #[inline]
+  pub fn add_applied(&mut self, applied: u64) {
+    self.fbb_.push_slot::<u64>(Findings::VT_APPLIED, applied, 0);
+  }
+  #[inline]
+  pub fn add_history(&mut self, history: ::flatbuffers::WIPOffset<InboxHistory<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<InboxHistory>>(Findings::VT_HISTORY, history);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FindingsBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    FindingsBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Findings<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Findings::VT_IMAGES,"images");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Findings<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Findings");
+      ds.field("images", &self.images());
+      ds.field("next", &self.next());
+      ds.field("applied", &self.applied());
+      ds.field("history", &self.history());
       ds.finish()
   }
 }

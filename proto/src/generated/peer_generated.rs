@@ -726,10 +726,10 @@ pub mod ask {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_REQUEST: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_REQUEST: u8 = 17;
+pub const ENUM_MAX_LEADER_REQUEST: u8 = 19;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 18] = [
+pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 20] = [
   LeaderRequest::NONE,
   LeaderRequest::Register,
   LeaderRequest::OpenSession,
@@ -748,6 +748,8 @@ pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 18] = [
   LeaderRequest::Postpone,
   LeaderRequest::Restrict,
   LeaderRequest::SignIn,
+  LeaderRequest::ChangeHistory,
+  LeaderRequest::Forward,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -773,9 +775,11 @@ impl LeaderRequest {
   pub const Postpone: Self = Self(15);
   pub const Restrict: Self = Self(16);
   pub const SignIn: Self = Self(17);
+  pub const ChangeHistory: Self = Self(18);
+  pub const Forward: Self = Self(19);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 17;
+  pub const ENUM_MAX: u8 = 19;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Register,
@@ -795,6 +799,8 @@ impl LeaderRequest {
     Self::Postpone,
     Self::Restrict,
     Self::SignIn,
+    Self::ChangeHistory,
+    Self::Forward,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -817,6 +823,8 @@ impl LeaderRequest {
       Self::Postpone => Some("Postpone"),
       Self::Restrict => Some("Restrict"),
       Self::SignIn => Some("SignIn"),
+      Self::ChangeHistory => Some("ChangeHistory"),
+      Self::Forward => Some("Forward"),
       _ => None,
     }
   }
@@ -3076,6 +3084,200 @@ impl ::core::fmt::Debug for SignIn<'_> {
       ds.finish()
   }
 }
+pub enum ChangeHistoryOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ChangeHistory<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ChangeHistory<'a> {
+  type Inner = ChangeHistory<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ChangeHistory<'a> {
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ChangeHistory { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ChangeHistoryArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<ChangeHistory<'bldr>> {
+    let mut builder = ChangeHistoryBuilder::new(_fbb);
+    if let Some(x) = args.change { builder.add_change(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn change(&self) -> super::ids::HistoryChange<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::HistoryChange>>(ChangeHistory::VT_CHANGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ChangeHistory<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::HistoryChange>>("change", Self::VT_CHANGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ChangeHistoryArgs<'a> {
+    pub change: Option<::flatbuffers::WIPOffset<super::ids::HistoryChange<'a>>>,
+}
+impl<'a> Default for ChangeHistoryArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ChangeHistoryArgs {
+      change: None, // required field
+    }
+  }
+}
+
+pub struct ChangeHistoryBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeHistoryBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::HistoryChange<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::HistoryChange>>(ChangeHistory::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ChangeHistoryBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ChangeHistoryBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ChangeHistory<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, ChangeHistory::VT_CHANGE,"change");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ChangeHistory<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ChangeHistory");
+      ds.field("change", &self.change());
+      ds.finish()
+  }
+}
+pub enum ForwardOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Forward<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Forward<'a> {
+  type Inner = Forward<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Forward<'a> {
+  pub const VT_FORWARDING: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Forward { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ForwardArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Forward<'bldr>> {
+    let mut builder = ForwardBuilder::new(_fbb);
+    if let Some(x) = args.forwarding { builder.add_forwarding(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn forwarding(&self) -> super::ids::Forwarding<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Forwarding>>(Forward::VT_FORWARDING, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Forward<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Forwarding>>("forwarding", Self::VT_FORWARDING, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ForwardArgs<'a> {
+    pub forwarding: Option<::flatbuffers::WIPOffset<super::ids::Forwarding<'a>>>,
+}
+impl<'a> Default for ForwardArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ForwardArgs {
+      forwarding: None, // required field
+    }
+  }
+}
+
+pub struct ForwardBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_forwarding(&mut self, forwarding: ::flatbuffers::WIPOffset<super::ids::Forwarding<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Forwarding>>(Forward::VT_FORWARDING, forwarding);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ForwardBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Forward<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Forward::VT_FORWARDING,"forwarding");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Forward<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Forward");
+      ds.field("forwarding", &self.forwarding());
+      ds.finish()
+  }
+}
 }  // pub mod ask
 
 #[allow(unused_imports, dead_code)]
@@ -3086,10 +3288,10 @@ pub mod answer {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_ANSWER: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_ANSWER: u8 = 9;
+pub const ENUM_MAX_LEADER_ANSWER: u8 = 10;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 10] = [
+pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 11] = [
   LeaderAnswer::NONE,
   LeaderAnswer::Registered,
   LeaderAnswer::SessionOpened,
@@ -3100,6 +3302,7 @@ pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 10] = [
   LeaderAnswer::Refused,
   LeaderAnswer::Dropped,
   LeaderAnswer::InboxChanged,
+  LeaderAnswer::Forwarded,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -3117,9 +3320,10 @@ impl LeaderAnswer {
   pub const Refused: Self = Self(7);
   pub const Dropped: Self = Self(8);
   pub const InboxChanged: Self = Self(9);
+  pub const Forwarded: Self = Self(10);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 9;
+  pub const ENUM_MAX: u8 = 10;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Registered,
@@ -3131,6 +3335,7 @@ impl LeaderAnswer {
     Self::Refused,
     Self::Dropped,
     Self::InboxChanged,
+    Self::Forwarded,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -3145,6 +3350,7 @@ impl LeaderAnswer {
       Self::Refused => Some("Refused"),
       Self::Dropped => Some("Dropped"),
       Self::InboxChanged => Some("InboxChanged"),
+      Self::Forwarded => Some("Forwarded"),
       _ => None,
     }
   }
@@ -4171,6 +4377,103 @@ impl ::core::fmt::Debug for InboxChanged<'_> {
       ds.finish()
   }
 }
+pub enum ForwardedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Forwarded<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Forwarded<'a> {
+  type Inner = Forwarded<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Forwarded<'a> {
+  pub const VT_FORWARDED: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Forwarded { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ForwardedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Forwarded<'bldr>> {
+    let mut builder = ForwardedBuilder::new(_fbb);
+    if let Some(x) = args.forwarded { builder.add_forwarded(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn forwarded(&self) -> super::ids::Forwarded<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Forwarded>>(Forwarded::VT_FORWARDED, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Forwarded<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Forwarded>>("forwarded", Self::VT_FORWARDED, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ForwardedArgs<'a> {
+    pub forwarded: Option<::flatbuffers::WIPOffset<super::ids::Forwarded<'a>>>,
+}
+impl<'a> Default for ForwardedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ForwardedArgs {
+      forwarded: None, // required field
+    }
+  }
+}
+
+pub struct ForwardedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_forwarded(&mut self, forwarded: ::flatbuffers::WIPOffset<super::ids::Forwarded<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Forwarded>>(Forwarded::VT_FORWARDED, forwarded);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ForwardedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Forwarded<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Forwarded::VT_FORWARDED,"forwarded");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Forwarded<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Forwarded");
+      ds.field("forwarded", &self.forwarded());
+      ds.finish()
+  }
+}
 }  // pub mod answer
 
 #[allow(unused_imports, dead_code)]
@@ -4794,6 +5097,34 @@ impl<'a> Request<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_change_history(&self) -> Option<super::ask::ChangeHistory<'a>> {
+    if self.body_type() == super::ask::LeaderRequest::ChangeHistory {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::ask::ChangeHistory::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_forward(&self) -> Option<super::ask::Forward<'a>> {
+    if self.body_type() == super::ask::LeaderRequest::Forward {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::ask::Forward::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Request<'_> {
@@ -4824,6 +5155,8 @@ impl ::flatbuffers::Verifiable for Request<'_> {
           super::ask::LeaderRequest::Postpone => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Postpone>>("super::ask::LeaderRequest::Postpone", pos),
           super::ask::LeaderRequest::Restrict => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Restrict>>("super::ask::LeaderRequest::Restrict", pos),
           super::ask::LeaderRequest::SignIn => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::SignIn>>("super::ask::LeaderRequest::SignIn", pos),
+          super::ask::LeaderRequest::ChangeHistory => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeHistory>>("super::ask::LeaderRequest::ChangeHistory", pos),
+          super::ask::LeaderRequest::Forward => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Forward>>("super::ask::LeaderRequest::Forward", pos),
           _ => Ok(()),
         }
      })?
@@ -5015,6 +5348,20 @@ impl ::core::fmt::Debug for Request<'_> {
         },
         super::ask::LeaderRequest::SignIn => {
           if let Some(x) = self.body_as_sign_in() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::ask::LeaderRequest::ChangeHistory => {
+          if let Some(x) = self.body_as_change_history() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::ask::LeaderRequest::Forward => {
+          if let Some(x) = self.body_as_forward() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
@@ -5212,6 +5559,20 @@ impl<'a> Answer<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_forwarded(&self) -> Option<super::answer::Forwarded<'a>> {
+    if self.body_type() == super::answer::LeaderAnswer::Forwarded {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::answer::Forwarded::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Answer<'_> {
@@ -5232,6 +5593,7 @@ impl ::flatbuffers::Verifiable for Answer<'_> {
           super::answer::LeaderAnswer::Refused => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Refused>>("super::answer::LeaderAnswer::Refused", pos),
           super::answer::LeaderAnswer::Dropped => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Dropped>>("super::answer::LeaderAnswer::Dropped", pos),
           super::answer::LeaderAnswer::InboxChanged => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::InboxChanged>>("super::answer::LeaderAnswer::InboxChanged", pos),
+          super::answer::LeaderAnswer::Forwarded => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Forwarded>>("super::answer::LeaderAnswer::Forwarded", pos),
           _ => Ok(()),
         }
      })?
@@ -5352,6 +5714,13 @@ impl ::core::fmt::Debug for Answer<'_> {
         },
         super::answer::LeaderAnswer::InboxChanged => {
           if let Some(x) = self.body_as_inbox_changed() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::answer::LeaderAnswer::Forwarded => {
+          if let Some(x) = self.body_as_forwarded() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

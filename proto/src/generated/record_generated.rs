@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 31;
+pub const ENUM_MAX_RECORD_BODY: u8 = 33;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 32] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 34] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -48,6 +48,8 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 32] = [
   RecordBody::Restrict,
   RecordBody::SignIn,
   RecordBody::Capacity,
+  RecordBody::ChangeHistory,
+  RecordBody::Forward,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -87,9 +89,11 @@ impl RecordBody {
   pub const Restrict: Self = Self(29);
   pub const SignIn: Self = Self(30);
   pub const Capacity: Self = Self(31);
+  pub const ChangeHistory: Self = Self(32);
+  pub const Forward: Self = Self(33);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 31;
+  pub const ENUM_MAX: u8 = 33;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -123,6 +127,8 @@ impl RecordBody {
     Self::Restrict,
     Self::SignIn,
     Self::Capacity,
+    Self::ChangeHistory,
+    Self::Forward,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -159,6 +165,8 @@ impl RecordBody {
       Self::Restrict => Some("Restrict"),
       Self::SignIn => Some("SignIn"),
       Self::Capacity => Some("Capacity"),
+      Self::ChangeHistory => Some("ChangeHistory"),
+      Self::Forward => Some("Forward"),
       _ => None,
     }
   }
@@ -3876,6 +3884,269 @@ impl ::core::fmt::Debug for Capacity<'_> {
       ds.finish()
   }
 }
+pub enum ChangeHistoryOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ChangeHistory<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ChangeHistory<'a> {
+  type Inner = ChangeHistory<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ChangeHistory<'a> {
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ChangeHistory { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ChangeHistoryArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<ChangeHistory<'bldr>> {
+    let mut builder = ChangeHistoryBuilder::new(_fbb);
+    if let Some(x) = args.change { builder.add_change(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn change(&self) -> super::ids::HistoryChange<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::HistoryChange>>(ChangeHistory::VT_CHANGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ChangeHistory<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::HistoryChange>>("change", Self::VT_CHANGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ChangeHistoryArgs<'a> {
+    pub change: Option<::flatbuffers::WIPOffset<super::ids::HistoryChange<'a>>>,
+}
+impl<'a> Default for ChangeHistoryArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ChangeHistoryArgs {
+      change: None, // required field
+    }
+  }
+}
+
+pub struct ChangeHistoryBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeHistoryBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::HistoryChange<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::HistoryChange>>(ChangeHistory::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ChangeHistoryBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ChangeHistoryBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ChangeHistory<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, ChangeHistory::VT_CHANGE,"change");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ChangeHistory<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ChangeHistory");
+      ds.field("change", &self.change());
+      ds.finish()
+  }
+}
+pub enum ForwardOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Forward<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Forward<'a> {
+  type Inner = Forward<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Forward<'a> {
+  pub const VT_SESSION: ::flatbuffers::VOffsetT = 4;
+  pub const VT_SOURCE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_PREVIOUS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 10;
+  pub const VT_FINISHES: ::flatbuffers::VOffsetT = 12;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Forward { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ForwardArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Forward<'bldr>> {
+    let mut builder = ForwardBuilder::new(_fbb);
+    builder.add_previous(args.previous);
+    builder.add_session(args.session);
+    if let Some(x) = args.receivers { builder.add_receivers(x); }
+    if let Some(x) = args.source { builder.add_source(x); }
+    builder.add_finishes(args.finishes);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn session(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Forward::VT_SESSION, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn source(&self) -> &'a super::ids::InboxPlace {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::InboxPlace>(Forward::VT_SOURCE, None).unwrap()}
+  }
+  #[inline]
+  pub fn previous(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Forward::VT_PREVIOUS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn receivers(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Forward::VT_RECEIVERS, None).unwrap()}
+  }
+  #[inline]
+  pub fn finishes(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Forward::VT_FINISHES, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Forward<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("session", Self::VT_SESSION, false)?
+     .visit_field::<super::ids::InboxPlace>("source", Self::VT_SOURCE, true)?
+     .visit_field::<u64>("previous", Self::VT_PREVIOUS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("receivers", Self::VT_RECEIVERS, true)?
+     .visit_field::<bool>("finishes", Self::VT_FINISHES, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ForwardArgs<'a> {
+    pub session: u64,
+    pub source: Option<&'a super::ids::InboxPlace>,
+    pub previous: u64,
+    pub receivers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub finishes: bool,
+}
+impl<'a> Default for ForwardArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ForwardArgs {
+      session: 0,
+      source: None, // required field
+      previous: 0,
+      receivers: None, // required field
+      finishes: false,
+    }
+  }
+}
+
+pub struct ForwardBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_session(&mut self, session: u64) {
+    self.fbb_.push_slot::<u64>(Forward::VT_SESSION, session, 0);
+  }
+  #[inline]
+  pub fn add_source(&mut self, source: &super::ids::InboxPlace) {
+    self.fbb_.push_slot_always::<&super::ids::InboxPlace>(Forward::VT_SOURCE, source);
+  }
+  #[inline]
+  pub fn add_previous(&mut self, previous: u64) {
+    self.fbb_.push_slot::<u64>(Forward::VT_PREVIOUS, previous, 0);
+  }
+  #[inline]
+  pub fn add_receivers(&mut self, receivers: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<&'b  str>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Forward::VT_RECEIVERS, receivers);
+  }
+  #[inline]
+  pub fn add_finishes(&mut self, finishes: bool) {
+    self.fbb_.push_slot::<bool>(Forward::VT_FINISHES, finishes, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ForwardBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Forward<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Forward::VT_SOURCE,"source");
+    self.fbb_.required(o, Forward::VT_RECEIVERS,"receivers");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Forward<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Forward");
+      ds.field("session", &self.session());
+      ds.field("source", &self.source());
+      ds.field("previous", &self.previous());
+      ds.field("receivers", &self.receivers());
+      ds.field("finishes", &self.finishes());
+      ds.finish()
+  }
+}
 pub enum RecordOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -4377,6 +4648,34 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_change_history(&self) -> Option<ChangeHistory<'a>> {
+    if self.body_type() == RecordBody::ChangeHistory {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { ChangeHistory::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_forward(&self) -> Option<Forward<'a>> {
+    if self.body_type() == RecordBody::Forward {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Forward::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -4419,6 +4718,8 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::Restrict => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Restrict>>("RecordBody::Restrict", pos),
           RecordBody::SignIn => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<SignIn>>("RecordBody::SignIn", pos),
           RecordBody::Capacity => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Capacity>>("RecordBody::Capacity", pos),
+          RecordBody::ChangeHistory => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<ChangeHistory>>("RecordBody::ChangeHistory", pos),
+          RecordBody::Forward => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Forward>>("RecordBody::Forward", pos),
           _ => Ok(()),
         }
      })?
@@ -4700,6 +5001,20 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::Capacity => {
           if let Some(x) = self.body_as_capacity() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::ChangeHistory => {
+          if let Some(x) = self.body_as_change_history() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::Forward => {
+          if let Some(x) = self.body_as_forward() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

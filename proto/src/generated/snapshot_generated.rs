@@ -639,6 +639,7 @@ impl<'a> Head<'a> {
   pub const VT_HAS_OWN_IMAGES_MAX: ::flatbuffers::VOffsetT = 44;
   pub const VT_HAS_OWN_BYTES_MAX: ::flatbuffers::VOffsetT = 46;
   pub const VT_CAPACITIES: ::flatbuffers::VOffsetT = 48;
+  pub const VT_RETAIN_MS: ::flatbuffers::VOffsetT = 50;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -650,6 +651,7 @@ impl<'a> Head<'a> {
     args: &'args HeadArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Head<'bldr>> {
     let mut builder = HeadBuilder::new(_fbb);
+    builder.add_retain_ms(args.retain_ms);
     builder.add_chain(args.chain);
     builder.add_inbox_bytes_max(args.inbox_bytes_max);
     builder.add_inbox_images_max(args.inbox_images_max);
@@ -838,6 +840,13 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Capacity>>>>(Head::VT_CAPACITIES, None)}
   }
+  #[inline]
+  pub fn retain_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Head::VT_RETAIN_MS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -869,6 +878,7 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<bool>("has_own_images_max", Self::VT_HAS_OWN_IMAGES_MAX, false)?
      .visit_field::<bool>("has_own_bytes_max", Self::VT_HAS_OWN_BYTES_MAX, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Capacity>>>>("capacities", Self::VT_CAPACITIES, false)?
+     .visit_field::<u64>("retain_ms", Self::VT_RETAIN_MS, false)?
      .finish();
     Ok(())
   }
@@ -897,6 +907,7 @@ pub struct HeadArgs<'a> {
     pub has_own_images_max: bool,
     pub has_own_bytes_max: bool,
     pub capacities: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Capacity<'a>>>>>,
+    pub retain_ms: u64,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -925,6 +936,7 @@ impl<'a> Default for HeadArgs<'a> {
       has_own_images_max: false,
       has_own_bytes_max: false,
       capacities: None,
+      retain_ms: 0,
     }
   }
 }
@@ -1027,6 +1039,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Head::VT_CAPACITIES, capacities);
   }
   #[inline]
+  pub fn add_retain_ms(&mut self, retain_ms: u64) {
+    self.fbb_.push_slot::<u64>(Head::VT_RETAIN_MS, retain_ms, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -1069,6 +1085,7 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("has_own_images_max", &self.has_own_images_max());
       ds.field("has_own_bytes_max", &self.has_own_bytes_max());
       ds.field("capacities", &self.capacities());
+      ds.field("retain_ms", &self.retain_ms());
       ds.finish()
   }
 }
@@ -1094,6 +1111,7 @@ impl<'a> Extra<'a> {
   pub const VT_EXPIRED: ::flatbuffers::VOffsetT = 10;
   pub const VT_DROPPED: ::flatbuffers::VOffsetT = 12;
   pub const VT_POSTPONED: ::flatbuffers::VOffsetT = 14;
+  pub const VT_RETENTION: ::flatbuffers::VOffsetT = 16;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1108,6 +1126,7 @@ impl<'a> Extra<'a> {
     builder.add_dropped(args.dropped);
     builder.add_expired(args.expired);
     builder.add_since_ms(args.since_ms);
+    if let Some(x) = args.retention { builder.add_retention(x); }
     if let Some(x) = args.postponed { builder.add_postponed(x); }
     if let Some(x) = args.rules { builder.add_rules(x); }
     builder.add_pool(args.pool);
@@ -1157,6 +1176,13 @@ impl<'a> Extra<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Postponed>>(Extra::VT_POSTPONED, None)}
   }
+  #[inline]
+  pub fn retention(&self) -> Option<super::ids::Retention<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Retention>>(Extra::VT_RETENTION, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Extra<'_> {
@@ -1171,6 +1197,7 @@ impl ::flatbuffers::Verifiable for Extra<'_> {
      .visit_field::<u64>("expired", Self::VT_EXPIRED, false)?
      .visit_field::<u64>("dropped", Self::VT_DROPPED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Postponed>>("postponed", Self::VT_POSTPONED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Retention>>("retention", Self::VT_RETENTION, false)?
      .finish();
     Ok(())
   }
@@ -1182,6 +1209,7 @@ pub struct ExtraArgs<'a> {
     pub expired: u64,
     pub dropped: u64,
     pub postponed: Option<::flatbuffers::WIPOffset<super::ids::Postponed<'a>>>,
+    pub retention: Option<::flatbuffers::WIPOffset<super::ids::Retention<'a>>>,
 }
 impl<'a> Default for ExtraArgs<'a> {
   #[inline]
@@ -1193,6 +1221,7 @@ impl<'a> Default for ExtraArgs<'a> {
       expired: 0,
       dropped: 0,
       postponed: None,
+      retention: None,
     }
   }
 }
@@ -1227,6 +1256,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ExtraBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Postponed>>(Extra::VT_POSTPONED, postponed);
   }
   #[inline]
+  pub fn add_retention(&mut self, retention: ::flatbuffers::WIPOffset<super::ids::Retention<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Retention>>(Extra::VT_RETENTION, retention);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ExtraBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ExtraBuilder {
@@ -1251,6 +1284,7 @@ impl ::core::fmt::Debug for Extra<'_> {
       ds.field("expired", &self.expired());
       ds.field("dropped", &self.dropped());
       ds.field("postponed", &self.postponed());
+      ds.field("retention", &self.retention());
       ds.finish()
   }
 }

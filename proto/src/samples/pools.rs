@@ -49,7 +49,15 @@ pub(super) fn status(usual: InboxStatus) -> InboxStatus {
 }
 
 pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> Piece {
-    let extra = Some(ExtraItem { is_pool: true, rules: RULES, since_ms: 11, expired: 4, dropped: 5, postponed: None });
+    let extra = Some(ExtraItem {
+        is_pool: true,
+        rules: RULES,
+        since_ms: 11,
+        expired: 4,
+        dropped: 5,
+        postponed: None,
+        retention: None,
+    });
     let (id, place, record) = (inbox.inbox, InboxSeq(14), LogIndex(800));
     Piece {
         inboxes: vec![InboxItem { extra, ..inbox }],

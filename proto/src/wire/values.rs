@@ -8,6 +8,7 @@ use super::{Arg, DecodeError, Encoder, Item, Offset, Put, Take, with};
 use crate::chain::Checkpoint;
 use crate::client::{CoreStatus, RoleKind};
 use crate::error::Refusal;
+use crate::finding::Fate;
 use crate::generated::{answer, ask, ids, peer, record, reply, snapshot};
 use crate::grants::KeyId;
 use crate::ids::{
@@ -111,6 +112,7 @@ arg!(Option<ids::U128>: |out| -> Option<&'a ids::U128> { out.as_ref() });
 arg!(ask::LeaderRequest: |code| -> Self { *code });
 arg!(answer::LeaderAnswer: |code| -> Self { *code });
 arg!(record::RecordBody: |code| -> Self { *code });
+arg!(ids::HistoryAction: |code| -> Self { *code });
 arg!(ids::InboxAction: |code| -> Self { *code });
 
 stored! {
@@ -143,6 +145,7 @@ stored! {
     RoleKind: |&role, _| -> u8 { role as u8 },
         |code: u8| known("role", code, RoleKind::ALL.get(usize::from(code)).copied());
     Stage: |&stage, _| -> u8 { stage as u8 }, |code: u8| known("stage", code, Stage::ALL.get(usize::from(code)).copied());
+    Fate: |&fate, _| -> u8 { fate as u8 }, |code: u8| known("fate", code, Fate::ALL.get(usize::from(code)).copied());
     Back: |&how, _| -> u8 { how as u8 }, |code: u8| known("how", code, Back::ALL.get(usize::from(code)).copied());
     Retries: |&retries, _| -> u8 { retries as u8 },
         |code: u8| known("retries", code, Retries::ALL.get(usize::from(code)).copied());

@@ -1,0 +1,87 @@
+//! The rules for what is asked and said about history.
+
+use super::{
+    CheckError, at_least_one, client_name, file_name, fingerprint, image, inbox, inner_name, length, range,
+    receiver_names,
+};
+use crate::finding::{Findings, Query};
+use crate::history::{FORWARD_RECEIVERS_MAX, Forward, Forwarding, HistoryAction, HistoryChange};
+use crate::limits::{INNER_NAME_BYTES_MAX, PATH_BYTES_MAX, SEQUENCE_MAX, WAITING_PAGE};
+use crate::pools::PLACES_MAX;
+use crate::rules::KEEP_MS_MAX;
+
+impl HistoryChange {
+    /// Whether it keeps the rules.
+    pub fn check(&self) -> Result<(), CheckError> {
+        let of_cluster = || length("name", self.name.len(), 0, 0).and(range("inbox", self.inbox.0, 0, 0));
+        let of_inbox = || client_name("name", &self.name).and(inbox(self.inbox));
+        match self.body {
+            HistoryAction::Retain { retention } => of_inbox().and(range(
+                "for_ms",
+                retention.and_then(|retention| retention.for_ms).unwrap_or(0),
+                0,
+                KEEP_MS_MAX,
+            )),
+            HistoryAction::RetainByDefault { for_ms } => of_cluster().and(range("for_ms", for_ms, 0, KEEP_MS_MAX)),
+            HistoryAction::DeleteWaiting { .. } | HistoryAction::DeleteRetained { .. } => of_inbox(),
+            HistoryAction::Erase { .. } => of_cluster().or_else(|_| of_inbox()),
+            HistoryAction::Trim { .. } => of_cluster(),
+        }
+    }
+}
+
+impl Forwarding {
+    /// Whether it keeps the rules.
+    pub fn check(&self) -> Result<(), CheckError> {
+        client_name("sender", &self.sender)?;
+        client_name("name", &self.name)?;
+        inbox(self.inbox)?;
+        length("places", self.places.len(), 0, PLACES_MAX)?;
+        let mut previous = 0;
+        for place in &self.places {
+            range("the next of the ascending places", place.0, previous + 1, SEQUENCE_MAX - 1)?;
+            previous = place.0;
+        }
+        receivers(&self.receivers)
+    }
+}
+
+impl Forward {
+    pub(super) fn check(&self) -> Result<(), CheckError> {
+        at_least_one("session", self.session.0)?;
+        inbox(self.source.0)?;
+        range("source", self.source.1.0, 1, SEQUENCE_MAX - 1)?;
+        receivers(&self.receivers)
+    }
+}
+
+impl Query {
+    /// Whether it keeps the rules.
+    pub fn check(&self) -> Result<(), CheckError> {
+        match self.name.is_empty() {
+            true => range("fates", self.fates.into(), 0, 0)?,
+            false => inner_name("name", &self.name)?,
+        }
+        range("limit", self.limit.into(), 1, WAITING_PAGE as u64)?;
+        length("sender", self.sender.len(), 0, INNER_NAME_BYTES_MAX)?;
+        length("path", self.path.len(), 0, PATH_BYTES_MAX)
+    }
+}
+
+impl Findings {
+    pub(super) fn check(&self) -> Result<(), CheckError> {
+        length("images", self.images.len(), 0, WAITING_PAGE)?;
+        for found in &self.images {
+            image(found.image)?;
+            fingerprint(found.fingerprint)?;
+            inner_name("images.sender", &found.sender)?;
+            file_name(found.description.name())?;
+        }
+        Ok(())
+    }
+}
+
+fn receivers(names: &[String]) -> Result<(), CheckError> {
+    length("receivers", names.len(), 1, FORWARD_RECEIVERS_MAX)?;
+    receiver_names(names, false)
+}

@@ -1,0 +1,186 @@
+//! History: received images stay in their inbox for a while. They can be found, forwarded without their bytes, and erased. All of
+//! this needs `Version::HISTORY`. See `docs/design/history.md`.
+
+use wire_derive::Wire;
+
+use crate::ids::{ImageId, InboxId, InboxSeq, LogIndex, SessionId};
+
+/// For how long a new cluster retains received images.
+pub const DEFAULT_RETAIN_MS: u64 = 86_400_000;
+/// Inboxes in one `Histories` on the wire.
+pub const HISTORIES_PAGE: usize = 1024;
+/// Receivers of a forward. Each record has their names.
+pub const FORWARD_RECEIVERS_MAX: usize = 16;
+/// The content type of an erased image that keeps its place in an ordered inbox. It is delivered as damaged.
+pub const ERASED_TYPE: &str = "application/x-heliograph-erased";
+
+/// What an inbox was told to retain. It never gives way to new images.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::Retention)]
+#[non_exhaustive]
+pub struct Retention {
+    /// For how long after it was received an image stays, by log time; `None` for no limit.
+    pub for_ms: Option<u64>,
+    /// Beyond so many bytes, those go that were received first; `None` for no limit.
+    pub bytes: Option<u64>,
+}
+
+impl Retention {
+    /// Nothing is retained.
+    pub const OFF: Retention = Retention::new(Some(0), None);
+
+    /// With these limits.
+    pub const fn new(for_ms: Option<u64>, bytes: Option<u64>) -> Retention {
+        Retention { for_ms, bytes }
+    }
+
+    /// Whether nothing is retained.
+    pub fn is_off(&self) -> bool {
+        self.for_ms == Some(0) || self.bytes == Some(0)
+    }
+}
+
+/// What one inbox retains.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::InboxHistory)]
+#[non_exhaustive]
+pub struct InboxHistory {
+    /// The receiver.
+    pub name: String,
+    /// Its inbox.
+    pub inbox: InboxId,
+    /// `None` if it has the cluster's default.
+    pub retention: Option<Retention>,
+    /// Retained images.
+    pub images: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// When the first of them was received, in milliseconds since 1970; 0 if there is none.
+    pub oldest_ms: u64,
+}
+
+/// What the cluster retains.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::Histories)]
+#[non_exhaustive]
+pub struct Histories {
+    /// For how long inboxes without a retention of their own retain; 0 if they do not.
+    pub default_ms: u64,
+    /// How many images they may retain together now.
+    pub default_images_max: u64,
+    /// The same for their room on disk, of one copy.
+    pub default_bytes_max: u64,
+    /// Retained images of which no node has the bytes any more.
+    pub damaged: u64,
+    /// The inboxes that the key may read, if they retain images or have a retention of their own. Ordered by id.
+    pub inboxes: Vec<InboxHistory>,
+}
+
+/// A change of what is retained. It is a request, and then its record. Each may be repeated without harm.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::HistoryChange)]
+pub struct HistoryChange {
+    /// The receiver; empty for the whole cluster.
+    pub name: String,
+    /// Its inbox; 0 for the whole cluster.
+    pub inbox: InboxId,
+    /// What is to be done.
+    #[wire(union)]
+    pub body: HistoryAction,
+}
+
+impl HistoryChange {
+    /// A change of the whole cluster.
+    pub fn of_cluster(body: HistoryAction) -> HistoryChange {
+        HistoryChange { name: String::new(), inbox: InboxId(0), body }
+    }
+}
+
+/// See `HistoryChange`. One that deletes takes a bounded number of images, and says whether it is unfinished.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(union = ids::HistoryAction, of = ids::HistoryChange)]
+pub enum HistoryAction {
+    /// Sets the retention of an inbox.
+    Retain {
+        /// `None` for the cluster's default.
+        retention: Option<Retention>,
+    },
+    /// Sets the cluster's default.
+    RetainByDefault {
+        /// See `Histories::default_ms`.
+        for_ms: u64,
+    },
+    /// Deletes images that wait in an ordered inbox, and does not retain them.
+    DeleteWaiting {
+        /// The last place.
+        upto: InboxSeq,
+    },
+    /// Deletes images that an inbox retains.
+    DeleteRetained {
+        /// The last place.
+        upto: InboxSeq,
+    },
+    /// Removes an image from an inbox. Of the cluster: removes its bytes, and every image that shares them.
+    Erase {
+        /// Its record.
+        record: LogIndex,
+        /// The id under which its bytes are stored.
+        original: ImageId,
+    },
+    /// Of the cluster: deletes retained images that are over a limit, and goes on erasing.
+    Trim {
+        /// So much of the default history gives way besides.
+        bytes: u64,
+    },
+}
+
+/// Asks that images of an inbox be sent to receivers again, in the order of their places.
+///
+/// The session forwards each place at most once, and only ascending ones. So the request may be repeated, also by another process.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::Forwarding)]
+pub struct Forwarding {
+    /// Who sends.
+    pub sender: String,
+    /// The secret of its session. An unknown one opens the session, and forwards nothing yet.
+    pub key: u128,
+    /// The receiver that has the images.
+    pub name: String,
+    /// Its inbox.
+    pub inbox: InboxId,
+    /// Ascending; at most `PLACES_MAX`.
+    pub places: Vec<InboxSeq>,
+    /// Who gets them.
+    pub receivers: Vec<String>,
+    /// They wait in a pool, and each forward is the result that finishes its image.
+    pub finishes: bool,
+}
+
+/// How far a session has forwarded.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::Forwarded)]
+#[non_exhaustive]
+pub struct Forwarded {
+    /// A forward's id is this session, and the place of its source as the sequence.
+    pub session: SessionId,
+    /// The last place that it has forwarded; 0 if none.
+    pub upto: InboxSeq,
+    /// Later places of the request whose images are gone or damaged. It goes on only without them.
+    pub missing: Vec<InboxSeq>,
+}
+
+/// The record of one forward. It is judged when it is applied, and changes nothing unless it counts.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = record::Forward)]
+pub struct Forward {
+    /// See `Forwarded::session`.
+    pub session: SessionId,
+    /// Where the image waits, or is retained.
+    pub source: (InboxId, InboxSeq),
+    /// The session must have forwarded this place before; 0 for none.
+    pub previous: InboxSeq,
+    /// Who gets it.
+    pub receivers: Vec<String>,
+    /// See `Forwarding::finishes`.
+    pub finishes: bool,
+}

@@ -1,0 +1,109 @@
+//! The samples about history.
+
+use crate::client::{ClientReply, ClientRequest};
+use crate::description::{Description, Details};
+use crate::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
+use crate::history::{
+    Forward, Forwarded, Forwarding, Histories, HistoryAction, HistoryChange, InboxHistory, Retention,
+};
+use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
+use crate::record::RecordBody;
+
+const IMAGE: ImageId = ImageId { session: SessionId(9), sequence: Sequence(2) };
+const RETENTION: Option<Retention> = Some(Retention::new(Some(7000), Some(1 << 41)));
+
+pub(super) fn change(body: HistoryAction) -> HistoryChange {
+    HistoryChange { name: "detect".into(), inbox: InboxId(4), body }
+}
+
+pub(super) fn forwarding() -> Forwarding {
+    Forwarding {
+        sender: "ops".into(),
+        key: 5,
+        name: "detect".into(),
+        inbox: InboxId(4),
+        places: vec![InboxSeq(6), InboxSeq(8)],
+        receivers: vec!["review".into()],
+        finishes: true,
+    }
+}
+
+pub(super) fn forwarded() -> Forwarded {
+    Forwarded { session: SessionId(9), upto: InboxSeq(6), missing: vec![InboxSeq(8)] }
+}
+
+pub(super) fn records() -> impl Iterator<Item = RecordBody> {
+    let changes = [
+        change(HistoryAction::Retain { retention: RETENTION }),
+        change(HistoryAction::DeleteWaiting { upto: InboxSeq(6) }),
+        change(HistoryAction::DeleteRetained { upto: InboxSeq(7) }),
+        change(HistoryAction::Erase { record: LogIndex(12), original: IMAGE }),
+        HistoryChange::of_cluster(HistoryAction::RetainByDefault { for_ms: 8000 }),
+        HistoryChange::of_cluster(HistoryAction::Trim { bytes: 500 }),
+    ];
+    let forward = Forward {
+        session: SessionId(9),
+        source: (InboxId(4), InboxSeq(8)),
+        previous: InboxSeq(6),
+        receivers: vec!["review".into()],
+        finishes: true,
+    };
+    changes.into_iter().map(RecordBody::ChangeHistory).chain([RecordBody::Forward(forward)])
+}
+
+pub(super) fn requests(request: RequestId) -> Vec<ClientRequest> {
+    let query = Query {
+        since_ms: Some(-1),
+        modified_until_ms: Some(0),
+        image: Some(IMAGE),
+        path: "*.png".into(),
+        fates: Fate::Received.bit(),
+        ..Query::of("detect").at(6)
+    };
+    vec![
+        ClientRequest::Query { request, query: Box::new(query) },
+        ClientRequest::Histories { request, first: InboxId(4) },
+        ClientRequest::ChangeHistory { request, change: change(HistoryAction::Retain { retention: None }) },
+        ClientRequest::Forward { request, forwarding: forwarding() },
+        ClientRequest::Peek { request, name: "detect".into(), seq: InboxSeq(6), offset: 0, with_history: true },
+    ]
+}
+
+pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
+    let history = InboxHistory {
+        name: "detect".into(),
+        inbox: InboxId(4),
+        retention: RETENTION,
+        images: 1,
+        bytes: 2,
+        oldest_ms: 3,
+    };
+    let details = Details::default().with_origin("camera@west").expect("it is a name");
+    let image = FoundImage {
+        record: LogIndex(12),
+        image: IMAGE,
+        fingerprint: Fingerprint { length: 2, checksum: 1 },
+        sender: "ops".into(),
+        description: Description::new("a.png", details).expect("there is no path"),
+        input: Some(LogIndex(11)),
+        results: vec![LogIndex(13)],
+        receivers: vec![Whereabouts {
+            name: "detect".into(),
+            fate: Fate::Failed,
+            reason: "no cat".into(),
+            ..Whereabouts::default()
+        }],
+        ..FoundImage::default()
+    };
+    let findings =
+        Findings { images: vec![image], next: Some(7), applied: LogIndex(14), history: Some(history.clone()) };
+    vec![
+        ClientReply::Findings { request, findings },
+        ClientReply::Histories {
+            request,
+            histories: Histories { default_ms: 8000, inboxes: vec![history], ..Histories::default() },
+            next: InboxId(5),
+        },
+        ClientReply::Forwarded { request, forwarded: forwarded() },
+    ]
+}
