@@ -388,6 +388,12 @@ impl Stages {
             ClientRequest::ChangeInbox { request, change, worker } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::ChangeInbox(change, worker));
             }
+            ClientRequest::ChangeHistory { request, change } => {
+                self.clients.ask(cx, conn, request, LeaderRequest::ChangeHistory(change));
+            }
+            ClientRequest::Forward { request, forwarding } => {
+                self.clients.ask(cx, conn, request, LeaderRequest::Forward(forwarding));
+            }
             ClientRequest::Postpone { request, postponement } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::Postpone(postponement));
             }

@@ -359,7 +359,12 @@ impl Running {
     /// receivers, the node of a worker, and the node that set a read barrier. Whoever asked for the record gets an answer anyway.
     fn widen(&self, audience: &mut Audience, index: LogIndex, record: &RecordBody, outcome: &Outcome) {
         let is_work = matches!(record, RecordBody::ChangeInbox(change, _) if change.body.is_work());
-        if !is_work && !matches!(record, RecordBody::Ready(_) | RecordBody::Acked { .. } | RecordBody::Probe { .. }) {
+        if !is_work
+            && !matches!(
+                record,
+                RecordBody::Ready(_) | RecordBody::Forward(_) | RecordBody::Acked { .. } | RecordBody::Probe { .. }
+            )
+        {
             *audience = Audience::All;
         } else if let Some(fresh) = outcome.accepted() {
             let receivers = self.state.names_of(fresh);

@@ -12,8 +12,11 @@ mod chain;
 mod changes;
 mod copies;
 mod descriptions;
+mod fates;
+mod forwards;
 mod frozen;
 mod grants;
+mod history;
 mod image_rows;
 mod inboxes;
 mod interned;
@@ -30,6 +33,9 @@ mod postponed;
 mod reader;
 mod rebuild;
 mod rebuild_pages;
+mod retained_rows;
+mod retention;
+mod scan;
 mod search;
 mod session_rows;
 mod sessions;
@@ -59,7 +65,7 @@ pub use self::chain::{Chain, Likeness};
 pub use self::copies::Wanting;
 pub(crate) use self::descriptions::{Descriptions, TextPage};
 use self::frozen::Frozen;
-use self::image_rows::ImageRows;
+use self::image_rows::{ImageRows, LEFT};
 use self::items::{Holders, Inbox, Postponements, ReadyState, Receivers, Slips};
 pub use self::links::text_of_unknown;
 pub use self::memory::{Remembered, Waiting};
@@ -70,13 +76,15 @@ pub use self::pools::text_of_pool;
 pub(crate) use self::reader::Fetched;
 pub use self::reader::Reader;
 pub use self::rebuild::{BadSnapshot, Rebuild};
+use self::retained_rows::RetainedRows;
+pub use self::scan::Scan;
 use self::session_rows::SessionRows;
 pub use self::sessions::{Standing, content_of, earlier_content_of, with_input};
 pub use self::tables::images_in;
 pub(crate) use self::tables::{PageId, Tables, texts_of};
 pub(crate) use self::texts::Texts;
 #[cfg(all(test, feature = "mutants"))]
-pub(crate) use self::{frozen::tests::Life, rebuild::picture};
+pub(crate) use self::{frozen::tests::Life, history::tests::Site, rebuild::picture};
 use crate::seam::io::Claim;
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 use crate::seam::mutant::Mutant;
@@ -98,6 +106,8 @@ pub enum Outcome {
     Result(Vec<InboxId>, Vec<Freed>),
     /// What a change of an inbox did or why it could not, and the records that nobody waits for any more.
     Inbox(Result<InboxChanged, (Refusal, String)>, Vec<Freed>),
+    /// What a change of history did, the inboxes that have lost waiting images, and the bytes that nobody needs any more.
+    History(InboxChanged, Vec<InboxId>, Vec<Freed>),
     /// A `Ready` record that does not count: it came out of turn, or what it says is not true any more.
     Ignored,
     /// What was acknowledged, clamped, and the records whose last receiver acknowledged.
@@ -141,6 +151,7 @@ impl Outcome {
             Outcome::Acked(_, freed)
             | Outcome::Result(_, freed)
             | Outcome::Inbox(_, freed)
+            | Outcome::History(_, _, freed)
             | Outcome::Lost(freed, _)
             | Outcome::Dropped(_, freed)
             | Outcome::Copying(_, freed)
@@ -157,7 +168,7 @@ pub struct Freed {
     pub image: ImageId,
     /// Its record.
     pub index: LogIndex,
-    /// The holders that may free the bytes.
+    /// The holders that may free the bytes. None if they are still needed, and only the wait for receivers is over.
     pub holders: Arc<[Holder]>,
 }
 
@@ -197,6 +208,8 @@ pub struct State {
     sessions: SessionRows,
     readies: ImageRows,
     places: Table<2, 3>, // inbox, place, record
+    retained: RetainedRows,
+    retain_ms: u64, // by default
     pub(crate) descriptions: Descriptions,
     log_time_ms: u64, // never falls
     wall_ms: u64,     // of the record that is being applied, or was last; 0 after a snapshot
@@ -222,6 +235,8 @@ impl State {
             }
             RecordBody::Register { name, seal } => Outcome::Registered(self.register(index, name, seal)),
             RecordBody::ChangeInbox(change, worker) => self.change_inbox(index, change, worker.as_deref()),
+            RecordBody::ChangeHistory(change) => self.change_history(change),
+            RecordBody::Forward(forward) => self.forward(index, forward),
             RecordBody::Postpone(postponement) => self.postpone(postponement),
             RecordBody::OpenSession { sender, key } => self.open_session(index, sender, *key),
             RecordBody::EndSession { session } => {
@@ -337,7 +352,15 @@ impl State {
 
     /// The images that some receiver has not acknowledged, by record.
     pub fn undelivered(&self) -> impl Iterator<Item = (LogIndex, ImageId)> {
-        self.readies.from(LogIndex(0)).map(|(index, ready)| (index, ready.image))
+        self.readies.from(LogIndex(0)).filter(|(_, ready)| ready.left > 0).map(|(index, ready)| (index, ready.image))
+    }
+
+    /// The images whose bytes are needed, by record: they or their forwards wait, or are retained.
+    pub fn owners(&self) -> impl Iterator<Item = (LogIndex, ImageId)> {
+        self.readies
+            .from(LogIndex(0))
+            .filter(|(index, ready)| ready.owner == *index && !ready.is_erased)
+            .map(|(index, ready)| (index, ready.image))
     }
 
     /// What up to `count` undelivered images from `from` on claim of a node; and where to continue, if images are left.
@@ -393,7 +416,7 @@ impl State {
     /// Registered clients, open sessions, images not yet acknowledged by all.
     pub fn counts(&self) -> (u64, u64, u64) {
         let outboxes = self.links.len() * OUTBOXES as usize;
-        (self.clients.len().saturating_sub(outboxes) as u64, self.sessions.len(), self.readies.len())
+        (self.clients.len().saturating_sub(outboxes) as u64, self.sessions.len(), self.readies.waiting())
     }
 
     /// The id that the record at `index` creates.
@@ -454,7 +477,7 @@ impl State {
         let Some(state) = self.inboxes.get(&inbox).filter(|state| state.pool().is_none()) else { return };
         for place in (state.acked.0 + 1..=seq.min(state.last).0).map(InboxSeq) {
             self.take_first((inbox, place));
-            self.leave_inbox((inbox, place), freed);
+            self.receive((inbox, place), freed);
         }
         if Mutant::AckUnclamped.is_planted() {
             let state = self.inbox_to_change(inbox);
@@ -485,16 +508,34 @@ impl State {
     /// Removes an image from an inbox. Adds it to `freed` if no other one has it.
     fn leave_inbox(&mut self, (id, place): Place, freed: &mut Vec<Freed>) {
         let index = LogIndex(self.places.remove([id.0, place.0]).expect("the caller found an image")[2]);
-        let ready = self.readies.leave(index);
+        let ready = self.readies.change(index, |row| row[LEFT] -= 1);
         let inbox = self.inbox_to_change(id);
         inbox.images -= 1;
         inbox.bytes -= ready.fingerprint.length;
-        if ready.left == 0 || Mutant::FreeAtFirstAck.is_planted() {
-            freed.push(Freed { image: ready.image, index, holders: ready.holders.all().collect() });
+        let is_freed_early = Mutant::FreeAtFirstAck.is_planted()
+            || ready.left == 0
+                && if ready.kept > 0 { Mutant::FreeWhileRetained } else { Mutant::FreeWhileForwarded }.is_planted();
+        if !self.remove_if_unused(index, &ready, freed) && (ready.left == 0 || is_freed_early) {
+            freed.push(Freed {
+                image: ready.image,
+                index,
+                holders: ready.holders.all().filter(|_| is_freed_early).collect(),
+            });
         }
-        if ready.left == 0 {
-            self.descriptions.release(ready.described, &self.readies);
+    }
+
+    /// Removes a row that no inbox and no forward needs, and then its owner likewise. Returns whether it did.
+    fn remove_if_unused(&mut self, index: LogIndex, ready: &ReadyState, freed: &mut Vec<Freed>) -> bool {
+        if ready.left + ready.kept > 0 || self.readies.forwards_of(index).next().is_some() {
+            return false;
         }
+        self.readies.remove(index);
+        self.descriptions.release(ready.described, &self.readies);
+        freed.push(Freed { image: ready.image, index, holders: ready.holders.all().collect() });
+        if ready.owner != index {
+            self.remove_if_unused(ready.owner, &self.readies.at(ready.owner), freed);
+        }
+        true
     }
 
     /// An inbox that exists. A snapshot that is being made keeps it as it was.
@@ -526,7 +567,7 @@ impl State {
             self.readies.set_holders(lost, &Holders { whole, coming });
             damaged = if is_last { self.readies.get(lost) } else { damaged };
         }
-        let told = damaged.and_then(|ready| self.tell_sender(index, ready));
+        let told = damaged.filter(|ready| ready.left > 0).and_then(|ready| self.tell_sender(index, ready));
         Outcome::Lost(changed, told)
     }
 
@@ -537,8 +578,15 @@ impl State {
             return None;
         }
         self.enter_inbox(inbox, index, damaged.fingerprint.length);
-        let mut notice =
-            ReadyState { receivers: Receivers::One(inbox), left: 1, log_ms: self.acceptance_ms(), ..damaged };
+        let mut notice = ReadyState {
+            receivers: Receivers::One(inbox),
+            left: 1,
+            kept: 0,
+            owner: index,
+            input: None,
+            log_ms: self.acceptance_ms(),
+            ..damaged
+        };
         if self.enabled >= Version::PAGES {
             self.descriptions.hold(&[notice.described]).expect("the damaged image has it");
         } else {
@@ -551,9 +599,13 @@ impl State {
         Some(inbox)
     }
 
-    /// Who has the bytes of this record, if a receiver still waits for them.
+    /// Who has the bytes of this record, if they are still needed.
     pub fn holders_of(&self, index: LogIndex) -> Option<&[Holder]> {
         self.readies.holders_of(index).map(|holders| &*holders.whole)
+    }
+
+    fn is_damaged(&self, index: LogIndex) -> bool {
+        self.holders_of(index).is_none_or(<[Holder]>::is_empty)
     }
 
     /// Whether this core is getting the bytes of this record.

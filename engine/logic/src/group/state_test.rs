@@ -433,8 +433,9 @@ fn clients_may_ask_for_any_place_of_an_inbox() {
     assert_eq!(places(2), (vec![3], false));
     assert_eq!(places(3), (vec![], false));
     assert_eq!(places(u64::MAX), (vec![], false));
-    let at =
-        |place| feed.state.reader().waiting_at("gallery", InboxSeq(place), 0).map(|piece| piece.entry.image.sequence.0);
+    let at = |place| {
+        feed.state.reader().piece_at("gallery", InboxSeq(place), 0, false).map(|piece| piece.entry.image.sequence.0)
+    };
     assert_eq!((at(2), at(3)), (Ok(2), Ok(3)));
     assert_eq!([0, 1, 4, u64::MAX].map(at), [Err(Refusal::NotWaiting); 4]);
     assert!(feed.state.reader().waiting_after("nobody", InboxSeq(0)).is_none());

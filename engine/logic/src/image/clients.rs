@@ -341,6 +341,9 @@ impl Clients {
             Answer::Other(LeaderAnswer::InboxChanged(changed)) => {
                 cx.reply(conn, ClientReply::InboxChanged { request, changed });
             }
+            Answer::Other(LeaderAnswer::Forwarded(forwarded)) => {
+                cx.reply(conn, ClientReply::Forwarded { request, forwarded })
+            }
             Answer::Committed(index) => cx.reply(conn, ClientReply::ProbeDone { request, index }),
             Answer::Other(LeaderAnswer::Dropped(mut dropped)) => {
                 if let Some(grant) = self.grant(conn) {

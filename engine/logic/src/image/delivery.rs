@@ -420,14 +420,14 @@ impl Delivery {
         holders: Option<&[Holds]>,
     ) {
         let Some(holders) = holders else {
-            let waits = |session: &Session| session.entries.front().is_some_and(|entry| entry.index == index);
+            let waits = |session: &Session| session.entries.front().is_some_and(|entry| entry.owner == index);
             let waiting = self.sessions.iter().filter(|(_, session)| waits(session));
             return waiting.for_each(|(&conn, _)| begin_again(cx, conn));
         };
         let mut changed = Vec::new();
         for (&conn, session) in &mut self.sessions {
-            let known = session.entries.iter_mut().find(|entry| entry.index == index);
-            if let Some(entry) = known.filter(|entry| entry.holders != holders || holders.is_empty()) {
+            let known = session.entries.iter_mut().filter(|entry| entry.owner == index);
+            for entry in known.filter(|entry| entry.holders != holders || holders.is_empty()) {
                 entry.holders = holders.to_vec();
                 session.pause_until_us = 0;
                 changed.push(conn);
@@ -471,7 +471,7 @@ impl Delivery {
                 continue;
             }
             let (seq, image, length) = (entry.seq, entry.image, entry.fingerprint.length);
-            let object = ObjectId { image, fingerprint: entry.fingerprint };
+            let object = object_of(entry);
             let is_damaged = entry.holders.is_empty();
             if !session.head_sent || is_damaged {
                 session.head_sent = true;
@@ -584,7 +584,7 @@ impl Delivery {
             cx.tell(CoreId(0), CoreNote::HoldersAsk { image: object.image, index: wanted.index });
             for conn in wanted.conns {
                 let Some(session) = self.sessions.get_mut(&conn) else { continue };
-                let front = session.entries.front().filter(|entry| entry.index == wanted.index).map(|entry| entry.seq);
+                let front = session.entries.front().filter(|entry| entry.owner == wanted.index).map(|entry| entry.seq);
                 match front {
                     Some(seq) if seq <= session.acked => {
                         // Acknowledged meanwhile on another connection, and freed: the next tick continues after it.
@@ -647,7 +647,7 @@ fn show(cx: &mut Context<'_>, Peek { conn, request, placed, .. }: Peek, body: Bo
 }
 
 fn object_of(entry: &InboxEntry) -> ObjectId {
-    ObjectId { image: entry.image, fingerprint: entry.fingerprint }
+    ObjectId { image: entry.original, fingerprint: entry.fingerprint }
 }
 
 impl WantedChunks {
@@ -658,7 +658,7 @@ impl WantedChunks {
         let is_new = !self.chunks.contains_key(&chunk);
         self.chunks.entry(chunk).or_insert_with(|| {
             let holders = other_holders(cx, &entry.holders);
-            let (index, asked_us) = (entry.index, cx.now.mono_us);
+            let (index, asked_us) = (entry.owner, cx.now.mono_us);
             Wanted { conns: Vec::new(), peeks: Vec::new(), index, holders, tried: 0, asked_us }
         });
         if is_new {

@@ -226,6 +226,8 @@ fn entry(seq: u64) -> InboxEntry {
         holders: vec![Holder { address: OTHER, incarnation: Incarnation(1) }],
         index: LogIndex(seq),
         receivers: Vec::new(),
+        original: ImageId { session: SessionId(7), sequence: Sequence(seq) },
+        owner: LogIndex(seq),
     }
 }
 
@@ -432,7 +434,13 @@ fn reads_that_find_their_bytes_are_no_questions_and_others_are() {
 
     let mut admitted = |offset| {
         let is_admitted = |_: &u64| {
-            home.client(ClientRequest::Peek { request: RequestId(1), name: "a".into(), seq: InboxSeq(1), offset });
+            home.client(ClientRequest::Peek {
+                request: RequestId(1),
+                name: "a".into(),
+                seq: InboxSeq(1),
+                offset,
+                with_history: false,
+            });
             let is_admitted = !home.is_busy();
             home.peek(CONN, Piece { offset, ..piece(1) });
             is_admitted

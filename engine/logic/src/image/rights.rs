@@ -61,6 +61,8 @@ pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
         Right::SendResult(names, pool) => {
             fault(grant, Right::SendTo(names)).or_else(|| fault(grant, Right::Receive(pool)))
         }
+        Right::Forward(forwarding) => fault(grant, Right::SendResult(&forwarding.receivers, &forwarding.name))
+            .or_else(|| fault(grant, Right::SendAs(&forwarding.sender))),
         Right::SendAsTo(sender, name) => {
             fault(grant, Right::SendTo(std::slice::from_ref(name))).or_else(|| fault(grant, Right::SendAs(sender)))
         }
@@ -84,7 +86,7 @@ pub(crate) fn fault_of_terms(terms: &Terms, class: Class<'_>) -> Option<String> 
             Some("this is the code of a sign-in link, not a token: open the link in a browser".to_owned())
         }
         Right::Manage(name) if terms.is_restricted => Some(format!(
-            "this key was made with --no-manage, so it may not change the rules or the public key of {name:?}, or unregister it: \
+            "this key was made with --no-manage, so it may not change the rules, the history or the public key of {name:?}, or unregister it: \
              ask an administrator"
         )),
         _ => None,

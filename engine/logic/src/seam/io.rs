@@ -874,6 +874,10 @@ pub struct InboxEntry {
     pub holders: Vec<Holder>,
     /// The record.
     pub index: LogIndex,
+    /// The image whose bytes it has: itself, unless it is a forward.
+    pub original: ImageId,
+    /// The record of that one.
+    pub owner: LogIndex,
 }
 
 /// A chunk of an image that waits in an inbox.

@@ -138,6 +138,12 @@ pub const LIST_LOOKS_MAX: usize = 65_536;
 pub const SEARCH_LOOKS_MAX: usize = 2048;
 /// Bytes of their paths and labels after which it ends earlier.
 pub const SEARCH_BYTES_MAX: usize = 256 << 10;
+/// Images that a query of history looks at in one step.
+pub const SCAN_LOOKS_MAX: usize = 4096;
+/// Pages of descriptions that it has read for one answer.
+pub const SCAN_READS_MAX: usize = 32;
+/// Images that one change of history deletes.
+pub const TRIM_IMAGES_MAX: u64 = 512;
 /// An upload or holder that shows no progress for this long is tried elsewhere.
 pub const STALL_US: u64 = 3_000_000;
 /// Chunks that a holder has not confirmed for this long are sent again.

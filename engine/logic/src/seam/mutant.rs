@@ -258,6 +258,24 @@ mutants! {
     SettledBeforeRoot = "settled-before-root",
     /// Page files go although the older snapshot uses them (P4).
     PagesOfOlderRootGo = "pages-of-older-root-go",
+    /// The bytes of a retained image are freed (P10).
+    FreeWhileRetained = "free-while-retained",
+    /// The bytes that a forward needs are freed with its source (P1).
+    FreeWhileForwarded = "free-while-forwarded",
+    /// A trimmed image keeps its bytes for ever (P5).
+    TrimKeepsBytes = "trim-keeps-bytes",
+    /// History ends by the leader's wall clock (P10).
+    TrimByWallClock = "trim-by-wall-clock",
+    /// A repeated forward counts again (P2).
+    ForwardTwice = "forward-twice",
+    /// A forward counts although the one before it did not (P2).
+    ForwardSkips = "forward-skips",
+    /// A repeated forward is reported as missing if its source is gone (P2).
+    SourceBeforeSession = "source-before-session",
+    /// A search ends where it leaves its range of time.
+    TimesAscend = "times-ascend",
+    /// A receiver erases an image for all others, too (P10).
+    EraseInOtherInboxes = "erase-in-other-inboxes",
     /// The connections of a revoked key stay open.
     RevokedStaysConnected = "revoked-stays-connected",
 }

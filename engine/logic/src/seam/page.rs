@@ -22,6 +22,7 @@ pub struct Page<const N: usize> {
     /// No other content of a page of this table has it.
     pub stamp: u64,
     bases: [u64; N],
+    tops: [u64; N], // no value is larger
     widths: [u8; N],
     offsets: [u8; N],
     stride: usize,
@@ -66,7 +67,7 @@ impl<const N: usize> Page<N> {
             stride - width
         });
         let stride = usize::from(stride);
-        Page { stamp: 0, bases, widths, offsets, stride, rows, bytes: vec![0; rows * stride + PADDING] }
+        Page { stamp: 0, bases, tops: bases, widths, offsets, stride, rows, bytes: vec![0; rows * stride + PADDING] }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -89,6 +90,18 @@ impl<const N: usize> Page<N> {
 
     pub(super) fn unpack(&self) -> Vec<[u64; N]> {
         self.rows(0..self.rows).collect()
+    }
+
+    /// No value of a column lies outside of these.
+    pub(super) fn bounds(&self) -> (&[u64; N], &[u64; N]) {
+        (&self.bases, &self.tops)
+    }
+
+    /// A decoded page must be told each of its rows.
+    pub(super) fn note(&mut self, row: &[u64; N]) {
+        for (top, value) in self.tops.iter_mut().zip(row) {
+            *top = (*top).max(*value);
+        }
     }
 
     /// As `binary_search`.
@@ -177,6 +190,7 @@ impl<const N: usize> Page<N> {
     }
 
     fn write(&mut self, at: usize, row: &[u64; N]) {
+        self.note(row);
         for (column, value) in row.iter().enumerate() {
             let start = self.start(at, column);
             let word = self.bytes[start..].first_chunk_mut().expect("the padding follows");

@@ -46,6 +46,38 @@ impl<const K: usize, const N: usize> Table<K, N> {
         self.range(first, [u64::MAX; K])
     }
 
+    /// The key of the next row from `from` on that fits, or of the one at which no steps are left. `fits` gets the lowest and the
+    /// highest values of a page, or twice those of a row.
+    pub fn seek(
+        &self,
+        from: [u64; K],
+        is_backwards: bool,
+        steps_left: &mut usize,
+        fits: impl Fn(&[u64; N], &[u64; N]) -> bool,
+    ) -> Option<[u64; K]> {
+        let mut stops_at = |low: &[u64; N], top: &[u64; N]| {
+            *steps_left = steps_left.saturating_sub(1);
+            *steps_left == 0 || fits(low, top)
+        };
+        let in_page = |(_, page): (_, &Arc<Page<N>>)| {
+            let (low, top) = page.bounds();
+            if !stops_at(low, top) {
+                return None;
+            }
+            match page.find(from) {
+                found if is_backwards => {
+                    page.rows(0..found.map_or_else(|at| at, |at| at + 1)).rfind(|row| stops_at(row, row))
+                }
+                Ok(at) | Err(at) => page.rows(at..page.len()).find(|row| stops_at(row, row)),
+            }
+        };
+        let row = match is_backwards {
+            true => self.pages.range(..=from).rev().find_map(in_page),
+            false => self.pages.range(self.fence_of(from).unwrap_or(from)..).find_map(in_page),
+        };
+        row.as_ref().map(key_of)
+    }
+
     /// Returns the row that had this key.
     pub fn insert(&mut self, row: [u64; N]) -> Option<[u64; N]> {
         let key = key_of(&row);
@@ -118,6 +150,7 @@ impl<const K: usize, const N: usize> Table<K, N> {
     pub fn push_page(&mut self, bytes: &[u8]) -> Option<(u64, Vec<[u64; N]>)> {
         let mut page = Page::decode(bytes)?;
         let rows = page.unpack();
+        rows.iter().for_each(|row| page.note(row));
         let last = self.pages.last_key_value().map(|(_, last)| last.row::<K>(last.len() - 1));
         if !last.into_iter().chain(rows.iter().map(key_of)).is_sorted_by(|one, next| one < next) {
             return None;

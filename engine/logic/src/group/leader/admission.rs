@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
+use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{Address, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, SessionId, Term};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxRequest};
 use proto::links::{self, LinkAction, LinkChange, OUTBOXES, link_of};
@@ -22,6 +23,7 @@ use proto::versions::Version;
 use crate::group::consensus::{Desk, LogRoom, ProposeError, Request, group_address};
 use crate::group::leader::full_there::FullThere;
 use crate::group::leader::tidying::Tidying;
+use crate::group::leader::trimming::Trimming;
 use crate::group::leader::undecided::{Asker, Undecided, answer_to, input_of};
 use crate::group::leader::workers::Workers;
 use crate::group::membership::revoking::revoked_by;
@@ -37,7 +39,8 @@ pub(crate) struct Admission {
     due: Vec<(Waiter, RecordBody)>,      // for the next `turn`
     pending: BTreeMap<LogIndex, Waiter>, // proposed, not yet applied
     undecided: Undecided,
-    full_there: FullThere,
+    pub(super) full_there: FullThere,
+    pub(super) trimming: Trimming,
     pub(super) workers: Workers,
     pub(super) tidying: Tidying,
     pub log_ms: u64,                      // log time, as of the last turn or tick
@@ -91,9 +94,11 @@ impl Desk for LeaderDesk<'_> {
                 | LeaderRequest::Lost(_)
                 | LeaderRequest::Copied(_)
                 | LeaderRequest::Drop(_)
+                | LeaderRequest::ChangeHistory(_)
         );
         let room = if frees { PENDING_MAX } else { PENDING_MAX - PENDING_RESERVED };
-        if self.admission.pending.len() + self.admission.due.len() >= room {
+        let further = if let LeaderRequest::Forward(forwarding) = &request.body { forwarding.places.len() } else { 0 };
+        if self.admission.pending.len() + self.admission.due.len() + further >= room {
             return refuse(self.out, asker, Refusal::Busy, "the leader has too many uncommitted records; try again");
         }
         if self.state.ring().members().is_empty() {
@@ -158,6 +163,12 @@ impl Desk for LeaderDesk<'_> {
                 if key.is_none() && (self.admission.undecided.is_wanted(image) || self.is_of_link(image)) {
                     return answer(self.out, asker, LeaderAnswer::Noted);
                 }
+                if refusal == Refusal::NoSpace
+                    && !self.state.is_decided(image)
+                    && self.admission.trimming.makes_room(self.state, image, fingerprint.length, self.now.mono_us)
+                {
+                    return refuse(self.out, asker, Refusal::Busy, "history is making room for the image; try again");
+                }
                 self.refuse_image(asker, intent, refusal, text);
             }
             LeaderRequest::Ack { upto } => {
@@ -171,6 +182,18 @@ impl Desk for LeaderDesk<'_> {
             LeaderRequest::Probe { payload } => self.admission.propose(Some(asker), RecordBody::Probe { payload }),
             LeaderRequest::Drop(drop) => self.on_inbox_request(asker, &drop),
             LeaderRequest::ChangeInbox(change, worker) => self.change_inbox(asker, change, worker),
+            LeaderRequest::ChangeHistory(HistoryChange { body: HistoryAction::Trim { bytes }, .. }) => {
+                self.admission.trimming.on_repair(self.state, bytes);
+                answer(self.out, asker, LeaderAnswer::InboxChanged(InboxChanged::default()));
+            }
+            LeaderRequest::ChangeHistory(change) => {
+                self.admission.propose(Some(asker), RecordBody::ChangeHistory(change))
+            }
+            LeaderRequest::Forward(forwarding) => {
+                if let Err((refusal, text)) = self.forward_images(asker, forwarding) {
+                    refuse(self.out, asker, refusal, &text);
+                }
+            }
             LeaderRequest::Postpone(change) => self.admission.propose(Some(asker), RecordBody::Postpone(change)),
             LeaderRequest::ChangeLink(change) => self.change_link(asker, change),
             LeaderRequest::Return { node, incarnation, cores, client_address, peer_address, applied, heals } => {
@@ -512,7 +535,7 @@ impl Admission {
             Outcome::Acked(upto, _) => LeaderAnswer::Acked { upto: upto.clone() },
             Outcome::Nothing | Outcome::Changed => LeaderAnswer::Applied { index },
             Outcome::Ignored => refused(Refusal::Busy, "the cluster changed meanwhile; try again"),
-            Outcome::Inbox(Ok(changed), _) => return Some((asker, changed.clone())),
+            Outcome::Inbox(Ok(changed), _) | Outcome::History(changed, ..) => return Some((asker, changed.clone())),
             Outcome::Inbox(Err((refusal, text)), _) => refused(*refusal, text),
             Outcome::Denied(refusal, text) => refused(*refusal, text),
             Outcome::Dropped(Some(dropped), _) => LeaderAnswer::Dropped(dropped.clone()),
@@ -639,6 +662,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::ExpireSessions { .. }
         | RecordBody::RingChange { .. }
         | RecordBody::Postpone(_)
+        | RecordBody::ChangeHistory(_)
         | RecordBody::Enable { .. }
         | RecordBody::Genesis { .. } => true,
         RecordBody::ChangeInbox(change, _) => !matches!(change.body, InboxAction::Configure { is_pool: true, .. }),

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use proto::error::Refusal;
+use proto::history::HistoryAction;
 use proto::ids::InboxId;
+use proto::limits::BLOCK_BYTES;
 use proto::peer::{Intent, LeaderAnswer};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
 use proto::record::RecordBody;
@@ -127,6 +129,7 @@ impl Admission {
             }
         }
         self.workers.roster.on_tick(now.mono_us);
+        self.trim(state, now);
         self.workers.forget_promises();
         self.workers.counts().into_keys().for_each(|inbox| self.serve(out, state, inbox));
         for record in self.tidying.on_tick(state, (now.mono_us, self.log_ms)) {
@@ -142,6 +145,14 @@ impl Admission {
         (record, outcome): (&RecordBody, &Outcome),
         now: Now,
     ) {
+        if let (RecordBody::ChangeHistory(change), Outcome::History(changed, ..)) = (record, outcome)
+            && let HistoryAction::Trim { bytes } = change.body
+        {
+            self.trimming.on_trimmed(bytes, changed.is_unfinished.then_some(changed.images * BLOCK_BYTES as u64));
+            if changed.is_unfinished {
+                self.trim(state, now);
+            }
+        }
         let mut inboxes = outcome.accepted().unwrap_or_default();
         if let RecordBody::ChangeInbox(InboxChange { inbox, body, .. }, _) = record {
             inboxes = std::slice::from_ref(inbox);
@@ -167,6 +178,12 @@ impl Admission {
     /// How many workers wait for each pool.
     pub fn idle_workers(&self) -> BTreeMap<InboxId, u64> {
         self.workers.counts()
+    }
+
+    fn trim(&mut self, state: &State, now: Now) {
+        if let Some(record) = self.trimming.look(state, now.mono_us, self.log_ms) {
+            self.propose(None, record);
+        }
     }
 
     fn serve(&mut self, out: &mut Vec<Effect>, state: &State, inbox: InboxId) {

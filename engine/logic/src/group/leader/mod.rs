@@ -5,11 +5,13 @@
 
 pub mod admission;
 mod copying;
+mod forwarding;
 mod full_there;
 mod inboxes;
 mod roster;
 mod slowness;
 mod tidying;
+mod trimming;
 mod undecided;
 mod voting;
 mod workers;

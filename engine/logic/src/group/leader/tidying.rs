@@ -68,7 +68,10 @@ impl Tidying {
         let is_due = postponed_ms.is_some_and(|due_ms| log_ms >= due_ms.max(self.stepped_ms + REQUEST_RETRY_US / 1000));
         // Log time that no record carries is lost with its leader.
         let has_deadline = || {
-            leasing.is_some() || postponed_ms.is_some() || next.iter().any(|&inbox| state.expiry_of(inbox).is_some())
+            leasing.is_some()
+                || postponed_ms.is_some()
+                || state.retained_images() > 0
+                || next.iter().any(|&inbox| state.expiry_of(inbox).is_some())
         };
         if is_due || log_ms >= state.log_time_ms().max(self.stepped_ms) + LOG_TIME_STEP_MS && has_deadline() {
             self.stepped_ms = log_ms;

@@ -15,6 +15,7 @@ use proto::error::Refusal;
 use proto::ids::{Address, Fingerprint, Holder, ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::peer::{Intent, LeaderAnswer};
 use proto::record::{Ready, RecordBody};
+use proto::versions::Version;
 
 use crate::group::state::{Standing, State, content_of, earlier_content_of, with_input};
 use crate::seam::limits::{INTENT_GONE_US, INTENTS_AN_IMAGE, UNDECIDED_MAX, WITHDRAW_AFTER_US};
@@ -271,10 +272,7 @@ impl Open {
             let input = input_of(&wanted.intent);
             match state.inboxes_for(image.session, receivers, (fingerprint.length, input), seals) {
                 Ok(receivers) => {
-                    // Only an image from another cluster gets here with details that this one cannot keep yet.
-                    let is_kept = description.details().needs() <= state.enabled();
-                    let description =
-                        if is_kept { description.clone() } else { Description::named(description.name()) };
+                    let description = kept_of(description, state.enabled());
                     let origin = origin.clone();
                     let ready =
                         Ready { image, low_water, fingerprint, description, receivers, holders, origin, after, input };
@@ -284,6 +282,17 @@ impl Open {
                 Err((refusal, text)) => Some(RecordBody::Refused { image, low_water, fingerprint, refusal, text }),
             }
         })
+    }
+}
+
+/// Only an image from another cluster gets here with details that this one cannot keep yet.
+fn kept_of(description: &Description, enabled: Version) -> Description {
+    match description.details() {
+        details if details.needs() > enabled => Description::named(description.name()),
+        details if details.origin().is_some() && enabled < Version::HISTORY => {
+            Description::new(description.name(), details.clone().without_origin()).expect("its path is the same")
+        }
+        _ => description.clone(),
     }
 }
 

@@ -95,7 +95,13 @@ impl Gate {
     pub fn refusal_of(&self, state: &State, request: &LeaderRequest, now: Now) -> Option<(Refusal, String)> {
         let (refusal, text) = self.refusal(state, request.needs(), now)?;
         // Clients ask for this only once the version is enabled, so this leader is behind.
-        if matches!(request, LeaderRequest::ChangeInbox(..) | LeaderRequest::Postpone(_)) {
+        if matches!(
+            request,
+            LeaderRequest::ChangeInbox(..)
+                | LeaderRequest::Postpone(_)
+                | LeaderRequest::ChangeHistory(_)
+                | LeaderRequest::Forward(_)
+        ) {
             return Some((Refusal::Busy, text));
         }
         let LeaderRequest::Intent(intent) = request else { return Some((refusal, text)) };

@@ -7,7 +7,7 @@ use proto::ids::{Address, LogIndex, RequestId};
 use proto::pools::InboxChanged;
 
 use super::asker::Asker;
-use crate::group::state::{Fetched, State};
+use crate::group::state::{Fetched, Scan, State};
 use crate::seam::io::ConnId;
 use crate::seam::limits::{DESCRIBING_AT_ONCE, DESCRIBING_MAX};
 
@@ -15,6 +15,7 @@ use crate::seam::limits::{DESCRIBING_AT_ONCE, DESCRIBING_MAX};
 #[derive(Debug)]
 pub(super) enum Job {
     Query(Asker, Box<ClientRequest>),
+    Scan(Asker, RequestId, Box<Scan>),
     Pull(ConnId),
     Lease((Address, RequestId), InboxChanged),
     /// Another node has lost these descriptions.

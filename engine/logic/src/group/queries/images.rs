@@ -10,9 +10,11 @@ use super::asker::Asker;
 use super::describing::{Job, Waiting};
 use super::watches::Watch;
 use super::{Queries, answer_watch, deadline_us, text_of_absent, text_of_unregistered};
-use crate::group::state::{Fetched, State, Texts};
+use crate::group::state::{Fetched, Scan, State, Texts};
 use crate::seam::context::Context;
 use crate::seam::io::CoreNote;
+
+const TEXT_OF_UNREAD: &str = "this node cannot read the names of those images now; try again";
 
 impl Queries {
     /// Answers a query about images, or lets it wait for their descriptions.
@@ -41,27 +43,48 @@ impl Queries {
                     None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(name)),
                 })
             }
-            ClientRequest::Peek { request, ref name, seq, offset } => {
-                state.read(&fetched, |reader| reader.waiting_at(name, seq, offset)).map(|piece| match piece {
+            ClientRequest::Peek { request, ref name, seq, offset, with_history } => state
+                .read(&fetched, |reader| reader.piece_at(name, seq, offset, with_history))
+                .map(|piece| match piece {
                     Ok(piece) => {
                         cx.tell(asker.core, CoreNote::Peek { conn: asker.conn, request, piece: Box::new(piece) })
                     }
                     Err(refusal @ Refusal::UnknownReceiver) => {
                         asker.refuse(cx, request, refusal, &text_of_unregistered(name))
                     }
+                    Err(refusal) if with_history => asker.refuse(
+                        cx,
+                        request,
+                        refusal,
+                        &format!("no image waits or is retained at place {seq} of '{name}'"),
+                    ),
                     Err(refusal) => asker.refuse(cx, request, refusal, &text_of_absent(name, seq)),
-                })
-            }
+                }),
             ClientRequest::Search { request, ref search } => {
                 state.read(&fetched, |reader| reader.search(search)).map(|found| match found {
                     Some(found) => asker.tell(cx, ClientReply::Found { request, found }),
                     None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(&search.name)),
                 })
             }
+            ClientRequest::Query { request, query } => {
+                let inbox = state.inbox_of(&query.name).map(|(inbox, _)| inbox);
+                let wanted = if query.inbox.0 == 0 { inbox.unwrap_or_default() } else { query.inbox };
+                return match state.check_inbox(&query.name, wanted) {
+                    Err((refusal, text)) if !query.name.is_empty() => asker.refuse(cx, request, refusal, &text),
+                    _ => self.scan(cx, state, asker, request, Box::new(Scan::new(*query, inbox))),
+                };
+            }
             other => unreachable!("{other:?} needs no description"),
         };
         if let Err(missing) = answered {
             self.describing.add(Job::Query(asker, Box::new(query)), fetched, missing);
+        }
+    }
+
+    fn scan(&mut self, cx: &mut Context<'_>, state: &State, asker: Asker, request: RequestId, mut scan: Box<Scan>) {
+        match scan.step(state, asker.grant.as_deref()) {
+            Ok(findings) => asker.tell(cx, ClientReply::Findings { request, findings }),
+            Err(missing) => self.describing.add(Job::Scan(asker, request, scan), Fetched::new(), vec![missing]),
         }
     }
 
@@ -126,9 +149,15 @@ impl Queries {
                 self.answer_described(cx, state, asker, *query, fetched)
             }
             Job::Query(asker, query) => {
-                let text = "this node cannot read the names of those images now; try again";
-                query.request().into_iter().for_each(|request| asker.refuse(cx, request, Refusal::Busy, text));
+                query
+                    .request()
+                    .into_iter()
+                    .for_each(|request| asker.refuse(cx, request, Refusal::Busy, TEXT_OF_UNREAD));
             }
+            Job::Scan(asker, request, scan) if missing.is_empty() && has_rights(&asker) => {
+                self.scan(cx, state, asker, request, scan)
+            }
+            Job::Scan(asker, request, _) => asker.refuse(cx, request, Refusal::Busy, TEXT_OF_UNREAD),
             Job::Pull(conn) if missing.is_empty() => self.subscriptions.resume(state, conn, &fetched, cx.out),
             Job::Pull(conn) => self.subscriptions.stalled.push(conn),
             Job::Lease(asker, changed) if missing.is_empty() => self.answer_lease(cx, state, asker, changed, fetched),

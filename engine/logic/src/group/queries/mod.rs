@@ -16,7 +16,7 @@ use proto::class::Freshness;
 use proto::client::{ClientReply, ClientRequest};
 use proto::error::Refusal;
 use proto::ids::{CoreId, Holder, InboxId, InboxSeq};
-use proto::inboxes::{InboxPage, WaitingPage};
+use proto::inboxes::{InboxPage, InboxStatus, WaitingPage};
 use proto::limits::RECEIVED_WAIT_MS_MAX;
 use proto::peer::LeaderRequest;
 
@@ -55,7 +55,7 @@ impl Queries {
                 }
             }
             CoreNote::HoldersAsk { image, index } => {
-                let holders = state.holders_of(index).map(<[Holder]>::to_vec);
+                let holders = state.holders_of(index).filter(|_| !state.is_erased(index)).map(<[Holder]>::to_vec);
                 cx.tell(core, CoreNote::Holders { image, index, holders });
             }
             CoreNote::InboxSubscribe { name, conn } => self.barrier.waiter(core, conn).opens = Some(name),
@@ -91,6 +91,16 @@ impl Queries {
                 self.subscriptions.on_dropped(state, &left, cx.out);
             }
             self.wake(cx, state, [changed.inbox]);
+        } else if let Outcome::History(_, inboxes, _) = outcome {
+            // An erased image may have kept its place. So whatever a home has pulled, it pulls again.
+            for left in inboxes.iter().filter_map(|&inbox| state.inbox_status(inbox)) {
+                self.subscriptions.on_dropped(
+                    state,
+                    &InboxStatus { acked: InboxSeq(left.acked.0 + left.images), ..left },
+                    cx.out,
+                );
+            }
+            self.wake(cx, state, inboxes.iter().copied());
         } else if let Outcome::Acked(acked, _) = outcome {
             self.wake(cx, state, acked.iter().map(|(inbox, _)| *inbox));
         }
@@ -194,7 +204,10 @@ impl Queries {
                 let until_us = deadline_us(cx, wait_ms);
                 self.receipts.ask(cx, state, until_us, Question { asker, request, records });
             }
-            ClientRequest::Waiting { .. } | ClientRequest::Peek { .. } | ClientRequest::Search { .. } => {
+            ClientRequest::Waiting { .. }
+            | ClientRequest::Peek { .. }
+            | ClientRequest::Search { .. }
+            | ClientRequest::Query { .. } => {
                 if freshness == Freshness::CommittedIfAbsent && is_absent(state, &query) {
                     return self.defer(cx, asker, query);
                 }
@@ -204,6 +217,10 @@ impl Queries {
                 Some(tally) => asker.tell(cx, ClientReply::Previewed { request, tally }),
                 None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(&name)),
             },
+            ClientRequest::Histories { request, first } => {
+                let (histories, next) = state.histories_from(first, asker.grant.as_deref());
+                asker.tell(cx, ClientReply::Histories { request, histories, next });
+            }
             ClientRequest::Postponed { request, first } => {
                 let page = state.postponed_from(first, asker.grant.as_deref());
                 asker.tell(cx, ClientReply::Postponed { request, page });
@@ -267,9 +284,12 @@ fn is_absent(state: &State, query: &ClientRequest) -> bool {
     match query {
         ClientRequest::Waiting { name, .. } => state.inbox_of(name).is_none(),
         ClientRequest::Search { search, .. } => state.inbox_of(&search.name).is_none(),
-        ClientRequest::Peek { name, seq, .. } => {
-            state.inbox_of(name).is_none_or(|(inbox, _)| !state.is_waiting(inbox, *seq))
+        ClientRequest::Query { query, .. } => {
+            state.applied() < query.seen || !query.name.is_empty() && state.inbox_of(&query.name).is_none()
         }
+        ClientRequest::Peek { name, seq, with_history, .. } => state.inbox_of(name).is_none_or(|(inbox, _)| {
+            !(state.is_waiting(inbox, *seq) || *with_history && state.is_retained(inbox, *seq))
+        }),
         _ => false,
     }
 }

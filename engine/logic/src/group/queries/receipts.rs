@@ -1,7 +1,7 @@
 //! Tells senders when an image was received.
 //!
-//! A record exists until its last receiver has acknowledged the image. So a client that wants to know when an image was
-//! received waits here until the record ends; it need not poll.
+//! A row counts the receivers that have not acknowledged its image. So a client that wants to know when an image was
+//! received waits here until none is left; it need not poll.
 
 use std::collections::{BTreeMap, BTreeSet};
 

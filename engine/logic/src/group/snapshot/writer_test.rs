@@ -19,7 +19,7 @@ use crate::group::snapshot::load::read_page;
 use crate::group::snapshot::local::Local;
 use crate::group::snapshot::page_files::PageFiles;
 use crate::group::snapshot::{Catalog, Loading, Preloaded, SnapshotHeader, check_descriptions, describe, load};
-use crate::group::state::{Life, PoolFeed, State, picture};
+use crate::group::state::{Life, PoolFeed, Site, State, picture};
 use crate::seam::context::Context;
 use crate::seam::io::{ConnId, CoreNote, Effect, Now, SnapshotFile};
 use crate::seam::mutant::{Mutant, with_tiny_pages};
@@ -104,6 +104,20 @@ fn node_with_tiny_pages_snapshots_and_restarts_judges_like_one_without() {
             }
         }
         assert_eq!(picture(&disk.described(paged.state)), picture(&plain.state), "seed {seed}");
+    }
+}
+
+#[test]
+fn history_forwards_and_unfinished_erasures_survive_a_snapshot() {
+    for seed in 0..6 {
+        let mut site = Site::new();
+        let mut disk = Disk::default();
+        for round in 0..30 {
+            (0..15).for_each(|_| site.step(seed));
+            let then = disk.described(site.state.clone());
+            with_tiny_pages(|| disk.snapshot(&mut site.state, round % 2 == 1));
+            assert_eq!(picture(&disk.described(disk.load(&then))), picture(&then), "seed {seed}");
+        }
     }
 }
 

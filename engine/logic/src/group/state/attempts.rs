@@ -4,6 +4,7 @@ use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{Back, PLACES_MAX, REASON_OF_TIME, Stage, reason_of};
 use proto::rules::Rules;
 use proto::snapshot::OutItem;
+use proto::versions::Version;
 use proto::workers::{Retries, WorkerFacts};
 
 use super::State;
@@ -61,7 +62,8 @@ impl State {
                 out.lapsed = 0;
             }
         }
-        self.set_out(place, Some(OutItem { lease: 0, since_ms: 0, was_failed: false, ..out }));
+        let since_ms = if self.enabled >= Version::HISTORY { self.log_time_ms } else { 0 };
+        self.set_out(place, Some(OutItem { lease: 0, since_ms, was_failed: false, ..out }));
     }
 
     /// Leases of any pool whose time is over count as failed attempts. A renewal that is in the log before has prevented that.

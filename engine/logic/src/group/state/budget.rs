@@ -1,6 +1,6 @@
 //! The budget for memory. It follows the smallest member, and counts a fixed cost for each item, so every node computes the same.
 //!
-//! Only what adds to the state is refused beyond it. Nothing is deleted or forgotten early for its sake.
+//! Only what adds to the state is refused beyond it. Only the default history is deleted for its sake.
 
 use std::sync::Arc;
 
@@ -14,8 +14,9 @@ use super::{Outcome, State};
 use crate::seam::view::Capacities;
 
 /// An image, and its first chunk on a holder.
-const IMAGE_COST: u64 = 64;
+pub(super) const IMAGE_COST: u64 = 64;
 const PLACE_COST: u64 = 8;
+pub(super) const RETAINED_COST: u64 = 20;
 const CHUNK_COST: u64 = 44;
 const SESSION_COST: u64 = 64;
 const DECISION_COST: u64 = 32;
@@ -46,6 +47,7 @@ impl State {
             + self.sessions.senders.len() * ITEM_COST;
         memory.image_bytes = self.readies.len() * IMAGE_COST
             + self.places.len() * PLACE_COST
+            + self.retained_images() * RETAINED_COST
             + self.readies.bytes() / CHUNK_BYTES_MAX as u64 * CHUNK_COST
             + (items + self.readies.parties.len() + self.readies.holders.len()) * ITEM_COST;
         Some(memory)
@@ -54,14 +56,20 @@ impl State {
     /// Whether there is memory for another image or inbox. Pools must be able to drain: so a result has a reserve, and needs none if
     /// it takes the place of its `input`.
     pub fn check_memory(&self, input: Option<Place>) -> Result<(), (Refusal, String)> {
-        let Some(memory) = self.memory().filter(|memory| memory.image_percent() >= 100) else { return Ok(()) };
-        let is_last = |input| self.record_at(input).is_none_or(|record| self.readies.at(record).left == 1);
+        // The default history is being trimmed by now.
+        let percent_max = if self.has_default_history() { 110 } else { 100 };
+        let Some(memory) = self.memory().filter(|memory| memory.image_percent() >= percent_max) else { return Ok(()) };
+        let is_last = |input: Place| {
+            self.retention_of(input.0).is_none_or(|retention| retention.is_off())
+                && self.record_at(input).is_none_or(|record| self.readies.at(record).left == 1)
+        };
         if input.is_some_and(|input| memory.image_percent() < 125 || is_last(input)) {
             return Ok(());
         }
         let text = format!(
-            "the cluster's memory for images is full ({} wait): receive or drop some, or raise `memory_bytes`, on node {} first",
-            self.readies.len(),
+            "the cluster's memory for images is full ({} wait, {} are retained): receive or drop some, retain less, or raise `memory_bytes`, on node {} first",
+            self.readies.waiting(),
+            self.retained_images(),
             memory.node.0
         );
         Err((Refusal::NoSpace, text))
@@ -111,16 +119,21 @@ impl State {
         self.smallest = self.capacities.values().min_by_key(|capacity| capacity.memory_bytes).copied();
     }
 
+    /// The images that all disks can take.
+    pub(super) fn room_bytes(&self) -> u64 {
+        self.capacities.values().fold(0, |sum: u64, capacity| sum.saturating_add(capacity.disk_bytes))
+            / u64::from(self.copies())
+    }
+
     /// One inbox may take half of memory and disks, unless an operator has set its limits. They never fall by themselves, since an
     /// inbox that drops its oldest images would lose some.
     fn raise_limits(&mut self) {
         let images = self.memory().map_or(0, |memory| memory.image_bytes_max) / (IMAGE_COST + PLACE_COST);
-        let disk_bytes = self.capacities.values().fold(0, |sum: u64, capacity| sum.saturating_add(capacity.disk_bytes));
         if !self.has_own_images_max {
             self.inbox_images_max = self.inbox_images_max.max(images / 2);
         }
         if !self.has_own_bytes_max {
-            self.inbox_bytes_max = self.inbox_bytes_max.max(disk_bytes / u64::from(self.copies()) / 2);
+            self.inbox_bytes_max = self.inbox_bytes_max.max(self.room_bytes() / 2);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Who has the bytes of undelivered images, and who is getting them because too few have.
+//! Who has the bytes of waiting and retained images, and who is getting them because too few have.
 //!
 //! ```text
 //! Copying: a core keeps and fetches the bytes -> Copied: it has them, and counts. It takes the place of one that is gone or to be left
@@ -232,7 +232,7 @@ impl State {
 
     /// Undelivered images whose bytes no node has any more.
     pub fn damaged(&self) -> u64 {
-        self.readies.holders.in_use().filter(|(holders, _)| holders.whole.is_empty()).map(|(_, count)| count).sum()
+        self.readies.damaged_waiting()
     }
 
     /// How many undelivered images each node stores.
@@ -269,7 +269,8 @@ impl State {
                 Some(Lack::Copy | Lack::Room) => None,
                 Some(Lack::CopyOutside(zone)) => Some(zone.to_owned()),
             };
-            let Some(receiver) = self.placed_by(&ready) else { continue };
+            // Only forwards may be left to need it.
+            let receiver = self.placed_by(&ready).unwrap_or_else(|| ready.image.to_string().into());
             let served = ready.holders.all().filter(|holder| self.is_staying(holder)).map(|holder| holder.address.node);
             found.push(Wanting {
                 index,

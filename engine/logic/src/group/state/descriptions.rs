@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use proto::description::Description;
+use proto::description::{Description, Packed};
 use proto::ids::LogIndex;
 use proto::pages::{DescribedItem, PageRef};
 
@@ -43,6 +43,11 @@ impl Descriptions {
     /// `None` unless it is in memory.
     pub fn get(&self, record: LogIndex) -> Option<Description> {
         self.page_of(record)?.1.texts.as_ref()?.get(record)
+    }
+
+    /// The same, as it is stored.
+    pub fn packed(&self, record: LogIndex) -> Option<Packed<'_>> {
+        self.page_of(record)?.1.texts.as_ref()?.packed(record)
     }
 
     /// The page that covers a record, and its first record.

@@ -90,13 +90,8 @@ impl Frozen {
 
 pub(super) fn inbox_item(inbox: InboxId, state: &Inbox) -> InboxItem {
     let Inbox { name, acked, acked_record, seal, extra, .. } = state;
-    let extra = extra.as_deref().map(|&Extra { rules, since_ms, expired, dropped, postponed, ref pool }| ExtraItem {
-        is_pool: pool.is_some(),
-        rules,
-        since_ms,
-        expired,
-        dropped,
-        postponed,
+    let extra = extra.as_deref().map(|&Extra { rules, since_ms, expired, dropped, postponed, retention, ref pool }| {
+        ExtraItem { is_pool: pool.is_some(), rules, since_ms, expired, dropped, postponed, retention }
     });
     let seal = seal.as_deref().unwrap_or_default().to_owned();
     InboxItem {

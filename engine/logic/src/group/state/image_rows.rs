@@ -1,7 +1,9 @@
-//! The table of undelivered images, by record. `encode` has the order of its columns, which is a part of the format.
+//! The table of images, by record. `encode` has the order of its columns, which is a part of the format.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use proto::description::Description;
 use proto::ids::{Fingerprint, ImageId, InboxId, LogIndex, Sequence, SessionId};
 use proto::limits::{IMAGE_BYTES_MAX, READY_INBOXES_MAX};
 
@@ -9,15 +11,30 @@ use super::interned::Interned;
 use super::items::{Holders, ReadyState, Receivers};
 use crate::seam::table::Table;
 
-pub(super) type ImageRow = [u64; 12];
+pub(super) const COLUMNS: usize = 19;
+pub(super) type ImageRow = [u64; COLUMNS];
 
+pub(super) const RECORD: usize = 0;
+pub(super) const SESSION: usize = 1;
+pub(super) const SEQUENCE: usize = 2;
 pub(super) const LENGTH: usize = 3;
 pub(super) const PARTIES: usize = 5;
 const INBOX: usize = 6;
 const HOLDERS: usize = 7;
 pub(super) const LEFT: usize = 8;
+pub(super) const ACCEPTED: usize = 9;
 /// By how much the record with the image's description is earlier.
 const DESCRIBED: usize = 11;
+pub(super) const KEPT: usize = 12;
+/// By how much the record of its owner is earlier.
+const OWNER: usize = 13;
+/// The same for its input; 0 if it is no result.
+const INPUT: usize = 14;
+/// The file's time in seconds; 1 if it has none, and 0 if only the description tells.
+pub(super) const MODIFIED: usize = 15;
+const ERASED: usize = 16;
+/// Session and sequence of `ReadyState::passed`.
+const PASSED: [usize; 2] = [17, 18];
 
 /// The sender of an image, and its receivers if it has several.
 pub(super) type Parties = (Arc<str>, Arc<[InboxId]>);
@@ -25,22 +42,43 @@ pub(super) type Parties = (Arc<str>, Arc<[InboxId]>);
 /// See the top of this file.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ImageRows {
-    pub table: Table<1, 12>,
+    pub table: Table<1, COLUMNS>,
     // Numbered by the record that had them first, so that a number in an old page never stands for others.
     pub parties: Interned<Parties>,
     pub holders: Interned<Holders>,
-    noticed: Table<2, 2>, // a damaged image's record, and that of the notice to its sender
-    bytes: u64,
+    // Pairs of an earlier record and a later one.
+    borrowed: Table<2, 2>, // a description, and a row that may outlive its image
+    forwards: Table<2, 2>,
+    results: Table<2, 2>,
+    pub erasing: BTreeSet<LogIndex>, // erased owners that still have forwards
+    counts: Counts,
 }
+
+/// Bytes of all owners; rows that wait; damaged ones that wait; damaged ones that are only retained.
+type Counts = [u64; 4];
 
 impl ImageRows {
     pub fn len(&self) -> u64 {
         self.table.len()
     }
 
-    /// Of all images.
+    /// Of all images but forwards.
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.counts[0]
+    }
+
+    /// The images for which some receiver waits.
+    pub fn waiting(&self) -> u64 {
+        self.counts[1]
+    }
+
+    /// Those of them whose bytes are lost.
+    pub fn damaged_waiting(&self) -> u64 {
+        self.counts[2]
+    }
+
+    pub fn damaged_retained(&self) -> u64 {
+        self.counts[3]
     }
 
     pub fn get(&self, index: LogIndex) -> Option<ReadyState> {
@@ -53,7 +91,20 @@ impl ImageRows {
     }
 
     pub fn holders_of(&self, index: LogIndex) -> Option<&Holders> {
-        Some(self.holders.get(self.table.get([index.0])?[HOLDERS]))
+        Some(self.holders.get(self.owner_row(self.table.get([index.0])?)[HOLDERS]))
+    }
+
+    /// The image that has the bytes of this one.
+    pub fn owner_of(&self, index: LogIndex) -> Option<ReadyState> {
+        Some(self.decode(self.owner_row(self.table.get([index.0])?)))
+    }
+
+    pub fn forwards_of(&self, owner: LogIndex) -> impl Iterator<Item = LogIndex> {
+        self.forwards.range([owner.0, 0], [owner.0, u64::MAX]).map(|pair| LogIndex(pair[1]))
+    }
+
+    pub fn results_of(&self, input: LogIndex) -> impl Iterator<Item = LogIndex> {
+        self.results.range([input.0, 0], [input.0, u64::MAX]).map(|pair| LogIndex(pair[1]))
     }
 
     pub fn from(&self, first: LogIndex) -> impl Iterator<Item = (LogIndex, ReadyState)> {
@@ -63,56 +114,120 @@ impl ImageRows {
     /// The records in this range whose descriptions some row needs. Neither sorted nor distinct.
     pub fn described(&self, first: LogIndex, last: LogIndex) -> impl Iterator<Item = LogIndex> {
         let own = self.table.range([first.0], [last.0]).filter(|row| row[DESCRIBED] == 0).map(|row| row[0]);
-        own.chain(self.noticed.range([first.0, 0], [last.0, u64::MAX]).map(|row| row[0])).map(LogIndex)
+        own.chain(self.borrowed.range([first.0, 0], [last.0, u64::MAX]).map(|row| row[0])).map(LogIndex)
     }
 
     pub fn insert(&mut self, index: LogIndex, ready: &ReadyState) {
         let row = self.encode(index, ready);
-        self.count(&row);
         self.table.insert(row);
+        self.count(&row, true);
+        self.link(&row, true);
     }
 
-    /// One receiver less waits for the image. After the last one the row is gone.
-    pub fn leave(&mut self, index: LogIndex) -> ReadyState {
-        let mut row = self.table.get([index.0]).expect("an image in an inbox has its row");
-        row[LEFT] -= 1;
-        let ready = self.decode(row);
-        if ready.left > 0 {
-            self.table.insert(row);
-            return ready;
+    /// Changes the counts or marks of a row.
+    pub fn change(&mut self, index: LogIndex, change: impl FnOnce(&mut ImageRow)) -> ReadyState {
+        let old = self.table.get([index.0]).expect("the caller looked at it");
+        let mut new = old;
+        change(&mut new);
+        // Whether a forward counts as damaged follows from its owner.
+        let mut forwards = Vec::new();
+        if self.is_lost(&old) != self.is_lost(&new) {
+            forwards.extend(self.forwards_of(index).filter_map(|forward| self.table.get([forward.0])));
         }
-        self.table.remove([index.0]);
-        self.noticed.remove([ready.described.0, index.0]);
+        forwards.iter().chain([&old]).for_each(|row| self.count(row, false));
+        self.table.insert(new);
+        forwards.iter().chain([&new]).for_each(|row| self.count(row, true));
+        if old[OWNER] != new[OWNER] {
+            self.link(&old, false);
+            self.link(&new, true);
+        }
+        self.decode(new)
+    }
+
+    /// Removes a row that has no forwards.
+    pub fn remove(&mut self, index: LogIndex) {
+        let row = self.table.remove([index.0]).expect("the caller looked at it");
+        self.count(&row, false);
+        self.link(&row, false);
         self.parties.release(row[PARTIES]);
         self.holders.release(row[HOLDERS]);
-        self.bytes -= row[LENGTH];
-        ready
     }
 
     pub fn set_holders(&mut self, index: LogIndex, holders: &Holders) {
-        let mut row = self.table.get([index.0]).expect("the caller looked at it");
-        self.holders.release(row[HOLDERS]);
-        row[HOLDERS] = self.holders.hold(holders, 0);
-        self.table.insert(row);
+        let mut number = self.holders.hold(holders, 0);
+        self.change(index, |row| std::mem::swap(&mut row[HOLDERS], &mut number));
+        self.holders.release(number);
+    }
+
+    /// Marks a row. It has neither holders nor an owner afterwards.
+    pub fn erase(&mut self, index: LogIndex) {
+        self.change(index, |row| {
+            row[OWNER] = 0;
+            row[ERASED] = 1;
+        });
+        self.set_holders(index, &Holders::default());
+        self.note_erasing(index);
     }
 
     /// Checks and counts a row of a page that was loaded. Returns the record with its description.
     pub fn restore(&mut self, row: &ImageRow) -> Option<LogIndex> {
-        self.holders.hold_number(row[HOLDERS])?;
+        let has_holders = self.holders.hold_number(row[HOLDERS])?.all().next().is_some();
         let (_, receivers) = self.parties.hold_number(row[PARTIES])?;
+        let has_owner = || self.table.get([row[RECORD] - row[OWNER]]).is_some_and(|owner| owner[OWNER] == 0);
         let is_sane = (row[INBOX] == 0) != receivers.is_empty()
             && (1..=IMAGE_BYTES_MAX).contains(&row[LENGTH])
-            && (1..=READY_INBOXES_MAX as u64).contains(&row[LEFT])
-            && row[DESCRIBED] < row[0];
-        is_sane.then(|| self.count(row))?;
-        Some(LogIndex(row[0] - row[DESCRIBED]))
+            && row[LEFT].saturating_add(row[KEPT]) <= READY_INBOXES_MAX as u64
+            && [DESCRIBED, OWNER, INPUT].iter().all(|&column| row[column] < row[RECORD])
+            && (row[OWNER] == 0 || !has_holders && has_owner());
+        if !is_sane {
+            return None;
+        }
+        self.count(row, true);
+        self.link(row, true);
+        Some(LogIndex(row[RECORD] - row[DESCRIBED]))
     }
 
-    fn count(&mut self, row: &ImageRow) {
-        self.bytes += row[LENGTH];
-        if row[DESCRIBED] != 0 {
-            self.noticed.insert([row[0] - row[DESCRIBED], row[0]]);
+    fn owner_row(&self, row: ImageRow) -> ImageRow {
+        if row[OWNER] == 0 {
+            row
+        } else {
+            self.table.get([row[RECORD] - row[OWNER]]).expect("an owner outlives its forwards")
         }
+    }
+
+    fn is_lost(&self, owner: &ImageRow) -> bool {
+        owner[ERASED] == 0 && self.holders.get(owner[HOLDERS]).whole.is_empty()
+    }
+
+    fn count(&mut self, row: &ImageRow, is_added: bool) {
+        let is_lost = self.is_lost(&self.owner_row(*row));
+        let waits = row[LEFT] > 0;
+        let bytes = if row[OWNER] == 0 { row[LENGTH] } else { 0 };
+        let counts = [bytes, waits.into(), (is_lost && waits).into(), (is_lost && !waits && row[KEPT] > 0).into()];
+        for (sum, count) in self.counts.iter_mut().zip(counts) {
+            *sum = if is_added { *sum + count } else { *sum - count };
+        }
+    }
+
+    /// Keeps the pairs.
+    fn link(&mut self, row: &ImageRow, is_added: bool) {
+        let borrowed = if row[DESCRIBED] == row[OWNER] { 0 } else { row[DESCRIBED] };
+        for (pairs, distance) in
+            [(&mut self.borrowed, borrowed), (&mut self.forwards, row[OWNER]), (&mut self.results, row[INPUT])]
+        {
+            let pair = [row[RECORD] - distance, row[RECORD]];
+            if distance != 0 {
+                _ = if is_added { pairs.insert(pair) } else { pairs.remove(pair) };
+            }
+        }
+        if row[OWNER] != 0 && self.owner_row(*row)[ERASED] != 0 {
+            self.note_erasing(LogIndex(row[RECORD] - row[OWNER]));
+        }
+    }
+
+    fn note_erasing(&mut self, owner: LogIndex) {
+        let has_forwards = self.forwards_of(owner).next().is_some();
+        _ = if has_forwards { self.erasing.insert(owner) } else { self.erasing.remove(&owner) };
     }
 
     fn encode(&mut self, index: LogIndex, ready: &ReadyState) -> ImageRow {
@@ -133,17 +248,24 @@ impl ImageRows {
             ready.accepted_s.into(),
             ready.log_ms,
             index.0 - ready.described.0,
+            ready.kept.into(),
+            index.0 - ready.owner.0,
+            ready.input.map_or(0, |input| index.0 - input.0),
+            ready.modified,
+            ready.is_erased.into(),
+            ready.passed.map_or(0, |input| input.session.0),
+            ready.passed.map_or(0, |input| input.sequence.0),
         ]
     }
 
-    fn decode(&self, row: ImageRow) -> ReadyState {
+    pub fn decode(&self, row: ImageRow) -> ReadyState {
         decode(row, self.parties.get(row[PARTIES]), self.holders.get(row[HOLDERS]).clone())
     }
 }
 
 /// A row, given what its numbers stand for.
 pub(super) fn decode(row: ImageRow, (sender, several): &Parties, holders: Arc<Holders>) -> ReadyState {
-    let [index, session, sequence, length, checksum, _, inbox, _, left, accepted_s, log_ms, described] = row;
+    let [index, session, sequence, length, checksum, _, inbox, _, left, accepted_s, log_ms, described, ..] = row;
     ReadyState {
         image: ImageId { session: SessionId(session), sequence: Sequence(sequence) },
         fingerprint: Fingerprint { length, checksum },
@@ -154,5 +276,17 @@ pub(super) fn decode(row: ImageRow, (sender, several): &Parties, holders: Arc<Ho
         left: left as u32,
         accepted_s: accepted_s as u32,
         log_ms,
+        kept: row[KEPT] as u32,
+        owner: LogIndex(index.saturating_sub(row[OWNER])),
+        input: (row[INPUT] != 0).then(|| LogIndex(index.saturating_sub(row[INPUT]))),
+        modified: row[MODIFIED],
+        is_erased: row[ERASED] != 0,
+        passed: (row[PASSED[0]] != 0)
+            .then_some(ImageId { session: SessionId(row[PASSED[0]]), sequence: Sequence(row[PASSED[1]]) }),
     }
+}
+
+/// See `MODIFIED`.
+pub(super) fn modified_of(description: &Description) -> u64 {
+    description.details().modified_ns().map_or(1, |ns| u64::try_from(ns / 1_000_000_000).unwrap_or(0))
 }

@@ -5,7 +5,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use proto::description::Description;
-use proto::grants::{Grant, matches};
+use proto::grants::Grant;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDropped, InboxStatus, WaitingImage};
 use proto::limits::{DROP_IMAGES_MAX, INBOXES_MAX};
@@ -65,11 +65,7 @@ impl State {
 
     /// Whether the image of a record waits, and a key may neither send as its sender nor read it.
     pub fn is_hidden_from(&self, grant: &Grant, record: LogIndex) -> bool {
-        self.readies.get(record).is_some_and(|ready| {
-            let mut receivers = ready.receivers.as_slice().iter().filter_map(|&inbox| self.name_of(inbox));
-            !grant.send_as.iter().any(|pattern| matches(pattern, &ready.sender))
-                && !receivers.any(|name| grant.may_read(name))
-        })
+        self.readies.get(record).is_some_and(|ready| ready.left > 0 && self.is_hidden(grant, &ready))
     }
 
     /// The status of an inbox, if it exists.
@@ -113,7 +109,7 @@ impl State {
             name: description.name().to_owned(),
             details: description.details().clone(),
             accepted_ms: u64::from(ready.accepted_s) * 1000,
-            is_damaged: ready.holders.whole.is_empty(),
+            is_damaged: self.is_damaged(ready.owner),
             work: self.work_at((inbox, seq)),
         }
     }
@@ -160,6 +156,7 @@ impl State {
         }
         self.clients.remove(&inbox.name);
         self.deleting.remove(&id);
+        self.schedule(id);
         if inbox.pool().is_some() {
             Arc::make_mut(&mut self.pools).remove(&inbox.name);
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto::history::Retention;
 use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex};
 use proto::links::is_remote;
 use proto::pools::{PoolStatus, Stage};
@@ -32,6 +33,7 @@ pub(super) struct Extra {
     pub dropped: u64,
     pub pool: Option<Pool>,
     pub postponed: Option<Postponed>,
+    pub retention: Option<Retention>,
 }
 
 /// The cluster's postponed change, and indices over it and those of the inboxes.
@@ -89,18 +91,24 @@ impl Holders {
     }
 }
 
-/// A `Ready` record with receivers that have not acknowledged.
-#[derive(Clone, Debug)]
+/// An image that waits, is retained, or has the bytes of a forward.
+#[derive(Clone, Debug, Default)]
 pub(super) struct ReadyState {
     pub image: ImageId,
     pub fingerprint: Fingerprint,
     pub sender: Arc<str>,
-    pub described: LogIndex, // the record with its description: its own, or that of the damaged image that it tells of
+    pub described: LogIndex, // the record with its description: its own, its owner's, or that of the damaged image that it tells of
     pub holders: Arc<Holders>,
-    pub receivers: Receivers, // those that the record names
-    pub left: u32,            // of them, those that have not acknowledged; at least 1
-    pub accepted_s: u32,      // by the leader's wall clock
-    pub log_ms: u64,          // the same by log time; 0 before `Version::POOLS`
+    pub receivers: Receivers,    // those that the record names
+    pub left: u32,               // of them, those that have not acknowledged
+    pub accepted_s: u32,         // by the leader's wall clock
+    pub log_ms: u64,             // the same by log time; 0 before `Version::POOLS`
+    pub kept: u32,               // the receivers that retain it
+    pub owner: LogIndex,         // the row with its holders: its own, unless it is a forward
+    pub input: Option<LogIndex>, // whose result it is
+    pub modified: u64,           // see `image_rows::MODIFIED`
+    pub is_erased: bool,
+    pub passed: Option<ImageId>, // the image of a pool that a forward has passed on: its label `input`
 }
 
 /// A single receiver needs no allocation.
@@ -108,6 +116,12 @@ pub(super) struct ReadyState {
 pub(super) enum Receivers {
     One(InboxId),
     Many(Arc<[InboxId]>),
+}
+
+impl Default for Receivers {
+    fn default() -> Receivers {
+        Receivers::Many(Arc::default())
+    }
 }
 
 impl Receivers {

@@ -159,6 +159,7 @@ impl State {
         extra.rules = extra.rules.changed_by(change);
         self.correct_postponed(id, change);
         self.index_rules(id);
+        self.schedule(id);
     }
 
     pub(super) fn extra_to_change(&mut self, id: InboxId) -> &mut Extra {
@@ -206,7 +207,7 @@ impl State {
             self.withdraw_slips(inbox, place.1, record);
         }
         self.leave_inbox(place, freed);
-        let extra = self.inbox_to_change(inbox).extra.as_mut().expect("only rules and pools delete");
+        let extra = self.extra_to_change(inbox);
         *if why == Deletion::Expired { &mut extra.expired } else { &mut extra.dropped } += 1;
         self.remember_deleted(inbox, record);
     }

@@ -63,7 +63,7 @@ impl State {
             found.waiting.push(Waiting {
                 index,
                 described: ready.described,
-                holders: ready.holders.whole.clone(),
+                holders: self.readies.at(ready.owner).holders.whole.clone(),
                 receivers,
             });
         }
@@ -81,6 +81,6 @@ impl State {
 
     /// The place of a record in an inbox, if it is not acknowledged.
     pub fn place_of(&self, inbox: InboxId, index: LogIndex) -> Option<InboxSeq> {
-        self.places_after(inbox, InboxSeq(0)).find(|(_, record)| *record == index).map(|(place, _)| place)
+        self.find_place(inbox, index).filter(|place| self.is_waiting(inbox, *place))
     }
 }

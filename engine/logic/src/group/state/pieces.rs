@@ -14,6 +14,7 @@ use proto::versions::Version;
 use super::State;
 use super::descriptions::Descriptions;
 use super::frozen::{Cursor, Frozen, inbox_item};
+use super::image_rows::KEPT;
 use super::tables::{Tables, undelivered_item};
 use crate::seam::limits::{PAGE_ROWS_MAX, ROW_BYTES, SNAPSHOT_ITEM_BYTES};
 use crate::seam::mutant::Mutant;
@@ -42,6 +43,7 @@ impl State {
             chain: self.chain.last(),
             checkpoints: self.chain.checkpoints().to_vec(),
             is_paged: false,
+            retain_ms: self.retain_ms,
             is_new: self.is_new,
             has_own_images_max: self.has_own_images_max,
             has_own_bytes_max: self.has_own_bytes_max,
@@ -50,9 +52,11 @@ impl State {
         };
         self.readies.table.note_stored();
         self.places.note_stored();
+        self.retained.table.note_stored();
         let mut tables = Tables {
             readies: self.readies.clone(),
             places: self.places.clone(),
+            retained: self.retained.table.clone(),
             sessions: self.sessions.freeze(),
             descriptions: self.descriptions.freeze(),
         };
@@ -90,7 +94,10 @@ impl State {
         }
         let pages = self.descriptions.pages() + self.rows() / PAGE_ROWS_MAX as u64;
         let of_sessions = self.sessions.table.changed_rows() + self.sessions.decisions.changed_rows();
-        let changed = of_sessions + self.readies.table.changed_rows() + self.places.changed_rows();
+        let changed = of_sessions
+            + self.readies.table.changed_rows()
+            + self.places.changed_rows()
+            + self.retained.table.changed_rows();
         SNAPSHOT_ITEM_BYTES * (items + self.numbered() + pages / 2) + 2 * ROW_BYTES * changed
     }
 
@@ -101,7 +108,11 @@ impl State {
 
     /// The rows of all tables that a snapshot has.
     pub fn rows(&self) -> u64 {
-        self.readies.len() + self.places.len() + self.sessions.len() + self.sessions.decisions.len()
+        self.readies.len()
+            + self.places.len()
+            + self.retained_images()
+            + self.sessions.len()
+            + self.sessions.decisions.len()
     }
 
     /// How many values the numbers in them stand for.
@@ -120,6 +131,9 @@ impl State {
         }
         let sums = self.inboxes.values().map(|inbox| [inbox.last.0, inbox.images, inbox.bytes]);
         bytes.extend(self.places.from([0, 0]).chain(sums).flatten().flat_map(u64::to_le_bytes));
+        bytes.extend(self.retained.table.from([0, 0]).flatten().flat_map(u64::to_le_bytes));
+        bytes
+            .extend(self.readies.table.from([0]).flat_map(|row| row.into_iter().skip(KEPT)).flat_map(u64::to_le_bytes));
         crc64(&bytes)
     }
 

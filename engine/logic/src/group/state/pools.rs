@@ -10,7 +10,7 @@
 //!                 failed --Revive--> waiting
 //! ```
 //! No image up to `acked` is fresh. Those that are not fresh are in `Outs`; later ones get there only when they are named by their place.
-//! An image that is gone leaves nothing.
+//! An image that is gone may be retained.
 
 use proto::description::Description;
 use proto::error::Refusal;
@@ -23,7 +23,7 @@ use proto::versions::Version;
 use proto::workers::WorkerFacts;
 
 use super::pool_items::{Deletion, Place};
-use super::{Freed, Outcome, State, text_of_unknown};
+use super::{Freed, Outcome, State};
 use crate::seam::mutant::Mutant;
 
 const REASON_OF_DAMAGE: &str = "no node has its bytes any more";
@@ -67,10 +67,7 @@ impl State {
             (InboxAction::Configure { is_pool, rules, .. }, found) => {
                 self.fault_of_rules(name, found.copied(), *is_pool, rules).map(|text| (Refusal::BadRequest, text))
             }
-            (_, None) => Some((Refusal::UnknownReceiver, text_of_unknown(name))),
-            (_, Some(&found)) if found != change.inbox => {
-                Some((Refusal::UnknownReceiver, format!("{name:?} was registered anew, and has another inbox now")))
-            }
+            _ if let Err(fault) = self.check_inbox(name, change.inbox) => Some(fault),
             (InboxAction::Tidy { .. }, _) => None,
             _ => (!self.is_pool(change.inbox)).then(|| (Refusal::BadRequest, text_of_no_pool(name))),
         }
@@ -152,7 +149,7 @@ impl State {
             return false;
         }
         self.set_out(place, None);
-        self.leave_inbox(place, freed);
+        self.receive(place, freed);
         true
     }
 
@@ -184,7 +181,7 @@ impl State {
     }
 
     /// Moves one image out of the queue, if it is fresh.
-    fn take_out(&mut self, (inbox, place): Place) {
+    pub(super) fn take_out(&mut self, (inbox, place): Place) {
         let Some(record) = self.record_at((inbox, place)).filter(|_| !self.is_out((inbox, place))) else { return };
         if self.first_fresh(inbox) == Some(place) {
             self.take_first((inbox, place));
@@ -256,7 +253,7 @@ impl State {
             let place = place.or_else(|| self.first_fresh(inbox).filter(|_| self.may_lease_fresh()))?;
             self.take_out((inbox, place));
             let mut out = self.outs.images[&(inbox, place)].clone();
-            if self.readies.at(out.record).holders.whole.is_empty() {
+            if self.is_damaged(out.record) {
                 REASON_OF_DAMAGE.clone_into(&mut out.work.reason);
             } else if out.work.attempts < self.rules_of(inbox).attempts() {
                 return Some(place);

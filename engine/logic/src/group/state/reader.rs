@@ -9,7 +9,7 @@ use proto::inboxes::{PlacedImage, WaitingImage, WaitingPage};
 use proto::limits::WAITING_PAGE;
 use proto::links::link_of;
 
-use super::State;
+use super::{ReadyState, State};
 use crate::seam::io::{InboxEntry, Piece};
 
 /// Descriptions that were read for one answer, by record.
@@ -45,22 +45,7 @@ impl State {
 impl Reader<'_> {
     /// At most `count` entries of an inbox after `after`, in order.
     pub fn entries_after(&mut self, inbox: InboxId, after: InboxSeq, count: usize) -> Vec<InboxEntry> {
-        let state = self.state;
-        let link = state.name_of(inbox).and_then(link_of);
-        let entry = |(seq, index): (InboxSeq, LogIndex)| {
-            let ready = state.readies.at(index);
-            InboxEntry {
-                seq,
-                image: ready.image,
-                fingerprint: ready.fingerprint,
-                sender: state.shown_sender(&ready.sender),
-                description: self.description(ready.described).unwrap_or_default(),
-                receivers: link.map_or_else(Vec::new, |link| state.receivers_over(link, &ready)),
-                holders: ready.holders.whole.clone(),
-                index,
-            }
-        };
-        state.places_after(inbox, after).take(count).map(entry).collect()
+        self.state.places_after(inbox, after).take(count).map(|(seq, index)| self.entry(inbox, seq, index)).collect()
     }
 
     /// The same, but they end before a missing description, unless that is the first.
@@ -82,13 +67,19 @@ impl Reader<'_> {
         Some(WaitingPage { inbox: self.state.inbox_status(inbox)?, images })
     }
 
-    /// A chunk of the image that waits at a place of an inbox.
-    pub fn waiting_at(&mut self, name: &str, seq: InboxSeq, offset: u64) -> Result<Piece, Refusal> {
+    /// A chunk of the image that waits at a place of an inbox, or with `with_history` is retained there.
+    pub fn piece_at(&mut self, name: &str, seq: InboxSeq, offset: u64, with_history: bool) -> Result<Piece, Refusal> {
         let (inbox, _) = self.state.inbox_of(name).ok_or(Refusal::UnknownReceiver)?;
-        let placed = PlacedImage { inbox, image: self.image_at(inbox, seq).ok_or(Refusal::NotWaiting)? };
-        let entry = self.entries_after(inbox, InboxSeq(seq.0 - 1), 1).remove(0);
+        let retained = || self.state.retained.record_at((inbox, seq)).filter(|_| with_history);
+        let index = self.state.record_at((inbox, seq)).or_else(retained).ok_or(Refusal::NotWaiting)?;
+        let placed = PlacedImage { inbox, image: self.waiting_image(inbox, seq, index) };
+        let entry = self.entry(inbox, seq, index);
         // Only its bytes are read ahead. The next image of a pool is probably another worker's.
-        let next = self.state.reader().entries_after(inbox, seq, usize::from(!self.state.is_pool(inbox))).pop();
+        let next = self
+            .state
+            .reader()
+            .entries_after(inbox, seq, usize::from(!with_history && !self.state.is_pool(inbox)))
+            .pop();
         Ok(Piece { offset, entry, placed, next })
     }
 
@@ -98,15 +89,37 @@ impl Reader<'_> {
     }
 
     /// `None` if it is missing, which is noted.
-    pub(super) fn description(&mut self, record: LogIndex) -> Option<Description> {
+    pub(super) fn description(&mut self, index: LogIndex, ready: &ReadyState) -> Option<Description> {
+        let record = ready.described;
         let found = self.fetched.get(&record).cloned().or_else(|| self.state.descriptions.get(record));
         self.missing.extend(found.is_none().then_some(record));
-        found
+        Some(self.state.shown_description(index, ready, found?))
+    }
+
+    fn entry(&mut self, inbox: InboxId, seq: InboxSeq, index: LogIndex) -> InboxEntry {
+        let state = self.state;
+        let ready = state.readies.at(index);
+        let owner = if ready.owner == index { &ready } else { &state.readies.at(ready.owner) };
+        InboxEntry {
+            seq,
+            image: ready.image,
+            fingerprint: ready.fingerprint,
+            sender: state.shown_sender(&ready.sender),
+            description: self.description(index, &ready).unwrap_or_default(),
+            receivers: state
+                .name_of(inbox)
+                .and_then(link_of)
+                .map_or_else(Vec::new, |link| state.receivers_over(link, &ready)),
+            holders: owner.holders.whole.clone(),
+            index,
+            original: owner.image,
+            owner: ready.owner,
+        }
     }
 
     fn waiting_image(&mut self, inbox: InboxId, seq: InboxSeq, index: LogIndex) -> WaitingImage {
         let ready = self.state.readies.at(index);
-        let description = self.description(ready.described).unwrap_or_default();
+        let description = self.description(index, &ready).unwrap_or_default();
         self.state.waiting_image((inbox, seq), &ready, &description)
     }
 }

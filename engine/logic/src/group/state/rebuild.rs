@@ -143,6 +143,7 @@ impl Rebuild {
             checkpoints,
             is_paged,
             is_new,
+            retain_ms,
             has_own_images_max,
             has_own_bytes_max,
             capacities,
@@ -177,6 +178,7 @@ impl Rebuild {
             chain: super::Chain::resume(self.upto, chain, checkpoints),
             reports: reports.into_iter().collect(),
             is_new,
+            retain_ms,
             has_own_images_max,
             has_own_bytes_max,
             capacities: Arc::new(capacities.into_iter().map(|capacity| (capacity.node, capacity)).collect()),
@@ -216,8 +218,16 @@ impl Rebuild {
         let InboxItem { inbox, name, acked, acked_record, seal, extra, last, bytes } = item;
         let (last, bytes) = if self.paged.is_some() { (last.max(acked), bytes) } else { (acked, 0) };
         let postponed = extra.and_then(|extra| extra.postponed);
-        let extra = extra.map(|ExtraItem { is_pool, rules, since_ms, expired, dropped, postponed: _ }| {
-            Box::new(Extra { rules, since_ms, expired, dropped, pool: is_pool.then(Pool::default), postponed: None })
+        let extra = extra.map(|ExtraItem { is_pool, rules, since_ms, expired, dropped, postponed: _, retention }| {
+            Box::new(Extra {
+                rules,
+                since_ms,
+                expired,
+                dropped,
+                pool: is_pool.then(Pool::default),
+                postponed: None,
+                retention,
+            })
         });
         let seal = (!seal.is_empty()).then(|| seal.into());
         self.state.inboxes.insert(inbox, Inbox { name, acked, acked_record, last, images: 0, bytes, seal, extra });
@@ -301,6 +311,8 @@ impl Rebuild {
             left,
             accepted_s: item.accepted_s,
             log_ms: item.log_ms,
+            owner: index,
+            ..ReadyState::default()
         };
         self.state.readies.insert(index, &ready);
         self.state.descriptions.push(index, &item.description);
@@ -348,7 +360,17 @@ pub(crate) fn picture(state: &State) -> String {
     let sessions = (sessions.after(SessionId(0)).collect::<Vec<_>>(), decided, state.oldest_use_ms());
     let described =
         readies.from(LogIndex(0)).map(|(index, ready)| (index, state.descriptions.get(ready.described), ready));
-    let readies = (described.collect::<Vec<_>>(), readies.bytes(), state.numbered(), &state.places);
+    let readies = (
+        described.collect::<Vec<_>>(),
+        readies.bytes(),
+        state.numbered(),
+        &state.places,
+        &state.retained,
+        state.retain_ms,
+        &readies.erasing,
+        state.counts(),
+        state.damaged(),
+    );
     format!(
         "{cluster:?} {copies} {image_bytes_max} {ring:?} {rejoined:?} {links:?} {grants:?} {terms:?} {down:?} {gone_s} {voters} {removed:?} {inbox_images_max} {inbox_bytes_max} {clients:?} {inboxes:?} {sessions:?} {readies:?} \
          {enabled} {reports:?} {log_time_ms} {applied:?} {outs:?} {pools:?} {deleting:?} {postponed:?}"

@@ -6,10 +6,10 @@ use proto::snapshot::Piece;
 
 use super::State;
 use super::descriptions::Descriptions;
-use super::image_rows::{LEFT, LENGTH};
+use super::image_rows::{KEPT, LEFT, LENGTH};
 use super::items::Holders;
 use super::session_rows::decision_of;
-use super::tables::{DECISIONS, IMAGES, PLACES, PageId, SESSIONS};
+use super::tables::{DECISIONS, IMAGES, PLACES, PageId, RETAINED, SESSIONS};
 
 /// Each method returns `None` for what is impossible.
 #[derive(Debug, Default)]
@@ -52,6 +52,7 @@ impl PagedRebuild {
         let stamp = match kind {
             IMAGES => self.add_images(state, bytes),
             PLACES => self.add_places(state, bytes),
+            RETAINED => self.add_retained(state, bytes),
             SESSIONS => self.add_sessions(state, bytes),
             DECISIONS => self.add_decisions(state, bytes),
             _ => None,
@@ -74,6 +75,7 @@ impl PagedRebuild {
             require(row[0] <= self.upto.0)?;
             described.push(state.readies.restore(row)?);
             self.records = self.records.wrapping_add(hash(row[0]).wrapping_mul(row[LEFT]));
+            self.records = self.records.wrapping_add(hash(!row[0]).wrapping_mul(row[KEPT]));
             self.bytes = self.bytes.checked_add(row[LENGTH] * row[LEFT])?;
         }
         state.descriptions.hold(&described)?;
@@ -91,6 +93,22 @@ impl PagedRebuild {
                 require(place <= inbox.last && (place > inbox.acked || state.outs.images.contains_key(&(id, place))))?;
                 self.records = self.records.wrapping_sub(hash(record));
             }
+        }
+        Some(stamp)
+    }
+
+    fn add_retained(&mut self, state: &mut State, bytes: &[u8]) -> Option<u64> {
+        let (stamp, rows) = state.retained.table.push_page(bytes)?;
+        for rows in rows.chunk_by(|one, next| one[0] == next[0]) {
+            // It may have been unregistered.
+            let inbox = InboxId(rows[0][0]);
+            let last = state.last_of(inbox).map_or(self.upto.0, |last| last.0);
+            for &row @ [_, place, record, ..] in rows {
+                require((1..=last).contains(&place) && !state.is_waiting(inbox, InboxSeq(place)))?;
+                state.retained.index(row, state.readies.table.get([record])?[LENGTH]);
+                self.records = self.records.wrapping_sub(hash(!record));
+            }
+            state.schedule(inbox);
         }
         Some(stamp)
     }

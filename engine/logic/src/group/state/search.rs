@@ -43,7 +43,7 @@ impl Reader<'_> {
             {
                 continue;
             }
-            let Some(description) = self.description(ready.described) else {
+            let Some(description) = self.description(record, &ready) else {
                 continue;
             };
             let path = description.shown();

@@ -18,6 +18,7 @@ use proto::snapshot::{ImageItem, SessionItem};
 use proto::tracks::{TRACKS_MAX, is_track};
 use proto::versions::Version;
 
+use super::image_rows::modified_of;
 use super::links::sender_of;
 use super::session_rows::Retention;
 use super::{Holders, Inbox, Outcome, ReadyState, Receivers, State};
@@ -128,7 +129,9 @@ impl State {
                 Standing::Refused(Refusal::DifferentBytes)
             }
             Some(known) => match self.readies.get(known.index) {
-                Some(ready) if ready.holders.whole.is_empty() => Standing::Refused(Refusal::Damaged),
+                Some(ready) if ready.holders.whole.is_empty() && ready.left > 0 && !ready.is_erased => {
+                    Standing::Refused(Refusal::Damaged)
+                }
                 Some(ready) => Standing::Ready { index: known.index, holders: ready.holders.whole.clone() },
                 None => Standing::Ready { index: known.index, holders: Vec::new() },
             },
@@ -213,7 +216,8 @@ impl State {
             }
             return Outcome::Ignored;
         };
-        let is_input_gone = record.input.is_some_and(|input| !self.is_out(input));
+        let input = record.input.and_then(|input| self.outs.images.get(&input)).map(|out| out.record);
+        let is_input_gone = record.input.is_some() && input.is_none_or(|input| self.is_erased(input));
         let named = inboxes.iter().map(|inbox| &*inbox.name).filter(|name| !is_outbox(name));
         let content = with_input(content_of(&record.description, named, record.origin.as_ref()), record.input);
         let slip = self.slip_of(record, content, wall_ms);
@@ -242,6 +246,8 @@ impl State {
             index,
             refusal: None,
         });
+        // A snapshot without pages would lose these columns.
+        let has_history = self.enabled >= Version::HISTORY;
         let state = ReadyState {
             image: record.image,
             fingerprint: record.fingerprint,
@@ -252,6 +258,12 @@ impl State {
             left: queues.len() as u32,
             accepted_s: u32::try_from(wall_ms / 1000).unwrap_or(u32::MAX),
             log_ms: self.acceptance_ms(),
+            kept: 0,
+            owner: index,
+            input: input.filter(|_| has_history),
+            modified: if has_history { modified_of(&record.description) } else { 0 },
+            is_erased: false,
+            passed: None,
         };
         self.readies.insert(index, &state);
         self.descriptions.push(index, &record.description);

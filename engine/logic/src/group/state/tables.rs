@@ -9,7 +9,7 @@ use proto::pages::{HoldersItem, PartiesItem};
 use proto::snapshot::{PIECE_ITEMS_MAX, Piece, UndeliveredItem};
 
 use super::descriptions::{Descriptions, TextPage};
-use super::image_rows::{self, ImageRows, PARTIES, Parties};
+use super::image_rows::{self, COLUMNS, ImageRows, PARTIES, Parties};
 use super::items::{Holders, ReadyState};
 use super::session_rows::SessionRows;
 use super::texts::Texts;
@@ -20,6 +20,7 @@ pub(super) const IMAGES: u8 = 2;
 pub(super) const PLACES: u8 = 3;
 pub(super) const SESSIONS: u8 = 4;
 pub(super) const DECISIONS: u8 = 5;
+pub(super) const RETAINED: u8 = 6;
 
 /// The kind of a page of rows, and its stamp. In one state, it always stands for the same content.
 pub(crate) type PageId = (u8, u64);
@@ -29,6 +30,7 @@ pub(crate) type PageId = (u8, u64);
 pub(crate) struct Tables {
     pub(super) readies: ImageRows,
     pub(super) places: Table<2, 3>,
+    pub(super) retained: Table<2, 5>,
     pub(super) sessions: SessionRows,
     pub(super) descriptions: Descriptions,
 }
@@ -67,6 +69,7 @@ impl Tables {
             .or_else(|| take_page(PLACES, &mut self.places, is_wanted))
             .or_else(|| take_page(SESSIONS, &mut self.sessions.table, is_wanted))
             .or_else(|| take_page(DECISIONS, &mut self.sessions.decisions, is_wanted))
+            .or_else(|| take_page(RETAINED, &mut self.retained, is_wanted))
     }
 }
 
@@ -87,11 +90,11 @@ pub(crate) fn texts_of(page: &[u8]) -> Option<Texts> {
 
 /// The images that pages tell of without their root. Some may have been received since. What `pieces` do not tell is empty.
 pub fn images_in(pages: impl Iterator<Item = Vec<u8>>, pieces: &[Piece]) -> Vec<UndeliveredItem> {
-    let mut rows = Table::<1, 12>::default();
+    let mut rows = Table::<1, COLUMNS>::default();
     let mut descriptions = BTreeMap::new();
     for page in pages {
         descriptions.extend(texts_of(&page).iter().flat_map(Texts::all));
-        let found = page.strip_prefix(&[IMAGES]).and_then(|bytes| Table::<1, 12>::default().push_page(bytes));
+        let found = page.strip_prefix(&[IMAGES]).and_then(|bytes| Table::<1, COLUMNS>::default().push_page(bytes));
         found.into_iter().flat_map(|(_, rows)| rows).for_each(|row| _ = rows.insert(row));
     }
     let items = pieces.iter().flat_map(|piece| &piece.parties);

@@ -6,7 +6,7 @@
 //!         10  n   `Description::pack`
 //! ```
 
-use proto::description::Description;
+use proto::description::{Description, Packed};
 use proto::ids::LogIndex;
 
 const HEADER_BYTES: usize = 10;
@@ -52,8 +52,12 @@ impl Texts {
     }
 
     pub fn get(&self, record: LogIndex) -> Option<Description> {
+        Description::unpack(self.packed(record)?.0)
+    }
+
+    pub fn packed(&self, record: LogIndex) -> Option<Packed<'_>> {
         let at = self.starts.binary_search_by_key(&record, |start| self.entry(*start).0).ok()?;
-        Description::unpack(&self.entry(self.starts[at]).1[HEADER_BYTES..])
+        Some(Packed(&self.entry(self.starts[at]).1[HEADER_BYTES..]))
     }
 
     pub fn all(&self) -> impl Iterator<Item = (LogIndex, Description)> {

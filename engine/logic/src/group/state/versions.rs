@@ -3,6 +3,7 @@
 //! A node of the first release leaves the reports out of its snapshots, so two nodes may know different ones. Therefore no record
 //! is judged by them. A missing report only keeps the gate closed until its member repeats it.
 
+use proto::history::DEFAULT_RETAIN_MS;
 use proto::ids::NodeId;
 use proto::ring::Member;
 use proto::snapshot::Reported;
@@ -63,6 +64,7 @@ impl State {
     pub(super) fn enable(&mut self, version: Version, is_new: bool) -> Outcome {
         if self.enabled < Version::PAGES && version >= Version::PAGES {
             self.is_new = is_new;
+            self.retain_ms = if is_new { DEFAULT_RETAIN_MS } else { 0 };
             self.has_own_images_max = self.inbox_images_max != INBOX_IMAGES_MAX;
             self.has_own_bytes_max = self.inbox_bytes_max != INBOX_BYTES_MAX;
         }

@@ -194,8 +194,10 @@ impl Holder {
                 return self.fetch(cx, object, id.offset());
             }
         } else if self.objects[&object].is_coming && self.is_gone(id) {
+            self.ask_for_room(cx, object);
             self.repairs.hopeless.insert(object); // Another node may have room.
         } else {
+            self.ask_for_room(cx, object);
             return self.begin_yielding(cx, object);
         }
         self.repairs.pause(object, now_us);

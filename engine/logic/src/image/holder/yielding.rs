@@ -4,8 +4,11 @@
 //! checksum. Meanwhile it serves no repairs of the image, or two holders could each rely on the other.
 
 use proto::checksum::{CRC64_EMPTY, crc64_combine};
+use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{Fingerprint, ObjectId, RequestId};
 use proto::limits::CHUNK_BYTES_MAX;
+use proto::peer::LeaderRequest;
+use proto::versions::Version;
 
 use super::{Holder, is_of_repair};
 use crate::seam::context::Context;
@@ -18,6 +21,14 @@ impl Holder {
     pub fn is_yielding(&self, object: ObjectId, request: RequestId) -> bool {
         let is_proving = || self.repairs.busy.get(&object).is_some_and(|repair| repair.proven.is_some());
         is_of_repair(request) && (is_proving() || self.repairs.yielded.contains_key(&object))
+    }
+
+    /// The default history gives way to a repair.
+    pub(super) fn ask_for_room(&self, cx: &mut Context<'_>, object: ObjectId) {
+        if cx.view.enabled >= Version::HISTORY {
+            let change = HistoryChange::of_cluster(HistoryAction::Trim { bytes: object.fingerprint.length });
+            cx.requests.tell(cx.me, LeaderRequest::ChangeHistory(change), cx.out);
+        }
     }
 
     /// Asks the holder whose turn it is for all chunks, unless there is no node that could take this one's place.

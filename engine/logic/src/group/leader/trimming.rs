@@ -1,0 +1,107 @@
+//! When the leader trims history: as soon as it is over a limit, and when an image or a repair needs its room.
+
+use std::collections::BTreeMap;
+
+use proto::history::{HistoryAction, HistoryChange};
+use proto::ids::ImageId;
+use proto::record::RecordBody;
+
+use crate::group::state::State;
+use crate::seam::limits::{REQUEST_RETRY_US, UNDECIDED_MAX};
+
+/// For so long an image waits for room that history gives up.
+const PATIENCE_US: u64 = 20_000_000;
+/// By then the holders have freed what a record has trimmed.
+const FREEING_US: u64 = 2_000_000;
+/// What each node frees at least for an image.
+const STEP_BYTES: u64 = 1 << 20;
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(super) struct Trimming {
+    wanted_bytes: u64,
+    lost_us: u64,                    // when the record that is under way counts as lost
+    freed_us: u64,                   // until when room may still come
+    waiting: BTreeMap<ImageId, u64>, // images without room, and since when
+}
+
+impl Trimming {
+    /// No node has room for an image. Returns whether its sender should wait, since history gives way.
+    pub fn makes_room(&mut self, state: &State, image: ImageId, length: u64, now_us: u64) -> bool {
+        let can_fit = state.capacities().values().any(|capacity| length <= capacity.disk_bytes);
+        if !can_fit || !state.has_default_history() && now_us >= self.freed_us {
+            return false;
+        }
+        if self.waiting.len() < UNDECIDED_MAX {
+            self.waiting.entry(image).or_insert(now_us);
+        }
+        let members = state.ring().members().len() as u64;
+        self.wanted_bytes = self.wanted_bytes.max(members * length.max(STEP_BYTES));
+        self.waiting.get(&image).is_none_or(|since_us| now_us < since_us + PATIENCE_US)
+    }
+
+    /// A holder has no room to repair an image. While other nodes have some, it leaves the image to them.
+    pub fn on_repair(&mut self, state: &State, length: u64) {
+        if state.is_short_of_room() {
+            self.wanted_bytes = self.wanted_bytes.saturating_add(length);
+        }
+    }
+
+    /// The record that is due, if any.
+    pub fn look(&mut self, state: &State, now_us: u64, log_ms: u64) -> Option<RecordBody> {
+        self.waiting.retain(|_, since_us| now_us < *since_us + 2 * PATIENCE_US);
+        if state.has_default_history() {
+            self.freed_us = now_us + FREEING_US;
+        } else {
+            self.wanted_bytes = 0;
+        }
+        if now_us < self.lost_us || self.wanted_bytes == 0 && !state.needs_trimming(log_ms) {
+            return None;
+        }
+        self.lost_us = now_us + REQUEST_RETRY_US;
+        Some(RecordBody::ChangeHistory(HistoryChange::of_cluster(HistoryAction::Trim { bytes: self.wanted_bytes })))
+    }
+
+    /// A record that was to free `bytes` is applied. If it is unfinished, it has freed at least `freed`.
+    pub fn on_trimmed(&mut self, bytes: u64, freed: Option<u64>) {
+        self.lost_us = 0;
+        self.wanted_bytes = self.wanted_bytes.saturating_sub(freed.unwrap_or(bytes));
+    }
+}
+
+#[cfg(all(test, feature = "mutants"))]
+mod tests {
+    use super::*;
+    use crate::group::state::Site;
+
+    fn retaining(is_full: bool) -> Site {
+        let mut site = Site::new();
+        site.tell_room(1 << 30, 1 << 30, is_full);
+        site.send(&["a"]);
+        site.receive("a", 1);
+        site
+    }
+
+    #[test]
+    fn sender_waits_while_history_gives_way_and_no_longer() {
+        let mut site = retaining(false);
+        let mut trimming = Trimming::default();
+        let image = ImageId::default();
+        assert!(!trimming.makes_room(&site.state, image, 2 << 30, 1) && trimming.look(&site.state, 1, 0).is_none());
+        assert!(trimming.makes_room(&site.state, image, 10, 1));
+        assert!(!trimming.makes_room(&site.state, image, 10, 1 + PATIENCE_US));
+        site.apply(trimming.look(&site.state, 1, 0).expect("room is wanted"));
+        assert!(!site.state.has_default_history() && trimming.makes_room(&site.state, image, 10, FREEING_US));
+        assert!(!trimming.makes_room(&site.state, image, 10, 1 + FREEING_US));
+    }
+
+    #[test]
+    fn history_gives_way_to_a_repair_that_has_nowhere_else_to_go() {
+        for is_full in [false, true] {
+            let site = retaining(is_full);
+            let mut trimming = Trimming::default();
+            trimming.on_repair(&site.state, 10);
+            assert_eq!(trimming.look(&site.state, 1, 0).is_some(), is_full);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Forwards: images with their own id, sender and receivers, and with the bytes and the description of another one, their *owner*.
+//!
+//! A forward's sequence is the place of its source. So the next sequence of its session tells how far a replay has come, and nothing
+//! else is remembered. A forward is never refused for good: it stops its session until it fits, or is left out.
+
+use std::sync::Arc;
+
+use proto::error::Refusal;
+use proto::history::Forward;
+use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
+use proto::seals::number_of;
+use proto::snapshot::SessionItem;
+
+use super::pool_items::Place;
+use super::{Outcome, ReadyState, Receivers, State, text_of_unknown};
+use crate::seam::mutant::Mutant;
+
+impl State {
+    /// The session with this secret, and the last place that it has forwarded.
+    pub fn forwarded_by(&self, key: u128) -> Option<(SessionId, InboxSeq)> {
+        self.sessions.of_key(key).map(|session| (session.session, InboxSeq(session.next.0 - 1)))
+    }
+
+    /// The record of an image that can be forwarded. One that is to be finished must wait.
+    pub fn source_at(&self, place: Place, finishes: bool) -> Option<LogIndex> {
+        let record = self.record_at(place).or_else(|| self.retained.record_at(place).filter(|_| !finishes))?;
+        (self.inboxes.contains_key(&place.0) && !self.is_damaged(record)).then_some(record)
+    }
+
+    /// The source of a forward and the inboxes that it names, or why it does not count now.
+    pub fn judge_forward(&self, forward: &Forward) -> Result<(LogIndex, Vec<InboxId>), (Refusal, String)> {
+        let Forward { session, source, ref receivers, finishes, .. } = *forward;
+        let record =
+            self.source_at(source, finishes).ok_or_else(|| (Refusal::NotWaiting, "the image is gone".to_owned()))?;
+        let name = &self.inboxes[&source.0].name;
+        if finishes && !self.is_pool(source.0) {
+            return Err((Refusal::BadRequest, super::pools::text_of_no_pool(name)));
+        }
+        let length = self.readies.at(record).fingerprint.length;
+        let seal = self.seal_of(name);
+        for receiver in receivers {
+            let (inbox, _) =
+                self.inbox_of(receiver).ok_or_else(|| (Refusal::UnknownReceiver, text_of_unknown(receiver)))?;
+            if self.seal_of(receiver) != seal {
+                let text = format!(
+                    "{name:?} and {receiver:?} do not have the same public key: save the images, and send them anew"
+                );
+                return Err((Refusal::WrongSeal, text));
+            }
+            // Old images must not push unread ones out of an inbox that drops its oldest.
+            if let Some(fault) = self.why_full(inbox, length, None).filter(|_| !finishes) {
+                return Err(fault);
+            }
+        }
+        let seals = number_of(receivers.iter().map(|_| seal));
+        Ok((record, self.inboxes_for(session, receivers, (length, finishes.then_some(source)), seals)?))
+    }
+
+    /// Applies `RecordBody::Forward`.
+    pub(super) fn forward(&mut self, index: LogIndex, forward: &Forward) -> Outcome {
+        let sequence = Sequence(forward.source.1.0);
+        let is_next = |session: &SessionItem| {
+            (forward.previous.0 < session.next.0 || Mutant::ForwardSkips.is_planted())
+                && (session.next <= sequence || Mutant::ForwardTwice.is_planted())
+        };
+        let Some(session) = self.sessions.get(forward.session).filter(is_next) else { return Outcome::Ignored };
+        let Ok((source, mut inboxes)) = self.judge_forward(forward) else { return Outcome::Ignored };
+        let receivers = Receivers::new(&inboxes);
+        inboxes.retain(|inbox| self.inboxes[inbox].is_queue());
+        let original = self.readies.at(source);
+        let ready = ReadyState {
+            image: ImageId { session: forward.session, sequence },
+            sender: session.sender.clone(),
+            holders: Arc::default(),
+            receivers,
+            left: inboxes.len() as u32,
+            kept: 0,
+            accepted_s: u32::try_from(self.wall_ms / 1000).unwrap_or(u32::MAX),
+            log_ms: self.log_time_ms,
+            input: forward.finishes.then_some(source),
+            passed: forward.finishes.then_some(original.image).or(original.passed),
+            ..original
+        };
+        self.sessions.update(SessionItem { low_water: Sequence(sequence.0 + 1), used_ms: self.log_time_ms, ..session });
+        // Before the source is finished, which would free the bytes.
+        self.readies.insert(index, &ready);
+        self.descriptions.hold(&[ready.described]).expect("the source has it");
+        inboxes.iter().for_each(|&inbox| self.enter_inbox(inbox, index, ready.fingerprint.length));
+        if !forward.finishes {
+            return Outcome::Ready(inboxes);
+        }
+        let mut freed = Vec::new();
+        self.take_out(forward.source);
+        self.finish(forward.source, &mut freed);
+        Outcome::Result(inboxes, freed)
+    }
+}
