@@ -67,6 +67,8 @@ pub mod troubles;
 pub use credentials::{Credentials, KeyError, KeySource, read_key_file, warn_if_public};
 pub use error::{ClientError, SendError};
 pub use proto::description::{Description, Details, DetailsError};
+pub use proto::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
+pub use proto::history::{Forwarded, Histories, InboxHistory, Retention};
 pub use proto::rules::Rules;
 pub use session::Routing;
 pub use shell::claim::InboxClaim;
@@ -83,6 +85,7 @@ pub use shell::pool_directory::PoolDirectory;
 pub use shell::postponing::{LimitsPreview, PostponedLimits};
 pub use shell::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample};
 pub use shell::receiver_of;
+pub use shell::replay::{Forward, Replay};
 pub use shell::sender::{
     OpenKey, PendingImage, PendingKey, PendingTrack, Recalled, Receipt, Sender, Track, TrackState,
 };

@@ -9,9 +9,12 @@ mod request_test;
 
 use std::collections::BTreeMap;
 
+use proto::check::CheckError;
 use proto::client::{ClientReply, ClientRequest, NodeStatus};
 use proto::error::Refusal;
+use proto::finding::{Findings, Query};
 use proto::grants::{Grant, GrantPage, KeyId};
+use proto::history::{Forwarded, Forwarding, Histories, HistoryChange};
 use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex, RequestId};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, WaitingPage};
 use proto::limits::{PROBE_BYTES_MAX, RECEIVERS_MAX};
@@ -83,6 +86,16 @@ pub enum Question {
     Postpone(Postponement),
     /// The postponed changes from this inbox on. Only once `Version::EVIDENCE` is enabled.
     Postponed(InboxId),
+    /// Finds images. This and the following ones only once `Version::HISTORY` is enabled.
+    Query(Box<Query>),
+    /// What is retained, from this inbox on.
+    Histories(InboxId),
+    /// Changes what is retained.
+    ChangeHistory(HistoryChange),
+    /// Forwards images.
+    Forward(Forwarding),
+    /// As `Peek`, of an image that waits or is retained.
+    PeekHistory(String, InboxSeq, u64),
 }
 
 /// The answer to a question.
@@ -114,7 +127,7 @@ pub enum Answer {
     Received(u32),
     /// To `Received`, if the image was deleted for some receivers: how many do not have it and still may, and for how many that was.
     Deleted(u32, u32),
-    /// To `ChangeInbox` and `Postpone`.
+    /// To `ChangeInbox`, `ChangeHistory` and `Postpone`.
     InboxChanged(InboxChanged),
     /// To `Slip`.
     Slip(Option<proto::slips::Slip>),
@@ -124,6 +137,12 @@ pub enum Answer {
     Previewed(Tally),
     /// To `Postponed`.
     Postponed(PostponedPage),
+    /// To `Query`.
+    Findings(Findings),
+    /// To `Histories`, with the inbox of the next page.
+    Histories(Histories, InboxId),
+    /// To `Forward`.
+    Forwarded(Forwarded),
 }
 
 /// An input of a request session.
@@ -269,6 +288,7 @@ impl RequestSession {
 
     fn on_ask(&mut self, now_us: u64, key: Key, question: Question, actions: &mut Actions) {
         let invalid = |error: NameError| (Refusal::NameInvalid, error.to_string());
+        let bad = |error: CheckError| (Refusal::BadRequest, error.to_string());
         let refusal = match (&question, self.phase) {
             (_, Phase::Failed) => Some((Refusal::NotReady, "the session has ended".to_owned())),
             (Question::Register(name, _), _) => check_receiver(name).err().map(invalid),
@@ -279,14 +299,18 @@ impl RequestSession {
                 | Question::Waiting(name, ..)
                 | Question::Watch(name, ..)
                 | Question::Slip(_, name, _)
-                | Question::Peek(name, ..),
+                | Question::Peek(name, ..)
+                | Question::PeekHistory(name, ..),
                 _,
             ) => check_inner_name(name).err().map(invalid),
             (Question::Preview(name, ..), _) => check_name(name).err().map(invalid),
-            (Question::Search(search), _) => search.check().err().map(|error| (Refusal::BadRequest, error.to_string())),
+            (Question::Query(query), _) => query.check().err().map(bad),
+            (Question::ChangeHistory(change), _) => change.check().err().map(bad),
+            (Question::Forward(forwarding), _) => forwarding.check().err().map(bad),
+            (Question::Search(search), _) => search.check().err().map(bad),
             (Question::ChangeCluster(change), _) => {
                 let request = ClientRequest::ChangeCluster { request: RequestId(1), change: change.clone() };
-                request.check().err().map(|error| (Refusal::BadRequest, error.to_string()))
+                request.check().err().map(bad)
             }
             (Question::Seals(names), _) => {
                 let request = ClientRequest::Seals { request: RequestId(1), names: names.clone() };
@@ -346,6 +370,13 @@ impl RequestSession {
             }
             ClientReply::Seals { request, seals } => self.on_answer(request, Answer::Seals(seals), actions),
             ClientReply::Slip { request, slip } => self.on_answer(request, Answer::Slip(slip), actions),
+            ClientReply::Findings { request, findings } => self.on_answer(request, Answer::Findings(findings), actions),
+            ClientReply::Histories { request, histories, next } => {
+                self.on_answer(request, Answer::Histories(histories, next), actions)
+            }
+            ClientReply::Forwarded { request, forwarded } => {
+                self.on_answer(request, Answer::Forwarded(forwarded), actions)
+            }
             ClientReply::Found { request, found } => self.on_answer(request, Answer::Found(found), actions),
             ClientReply::Previewed { request, tally } => self.on_answer(request, Answer::Previewed(tally), actions),
             ClientReply::Postponed { request, page } => self.on_answer(request, Answer::Postponed(page), actions),
@@ -383,7 +414,11 @@ impl RequestSession {
                     | (Question::Inboxes(..), Answer::Inboxes(_))
                     | (Question::Drop(_), Answer::Dropped(_))
                     | (Question::Waiting(..) | Question::Watch(..), Answer::Waiting(_))
-                    | (Question::Peek(..), Answer::Peeked)
+                    | (Question::Peek(..) | Question::PeekHistory(..), Answer::Peeked)
+                    | (Question::Query(_), Answer::Findings(_))
+                    | (Question::Histories(_), Answer::Histories(..))
+                    | (Question::ChangeHistory(_), Answer::InboxChanged(_))
+                    | (Question::Forward(_), Answer::Forwarded(_))
                     | (Question::Slip(..), Answer::Slip(_))
                     | (Question::Search(_), Answer::Found(_))
                     | (Question::Received(..), Answer::Received(_) | Answer::Deleted(..))
@@ -482,8 +517,13 @@ impl RequestSession {
                     is_fresh: false,
                     wait_ms: *wait_ms,
                 },
-                Question::Peek(name, seq, offset) => {
-                    ClientRequest::Peek { request, name: name.clone(), seq: *seq, offset: *offset }
+                Question::Query(query) => ClientRequest::Query { request, query: query.clone() },
+                Question::Histories(first) => ClientRequest::Histories { request, first: *first },
+                Question::ChangeHistory(change) => ClientRequest::ChangeHistory { request, change: change.clone() },
+                Question::Forward(forwarding) => ClientRequest::Forward { request, forwarding: forwarding.clone() },
+                Question::Peek(name, seq, offset) | Question::PeekHistory(name, seq, offset) => {
+                    let with_history = matches!(open.question, Question::PeekHistory(..));
+                    ClientRequest::Peek { request, name: name.clone(), seq: *seq, offset: *offset, with_history }
                 }
                 Question::Slip(sender, name, path) => {
                     ClientRequest::Slip { request, sender: sender.clone(), name: name.clone(), path: path.clone() }

@@ -284,7 +284,14 @@ impl AsyncClient {
         seq: InboxSeq,
         offset: u64,
     ) -> Result<(Vec<u8>, Option<PlacedImage>), ClientError> {
-        let mut reply = self.request(Question::Peek(name.to_owned(), seq, offset)).await?;
+        self.ask_for_piece(Question::Peek(name.to_owned(), seq, offset)).await
+    }
+
+    pub(super) async fn ask_for_piece(
+        &mut self,
+        question: Question,
+    ) -> Result<(Vec<u8>, Option<PlacedImage>), ClientError> {
+        let mut reply = self.request(question).await?;
         let piece = (std::mem::take(&mut reply.body), reply.placed.take().map(|placed| *placed));
         reply.into_answer("reading an image", self.deadline).map(|_| piece)
     }
@@ -315,7 +322,7 @@ impl AsyncClient {
     }
 
     /// Deletes the images that wait in an inbox up to and including `upto`, as if their receiver had acknowledged them.
-    /// Their other receivers still get them. `on_progress` gets the total so far after each part.
+    /// So they are retained, unlike with `delete_waiting`. Their other receivers still get them. `on_progress` gets the total so far after each part.
     pub async fn drop_images(
         &mut self,
         inbox: &InboxStatus,

@@ -5,6 +5,7 @@ use proto::error::Refusal;
 use proto::ids::{Fingerprint, InboxSeq};
 
 use crate::error::ClientError;
+use crate::request::Question;
 use crate::shell::client::AsyncClient;
 
 /// See the top of this file.
@@ -15,11 +16,17 @@ pub(super) struct Pieces<'a> {
     place: InboxSeq,
     wanted: Fingerprint,
     read: Fingerprint,
+    question: fn(String, InboxSeq, u64) -> Question,
 }
 
 impl<'a> Pieces<'a> {
     pub fn new(client: &'a mut AsyncClient, name: &'a str, place: InboxSeq, wanted: Fingerprint) -> Pieces<'a> {
-        Pieces { client, name, place, wanted, read: Fingerprint { length: 0, checksum: 0 } }
+        Pieces { client, name, place, wanted, read: Fingerprint { length: 0, checksum: 0 }, question: Question::Peek }
+    }
+
+    /// The image may be a retained one.
+    pub fn with_history(self) -> Pieces<'a> {
+        Pieces { question: Question::PeekHistory, ..self }
     }
 
     /// The next piece. The last one is only given if all were right.
@@ -27,7 +34,8 @@ impl<'a> Pieces<'a> {
         if self.read.length == self.wanted.length {
             return Ok(None);
         }
-        let piece = self.client.peek(self.name, self.place, self.read.length).await?;
+        let (piece, _) =
+            self.client.ask_for_piece((self.question)(self.name.to_owned(), self.place, self.read.length)).await?;
         let length = piece.len() as u64;
         let checksum = crc64_combine(self.read.checksum, crc64(&piece), length);
         self.read = Fingerprint { length: self.read.length + length, checksum };

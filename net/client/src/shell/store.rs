@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use proto::checksum::{Sums, crc64};
 use proto::client::ImageHead;
+use proto::history::ERASED_TYPE;
 use proto::ids::{Fingerprint, InboxSeq};
 use rustix::fs::OFlags;
 use seal::{Keys, OpenError};
@@ -335,6 +336,11 @@ pub(super) fn load_keys(path: &Path) -> Result<Option<Keys>, ClientError> {
 /// The text in place of an image that was lost.
 fn notice(head: &ImageHead) -> String {
     let ImageHead { seq, image, fingerprint, sender, name, .. } = head;
+    if head.details.content_type() == Some(ERASED_TYPE) {
+        return format!(
+            "The image at place {seq} of this inbox was erased by an administrator.\nimage {image}, from {sender}\n"
+        );
+    }
     format!(
         "The image at place {seq} of this inbox was lost: no node of the cluster has its bytes any more.\n\
          image {image}, {} bytes, from {sender}, named {name}\n",

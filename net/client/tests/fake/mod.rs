@@ -410,6 +410,10 @@ impl Connection {
             | ClientRequest::Preview { .. }
             | ClientRequest::Postpone { .. }
             | ClientRequest::Postponed { .. }
+            | ClientRequest::Query { .. }
+            | ClientRequest::Histories { .. }
+            | ClientRequest::ChangeHistory { .. }
+            | ClientRequest::Forward { .. }
             | ClientRequest::Restrict { .. }
             | ClientRequest::SignIn { .. }
             | ClientRequest::GiveUp { .. }
