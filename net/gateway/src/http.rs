@@ -1,8 +1,9 @@
-//! The API under `/v1`: sending, inboxes and pools. See docs/http.md.
+//! The API under `/v1`: sending, inboxes, pools and history. See docs/http.md.
 
 mod claims;
 mod cluster;
 mod events;
+mod history;
 mod inboxes;
 mod pools;
 mod read;
@@ -28,6 +29,7 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
         .merge(rules::routes())
         .merge(read::routes())
         .merge(search::routes())
+        .merge(history::routes())
         .merge(events::routes())
         .merge(claims::routes())
         .merge(cluster::routes())

@@ -9,6 +9,7 @@ mod description;
 mod details;
 mod forms;
 mod ground;
+mod history;
 mod images;
 mod pools;
 mod reading;

@@ -110,7 +110,8 @@ fn reading_images_and_hearing_of_them_is_not_rationed_like_questions() {
             replies.any(|reply| matches!(reply, ClientReply::Failure { refusal: Refusal::Busy, .. }))
         })
     };
-    let peek = |offset| ClientRequest::Peek { request, name: name.clone(), seq: InboxSeq(1), offset };
+    let peek =
+        |offset| ClientRequest::Peek { request, name: name.clone(), seq: InboxSeq(1), offset, with_history: false };
     let list =
         |wait_ms| ClientRequest::Waiting { request, name: name.clone(), after: InboxSeq(0), is_fresh: false, wait_ms };
     assert_eq!([peek(0), list(1000), peek(1 << 20), list(0)].map(is_ever_busy), [false, false, true, true]);

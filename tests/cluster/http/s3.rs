@@ -4,11 +4,12 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::Routing;
+use client::{Client, Fate, Query, Routing};
 use cluster::Cluster;
 use cluster::http::{Answer, ask};
 use gateway::{Gateway, Running, S3Door, Settings, serve_s3};
 
+use crate::bodies::Gallery;
 use crate::ground::header;
 use crate::setup::{PATIENCE, cluster, helio};
 
@@ -335,4 +336,35 @@ fn form_is_confirmed_only_if_its_one_file_is_accepted() {
     pool.check("in/", "a HEAD - 404; a PUT - 200; a HEAD - 200; b GET - 404; a DELETE - 204; a HEAD - 404");
     assert_eq!(pool.left_after("in/a.jpg", "a HEAD cat 200"), "cat");
     assert_eq!(all(&s3(pool.door.address(), "GET /pool", ""), "Key"), [""; 0]);
+}
+
+#[test]
+fn erased_place_is_not_listed_and_deleted_image_is_retained() {
+    let site = Gallery::new();
+    let doors = [(); 2].map(|()| door(&site.cluster, 1));
+    let [early, late] = doors.each_ref().map(Running::address);
+    let mut client = Client::new(site.cluster.options(Routing::Any, PATIENCE)).unwrap();
+    s3(early, "PUT /pool", "");
+    for key in ["gallery/a", "gallery/b", "gallery/c", "pool/read", "pool/unread"] {
+        assert_eq!(s3(early, &format!("PUT /{key}"), "cat").status, 200);
+    }
+    assert_eq!(all(&s3(early, "GET /gallery", ""), "Key"), ["a", "b", "c"]);
+    let images = client.find_first(&Query::of("gallery"), 9).unwrap();
+    client.erase(&images[1]).unwrap();
+    for door in [early, late] {
+        assert_eq!(all(&s3(door, "GET /gallery", ""), "Key"), ["a", "c"]);
+        // Its sender can still check its upload.
+        assert_eq!(
+            ["HEAD", "GET"].map(|method| s3(door, &format!("{method} /gallery/b?AWSAccessKeyId=reader"), "").status),
+            [404; 2]
+        );
+    }
+
+    s3(early, "GET /pool/read", "");
+    s3(early, "DELETE /pool/read", "");
+    s3(early, "POST /pool?delete", "<Delete><Object><Key>unread</Key></Object></Delete>");
+    let images = client.find_first(&Query::of("pool"), 9).unwrap();
+    assert_eq!(images.iter().map(|image| image.receivers[0].fate).collect::<Vec<_>>(), [Fate::Received; 2]);
+    assert!(all(&s3(late, "GET /pool", ""), "Key").is_empty());
+    assert_eq!(s3(early, "GET /pool/read", "").status, 404);
 }

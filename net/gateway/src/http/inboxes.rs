@@ -328,7 +328,7 @@ struct Left {
     notes: Vec<String>,
 }
 
-/// Say that the images up to a place were received; they are deleted
+/// Say that the images up to a place were received; they are retained for as long as the inbox says
 #[utoipa::path(
     post, path = "/v1/inboxes/{name}/ack", tag = "images",
     params(("name" = Name, Path, description = "The receiver."), Meant),

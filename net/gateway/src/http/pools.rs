@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use proto::ids::{ClusterId, InboxId, InboxSeq};
-use proto::pools::{Back, InboxAction, InboxChanged, reason_of};
+use proto::pools::{Back, InboxAction, InboxChanged, PLACES_MAX, reason_of};
 use proto::workers::{WorkerFacts, fault_of_name};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -21,6 +21,7 @@ use crate::shared::callers::{self, Caller};
 use crate::shared::door::{Door, Shared};
 use crate::shared::hangup::Hangup;
 use crate::shared::limits::LEASE_WAIT_MS_MAX;
+use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::viewer::{Image, Meant, Viewer};
 
@@ -32,6 +33,7 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
         .routes(routes!(give_back))
         .routes(routes!(done))
         .routes(routes!(retry))
+        .routes(routes!(retry_several))
         .routes(routes!(discard))
 }
 
@@ -194,7 +196,7 @@ struct LeaseTime {
 
 #[derive(Serialize, ToSchema)]
 struct Changed {
-    /// 1, or 0 if nothing had to be done, or could be.
+    /// How many were changed; 0 if nothing had to be done, or could be.
     images: u64,
     /// What was ignored, if anything.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -352,13 +354,42 @@ async fn retry(
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
+struct Places {
+    /// Up to 256, separated by commas.
+    #[param(pattern = "^[0-9]+(,[0-9]+)*$")]
+    places: String,
+}
+
+/// Give several failed images all their attempts again
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/retry", tag = "pools",
+    params(("name" = Name, Path, description = "The pool."), Places, Known),
+    responses((status = 200, description = "Those that had failed wait again.", body = Changed)),
+)]
+async fn retry_several(
+    State(door): Shared,
+    Path(name): Path<String>,
+    Query(Places { places }): Query<Places>,
+    Query(known): Query<Known>,
+    notes: Notes,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Changed>, Problem> {
+    let places: Option<Vec<InboxSeq>> = places.split(',').map(|place| place.parse().ok().map(InboxSeq)).collect();
+    let expected = || Problem::bad(format!("places are 1 to {PLACES_MAX} numbers, separated by commas"));
+    let places = places.filter(|places| places.len() <= PLACES_MAX).ok_or_else(expected)?;
+    Pool::of((&door, &headers), name, known.inbox).await?.count(InboxAction::Revive { places }, &notes).await
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct Under {
     /// Delete the image only if this lease has it. Otherwise only if none has.
     #[param(pattern = "^[0-9a-f]{16}$", nullable = false)]
     lease: Option<String>,
 }
 
-/// Delete an image of a pool
+/// Delete an image of a pool, without retaining it
 #[utoipa::path(
     delete, path = "/v1/pools/{name}/images/{place}", tag = "pools", params(OfImage, Known, Under),
     responses((status = 200, description = "It is gone, unless `lease` does not fit.", body = Changed)),

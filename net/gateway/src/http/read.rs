@@ -1,4 +1,4 @@
-//! The bytes of an image that waits, whole or in part, under the conditions of RFC 9110.
+//! The bytes of an image, whole or in part, under the conditions of RFC 9110.
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
@@ -10,14 +10,15 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use headers::{AcceptRanges, CacheControl, ContentLength, ContentRange, ETag, HeaderMapExt, IfMatch, IfNoneMatch};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use proto::inboxes::WaitingImage;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::door::{Door, Shared};
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::reader::{Reader, open, range_of};
-use crate::shared::viewer::{Meant, Viewer};
+use crate::shared::reader::{Reader, Scope, open, range_of};
+use crate::shared::viewer::{Meant, Viewer, is_erased};
 use crate::shared::{callers, description, kinds};
 
 /// Bytes of a file name that a header has as %XX.
@@ -25,10 +26,10 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
-    OpenApiRouter::new().routes(routes!(read))
+    OpenApiRouter::new().routes(routes!(read)).routes(routes!(read_history))
 }
 
-/// Read an image; it stays
+/// Read an image that waits; it stays
 #[utoipa::path(
     get, path = "/v1/inboxes/{name}/{place}", tag = "images",
     params(
@@ -46,6 +47,7 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
             ("Heliograph-Modified" = String, description = "Its time, by RFC 3339."),
             ("Heliograph-Content-Type" = String, description = "The content type that its sender gave."),
             ("Heliograph-Labels" = String, description = "Its labels, written as a query: `line=3&verdict=ok`."),
+            ("Heliograph-Origin" = String, description = "Its first sender, if it was forwarded."),
         )),
         (status = 206, description = "A part of it.", body = Binary, content_type = "*/*"),
         (status = 304, description = "It is the one that you have."),
@@ -59,17 +61,71 @@ async fn read(
     notes: Notes,
     asked: HeaderMap,
 ) -> Result<Response, Problem> {
-    let mut viewer = Viewer { caller: door.callers.of(callers::token(&asked)?)?, name, meant };
-    // A client that probably has the image needs none of its bytes.
-    let opened = if asked.contains_key(header::IF_NONE_MATCH) { None } else { open(&mut viewer, place).await? };
-    let (image, chunk) = match opened {
-        Some((image, chunk)) => (Some(image), Some(chunk)),
-        None => (viewer.find(place).await?, None),
+    let viewer = Viewer { caller: door.callers.of(callers::token(&asked)?)?, name, meant };
+    serve(viewer, place, Scope::Waiting, method, notes, asked).await
+}
+
+/// Read an image that waits or is retained; it stays
+///
+/// Ranges, conditions and headers are those of `GET /v1/inboxes/{name}/{place}`.
+#[utoipa::path(
+    get, path = "/v1/inboxes/{name}/history/{place}", tag = "history",
+    params(
+        ("name" = Name, Path, description = "The receiver."),
+        ("place" = u64, Path, description = "The image's place in the inbox."),
+        Meant,
+    ),
+    responses(
+        (status = 200, description = "The whole image.", body = Binary, content_type = "*/*"),
+        (status = 206, description = "A part of it.", body = Binary, content_type = "*/*"),
+        (status = 304, description = "It is the one that you have."),
+    ),
+)]
+async fn read_history(
+    State(door): Shared,
+    Path((name, place)): Path<(String, u64)>,
+    Query(meant): Query<Meant>,
+    method: Method,
+    notes: Notes,
+    asked: HeaderMap,
+) -> Result<Response, Problem> {
+    serve(Viewer::of(&door, &asked, name, meant)?, place, Scope::History, method, notes, asked).await
+}
+
+async fn find(viewer: &mut Viewer, place: u64, scope: Scope) -> Result<WaitingImage, Problem> {
+    let name = viewer.name.clone();
+    let found = match scope {
+        Scope::Waiting => viewer.find(place).await?.ok_or_else(|| {
+            format!("no image waits at place {place}: it was received, or comes later. See /v1/inboxes/{name}")
+        }),
+        Scope::History => viewer
+            .find_in_history(place)
+            .await?
+            .ok_or_else(|| format!("no image waits or is retained at place {place}. See /v1/inboxes/{name}/history")),
     };
-    let Some(image) = image else {
-        let name = viewer.name;
-        let text = format!("no image waits at place {place}: it was received, or comes later. See /v1/inboxes/{name}");
-        return Err(Problem::new(StatusCode::NOT_FOUND, text));
+    let image = found.map_err(|text| Problem::new(StatusCode::NOT_FOUND, text))?;
+    if is_erased(&image) {
+        return Err(Problem::new(
+            StatusCode::GONE,
+            format!("the image at place {place} was erased: go on with the next one"),
+        ));
+    }
+    Ok(image)
+}
+
+async fn serve(
+    mut viewer: Viewer,
+    place: u64,
+    scope: Scope,
+    method: Method,
+    notes: Notes,
+    asked: HeaderMap,
+) -> Result<Response, Problem> {
+    // A client that probably has the image needs none of its bytes.
+    let opened = if asked.contains_key(header::IF_NONE_MATCH) { None } else { open(&mut viewer, place, scope).await? };
+    let (image, chunk) = match opened {
+        Some((image, chunk)) => (image, Some(chunk)),
+        None => (find(&mut viewer, place, scope).await?, None),
     };
     let length = image.fingerprint.length;
     let tag: ETag = format!("\"{:016x}-{length}\"", image.fingerprint.checksum).parse().expect("digits in quotes");
@@ -101,7 +157,9 @@ async fn read(
     description::write_headers(&image.details, &mut headers, &notes);
     let given = image.details.content_type().and_then(kinds::harmless);
     let name = utf8_percent_encode(&image.name, ESCAPED).to_string();
-    let (kind, pieces) = Reader::new(viewer, image, (start, end)).begin(chunk).await?;
+    let reader = Reader::new(viewer, image, (start, end));
+    let reader = if scope == Scope::History { reader.with_history() } else { reader };
+    let (kind, pieces) = reader.begin(chunk).await?;
     let shown = if kind.is_some() { "inline" } else { "attachment" };
     let described = [
         (header::CONTENT_TYPE, kind.or(given.as_deref()).unwrap_or("application/octet-stream").to_owned()),

@@ -2,22 +2,28 @@
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
+mod sessions;
+
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use client::shell::worker::description_of_result;
-use client::{Description, Details, DetailsError};
-use proto::ids::InboxSeq;
-use proto::inboxes::WaitingImage;
+use client::{ClientError, Description, Details, DetailsError, Forward};
+use proto::error::Refusal;
+use proto::history::FORWARD_RECEIVERS_MAX;
+use proto::ids::{ImageId, InboxSeq, Sequence};
+use proto::inboxes::{InboxStatus, WaitingImage};
 use proto::pools::PoolPlace;
 use serde::Deserialize;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use self::sessions::Session;
 use crate::http::pools::Pool;
 use crate::http::send::{Receipt, read_picture};
 use crate::shared::body::content::Content;
@@ -31,7 +37,7 @@ use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::reader::Reader;
 use crate::shared::spool::{self, Spool, Spooled};
 use crate::shared::viewer::{Meant, Viewer};
-use crate::shared::way::{Sending, Way};
+use crate::shared::way::{Sending, Way, check_from, receivers_of};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -100,7 +106,7 @@ async fn send_result(
 
 /// Send an image on, unchanged, as its own result
 ///
-/// As `result`, and it also keeps its time and content type.
+/// As `result`, and it also keeps its time and content type, and its first sender as `origin`. No bytes are copied.
 #[utoipa::path(
     post, path = "/v1/pools/{name}/images/{place}/forward", tag = "pools",
     params(
@@ -121,7 +127,22 @@ async fn forward(
     _: UnusedBody,
 ) -> Result<(StatusCode, Json<Receipt>), Problem> {
     let caller = door.callers.of(callers::token(&headers)?)?;
-    let input = Input::find(caller.clone(), path, &address).await?;
+    let input = Input::find(caller, path, &address).await?;
+    match input.forward(&address).await? {
+        Some(image) => Ok((StatusCode::CREATED, Json(input.receipt_of_forward(image, &notes).await))),
+        None => copy(&door, input, address, notes).await,
+    }
+}
+
+/// Sends the bytes of an image as its result.
+async fn copy(
+    door: &Door,
+    mut input: Input,
+    address: Address,
+    notes: Notes,
+) -> Result<(StatusCode, Json<Receipt>), Problem> {
+    input.check_leased().await?;
+    let caller = input.viewer.caller.clone();
     let (name, own, length) = (input.image.name.clone(), &input.image.details, input.image.fingerprint.length);
     let description = input.inherited().and_then(|details| {
         let details = own.modified_ns().into_iter().fold(details, Details::with_modified_ns);
@@ -148,14 +169,84 @@ async fn send(
     Ok((StatusCode::CREATED, Json(Receipt::of(&receipt, name, &notes))))
 }
 
+fn gone(place: InboxSeq) -> Problem {
+    Problem::new(StatusCode::NOT_FOUND, format!("the image at place {place} is gone: take the next one"))
+}
+
 impl Input {
     async fn find(caller: Arc<Caller>, (name, place): (String, u64), address: &Address) -> Result<Input, Problem> {
         let meant = Meant { inbox: Some(address.inbox.clone()) };
         let inbox = Pool::find(caller.clone(), name.clone(), &meant).await?.inbox;
         let mut viewer = Viewer { caller, name: name.clone(), meant };
-        let gone = || format!("the image at place {place} is gone: take the next one");
-        let image = viewer.find(place).await?.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, gone()))?;
+        let image = viewer.find(place).await?.ok_or_else(|| gone(InboxSeq(place)))?;
         Ok(Input { viewer, place: PoolPlace { name, inbox, place: InboxSeq(place) }, image })
+    }
+
+    /// Makes the image its own result, and returns the id of that. `None` if its bytes must be copied.
+    async fn forward(&self, address: &Address) -> Result<Option<ImageId>, Problem> {
+        check_from(&address.from)?;
+        let receivers = receivers_of(&address.to)?;
+        if self.image.is_damaged {
+            return Err(Problem::new(StatusCode::GONE, "no node has the image's bytes any more: delete it"));
+        }
+        if receivers.len() > FORWARD_RECEIVERS_MAX {
+            return Ok(None);
+        }
+        let PoolPlace { name, inbox, place } = self.place.clone();
+        let pool = InboxStatus { name, inbox, ..InboxStatus::default() };
+        let session = Session::take(format!("{} {} {}", address.inbox, address.from, receivers.join(",")), place)?;
+        let forward = Forward::new(&pool, &address.from, receivers, &session.key).finishing();
+        let outcome = self.viewer.caller.client()?.forward(&forward, &[place]).await;
+        match outcome {
+            Err(ClientError::Refused { .. }) => session.give_back_unused(),
+            _ => session.give_back(),
+        }
+        match outcome {
+            Ok(forwarded) if forwarded.upto == place => {
+                Ok(Some(ImageId { session: forwarded.session, sequence: Sequence(place.0) }))
+            }
+            Ok(_) => Err(gone(place)),
+            Err(ClientError::Refused { refusal: Refusal::VersionUnsupported | Refusal::WrongSeal, .. }) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// The forward is accepted, so this does not fail.
+    async fn receipt_of_forward(self, image: ImageId, notes: &Notes) -> Receipt {
+        let mut query = client::Query::everywhere();
+        query.image = Some(image);
+        query.first = image.session.0;
+        query.is_backwards = true;
+        let search = async { self.viewer.caller.client().ok()?.find_first(&query, 1).await.ok()?.pop() };
+        let record = search.await.map(|found| found.record);
+        if record.is_none() {
+            notes.add("the result's record is not known any more, and is given as 0");
+        }
+        let receipt = client::Receipt {
+            image,
+            fingerprint: self.image.fingerprint,
+            index: record.unwrap_or_default(),
+            records: record.into_iter().collect(),
+            holders: Vec::new(),
+            elapsed: Duration::ZERO,
+        };
+        Receipt::of(&receipt, self.image.name, notes)
+    }
+
+    /// The cluster takes new bytes only as the result of an image that was leased, and would call any other one gone.
+    async fn check_leased(&mut self) -> Result<(), Problem> {
+        if self.image.work.is_some() {
+            return Ok(());
+        }
+        let PoolPlace { name, place, .. } = &self.place;
+        let page = self.viewer.page(InboxSeq(place.0 - 1), true).await?;
+        if page.images.first().is_some_and(|image| image.seq == *place && image.work.is_none()) {
+            let text = format!(
+                "the image must be copied for these receivers: lease it first, with PUT /v1/pools/{name}/leases/ID?place={place}"
+            );
+            return Err(Problem::new(StatusCode::CONFLICT, text));
+        }
+        Ok(())
     }
 
     /// The details that every result gets.

@@ -58,9 +58,10 @@ struct Wanted {
     state: Option<String>,
 }
 
+/// From which end an inbox is searched.
 #[derive(Clone, Copy, Default, PartialEq, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-enum Order {
+pub enum Order {
     #[default]
     Oldest,
     Newest,
@@ -136,10 +137,7 @@ async fn search(
 impl Wanted {
     fn into_search(self) -> Result<Search, Problem> {
         let Wanted { order, past, limit, from: sender, path: text, state } = self;
-        let limit = limit.unwrap_or(LIST_MAX);
-        if limit == 0 || limit > LIST_MAX {
-            return Err(Problem::bad(format!("limit is 1 to {LIST_MAX}")));
-        }
+        let limit = limit_of(limit)?;
         if text.chars().count() > TEXT_MAX {
             return Err(Problem::bad(format!("path has at most {TEXT_MAX} characters: give a part of it")));
         }
@@ -157,7 +155,16 @@ impl Wanted {
             }
             stages |= Search::bit_of(stage);
         }
-        let (past, is_backwards, limit) = (InboxSeq(past), order == Order::Newest, limit as u32);
+        let past = InboxSeq(past);
+        let is_backwards = order == Order::Newest;
         Ok(Search { past, is_backwards, limit, sender, text, stages, ..Search::default() })
+    }
+}
+
+/// How many images an answer may have.
+pub fn limit_of(given: Option<usize>) -> Result<u32, Problem> {
+    match given.unwrap_or(LIST_MAX) {
+        limit @ 1..=LIST_MAX => Ok(limit as u32),
+        _ => Err(Problem::bad(format!("limit is 1 to {LIST_MAX}"))),
     }
 }

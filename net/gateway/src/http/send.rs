@@ -216,7 +216,8 @@ async fn send_after(
     send(door, Query(Address { after, ..address }), uri, notes, headers, body).await
 }
 
-fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
+/// The request's idempotency key.
+pub fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let key = head::single(headers, "idempotency-key")?;
     key.as_deref().map(|key| way::check_key(if key.is_ascii() { key } else { "" })).transpose()?;
     Ok(key)
@@ -328,7 +329,8 @@ fn halfway(mut problem: Problem, (stored, name): (&[Stored], &str), (key, is_own
     problem.within(&text).with_member("images", stored).with_member("idempotency_key", key)
 }
 
-fn random_key() -> Result<String, Problem> {
+/// An idempotency key that nobody else has.
+pub fn random_key() -> Result<String, Problem> {
     let random = || getrandom::u64().map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error));
     Ok(format!("{:016x}{:016x}", random()?, random()?))
 }

@@ -18,7 +18,8 @@ use super::put::{META, TIME_LABEL};
 use super::rclone;
 use super::sums;
 use super::xml::time_of;
-use crate::shared::reader::{Reader, open, range_of};
+use crate::shared::reader::{Reader, Scope, open, range_of};
+use crate::shared::viewer::is_erased;
 
 const PART: &str = "partNumber";
 /// Parameters that replace a header of the answer.
@@ -37,9 +38,9 @@ pub async fn get(call: Call) -> Result<Response, Fault> {
     let mut viewer = shelf.refresh(call.viewer(), false).await?;
     let (image, chunk) = loop {
         let place = shelf.images().shown_to(call.sender(), &call.key).ok_or_else(|| call.no_such_key())?.seq;
-        let found = match open(&mut viewer, place.0).await? {
+        let found = match open(&mut viewer, place.0, Scope::Waiting).await? {
             Some((image, chunk)) => Some((image, Some(chunk))),
-            None => viewer.find(place.0).await?.map(|image| (image, None)),
+            None => viewer.find(place.0).await?.filter(|image| !is_erased(image)).map(|image| (image, None)),
         };
         match found {
             Some(found) => break found,
@@ -161,6 +162,9 @@ fn describe(details: &Details, headers: &mut HeaderMap) {
     headers.insert(header::CONTENT_TYPE, value_of(details.content_type().unwrap_or("application/octet-stream")));
     // The sender chooses the type, so a browser must not run what it gets.
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("default-src 'none'; sandbox"));
+    if let Some(origin) = details.origin() {
+        headers.insert("heliograph-origin", value_of(origin));
+    }
     let time = details.modified_ns().filter(|ns| *ns >= 0).map(seconds_of);
     for (key, value) in time.as_deref().map(|time| (TIME_LABEL, time)).into_iter().chain(details.labels()) {
         headers.insert(HeaderName::try_from(format!("{META}{key}")).expect("a label's key is a word"), value_of(value));

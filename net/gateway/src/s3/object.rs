@@ -8,7 +8,7 @@ use proto::slips::Slip;
 use super::call::Call;
 use super::fault::Fault;
 use super::shelf::{Images, Shelf, etag_of};
-use crate::shared::viewer::Viewer;
+use crate::shared::viewer::{Viewer, is_erased};
 
 /// What headers say of an image.
 pub struct Object {
@@ -65,7 +65,9 @@ async fn waiting(
         let is_exact = shelf.images().is_exact;
         let image = pick(&shelf.images());
         match image {
-            Some(image) if !is_exact && viewer.find(image.seq.0).await?.is_none() => shelf.images().remove(image.seq),
+            Some(image) if !is_exact && viewer.find(image.seq.0).await?.as_ref().is_none_or(is_erased) => {
+                shelf.images().remove(image.seq)
+            }
             image => return Ok(image),
         }
     }

@@ -2,6 +2,7 @@
 //! that is looked at.
 //!
 //! After `refresh` a shelf has every image that waits. It may also have some that have left a pool; their number tells.
+//! An erased image may keep its place in an ordered inbox, but has no key; the count of dropped images tells.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,7 +18,7 @@ use tokio::time::timeout;
 
 use super::fault::Fault;
 use crate::shared::limits::PATIENCE;
-use crate::shared::viewer::{Meant, Viewer};
+use crate::shared::viewer::{Meant, Viewer, is_erased};
 
 /// Of all shelves of this process.
 const BYTES_MAX: usize = 512 << 20;
@@ -61,6 +62,7 @@ pub struct Images {
     pub inbox: InboxStatus,
     /// Whether all its images waited at the last refresh.
     pub is_exact: bool,
+    dropped: u64,   // of the inbox, when it was last read from its start
     last: InboxSeq, // of all that it has had
     by_place: BTreeMap<InboxSeq, (Arc<str>, WaitingImage)>,
     by_key: BTreeSet<(Arc<str>, InboxSeq)>,
@@ -195,8 +197,12 @@ impl Images {
     }
 
     /// Takes the page that follows `after`. Returns its last place if more follow.
-    fn take(&mut self, after: InboxSeq, page: WaitingPage) -> Result<Option<InboxSeq>, Fault> {
+    fn take(&mut self, after: InboxSeq, mut page: WaitingPage) -> Result<Option<InboxSeq>, Fault> {
         let more = page.images.last().map(|last| last.seq).filter(|_| page.has_more());
+        page.images.retain(|image| !is_erased(image));
+        if after.0 == 0 {
+            self.dropped = page.inbox.dropped;
+        }
         let covered =
             self.by_place.range(InboxSeq(after.0 + 1)..=more.unwrap_or(InboxSeq(u64::MAX))).map(|(place, _)| *place);
         let received = self
@@ -221,7 +227,10 @@ impl Images {
             self.by_key.insert((key.clone(), image.seq));
             self.by_place.insert(image.seq, (key, image));
         }
-        self.is_exact = self.by_place.len() as u64 == page.inbox.images;
+        self.is_exact = match page.inbox.pool {
+            Some(_) => self.by_place.len() as u64 == page.inbox.images,
+            None => self.dropped == page.inbox.dropped,
+        };
         self.inbox = page.inbox;
         Ok(more)
     }

@@ -30,6 +30,7 @@ const SHOWN: &[&str] = &[
     "heliograph-labels",
     "heliograph-modified",
     "heliograph-note",
+    "heliograph-origin",
     "heliograph-path",
     "heliograph-receipt",
     "location",

@@ -117,6 +117,16 @@ pub const KEY_BYTES_MAX: usize = 255;
 pub const LEASE_WAIT_MS_MAX: u32 = 20_000;
 /// Questions to a node for one search. The next request continues.
 pub const SEARCH_STEPS_MAX: usize = 16;
+/// A request of a replay begins no further work after this long.
+pub const REPLAY_STEP: Duration = Duration::from_secs(1);
+/// Bytes of its body. By default, nginx passes as many.
+pub const REPLAY_BODY_BYTES_MAX: usize = 1 << 20;
+/// Runs of neighbouring places in a replay. They must fit into that body.
+pub const REPLAY_RUNS_MAX: usize = 100_000;
+/// Places that the body may name, beside their runs.
+pub const REPLAY_PLACES_MAX: usize = 32_768;
+/// Idle sessions for forwarding that this process remembers.
+pub const FORWARD_SESSIONS_MAX: usize = 1024;
 /// Processes that decode pictures at the same time.
 pub const DECODERS_MAX: usize = 2;
 /// One is ended after so long, even if it gets no processor time.

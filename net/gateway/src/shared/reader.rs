@@ -30,10 +30,19 @@ const SCARCE_BYTES: usize = 32 << 10;
 
 static FETCHES: Semaphore = Semaphore::const_new(FETCHES_MAX);
 
+/// Which images can be read.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Scope {
+    Waiting,
+    /// Retained ones, too.
+    History,
+}
+
 /// Reads a range of one image.
 pub struct Reader {
     viewer: Viewer, // has found the image
     image: WaitingImage,
+    scope: Scope,
     at: u64, // the first byte that was not returned yet
     end: u64,
     checksum: Option<u64>, // of the bytes up to `at`, if the range is the whole image
@@ -45,11 +54,11 @@ pub struct Reader {
 pub struct StreamEnd;
 
 /// The image at a place with its first chunk, by one question. `None` if `Viewer::find` must tell what is there.
-pub async fn open(viewer: &mut Viewer, place: u64) -> Result<Option<(WaitingImage, Vec<u8>)>, Problem> {
+pub async fn open(viewer: &mut Viewer, place: u64, scope: Scope) -> Result<Option<(WaitingImage, Vec<u8>)>, Problem> {
     if place == 0 {
         return Ok(None);
     }
-    match peek(viewer, InboxSeq(place), 0).await {
+    match peek(viewer, InboxSeq(place), 0, scope).await {
         Ok((chunk, image)) => Ok(image.map(|image| (image, chunk))),
         Err(problem) if problem.status.is_server_error() => Err(problem),
         Err(_) => Ok(None),
@@ -57,13 +66,21 @@ pub async fn open(viewer: &mut Viewer, place: u64) -> Result<Option<(WaitingImag
 }
 
 /// The chunk that begins at `offset`, and its image if the node tells it.
-async fn peek(viewer: &mut Viewer, seq: InboxSeq, offset: u64) -> Result<(Vec<u8>, Option<WaitingImage>), Problem> {
+async fn peek(
+    viewer: &mut Viewer,
+    seq: InboxSeq,
+    offset: u64,
+    scope: Scope,
+) -> Result<(Vec<u8>, Option<WaitingImage>), Problem> {
     let permits = async { (viewer.caller.fetches.acquire().await, FETCHES.acquire().await) };
     let Ok(_permits) = timeout(PATIENCE, permits).await else {
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many images are being read here; try again"));
     };
     let mut client = viewer.caller.client()?;
-    let (chunk, placed) = client.peek_placed(&viewer.name, seq, offset).await?;
+    let (chunk, placed) = match scope {
+        Scope::Waiting => client.peek_placed(&viewer.name, seq, offset).await?,
+        Scope::History => client.peek_history(&viewer.name, seq, offset).await?,
+    };
     let Some(PlacedImage { inbox, image }) = placed else { return Ok((chunk, None)) };
     viewer.meant.inbox = Some(viewer.meant.check(client.cluster(), &viewer.name, inbox)?);
     Ok((chunk, Some(image)))
@@ -73,7 +90,12 @@ impl Reader {
     /// Of the bytes from `start` to `end`.
     pub fn new(viewer: Viewer, image: WaitingImage, (start, end): (u64, u64)) -> Reader {
         let checksum = (end - start == image.fingerprint.length).then_some(CRC64_EMPTY);
-        Reader { viewer, image, at: start, end, checksum }
+        Reader { viewer, image, scope: Scope::Waiting, at: start, end, checksum }
+    }
+
+    /// The image may be a retained one.
+    pub fn with_history(self) -> Reader {
+        Reader { scope: Scope::History, ..self }
     }
 
     /// The media type of the image, if it is a picture, and the bytes. The first of them are fetched already. `chunk` is the image's
@@ -114,7 +136,8 @@ impl Reader {
 
     /// The chunk that has the byte `at`.
     async fn fetch(&mut self, at: u64) -> Result<Vec<u8>, Problem> {
-        let (chunk, image) = peek(&mut self.viewer, self.image.seq, at - at % CHUNK_BYTES_MAX as u64).await?;
+        let (chunk, image) =
+            peek(&mut self.viewer, self.image.seq, at - at % CHUNK_BYTES_MAX as u64, self.scope).await?;
         if image.is_none() && self.checksum.is_none() {
             self.viewer.page(InboxSeq(u64::MAX), false).await?;
         }

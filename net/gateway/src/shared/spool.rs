@@ -151,7 +151,7 @@ impl InMemory {
     }
 
     /// Returns false if there is no room for the piece.
-    fn add(&mut self, piece: &[u8], capacity_max: usize) -> bool {
+    pub fn add(&mut self, piece: &[u8], capacity_max: usize) -> bool {
         let needed = self.bytes.len() + piece.len();
         if needed > capacity_max {
             return false;

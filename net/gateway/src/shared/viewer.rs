@@ -1,18 +1,22 @@
-//! Looks at the images that wait in one inbox, and notices when the name gets another inbox.
+//! Looks at the images of one inbox, and notices when the name gets another inbox.
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
-use client::Details;
-use proto::ids::{ClusterId, InboxId, InboxSeq};
+use axum::http::{HeaderMap, StatusCode};
+use client::{Details, Fate, Findings, FoundImage, Query};
+use proto::history::ERASED_TYPE;
+use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};
+use proto::name::check_inner_name;
+use proto::pools::{self, Stage};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::shared::callers::Caller;
+use crate::shared::callers::{self, Caller};
 use crate::shared::description::Shown;
+use crate::shared::door::Door;
 use crate::shared::limits::{LIST_PAGES_MAX, LIST_TEXT_BYTES_MAX};
-use crate::shared::problem::Problem;
+use crate::shared::problem::{Problem, quoted};
 
 /// The inbox that a request means, if it says so. A name that is registered anew, or in another cluster, has other images at the
 /// same places (promise P7).
@@ -27,7 +31,7 @@ pub struct Meant {
 impl Meant {
     /// The id of the inbox that was found, unless another one is meant.
     pub fn check(&self, cluster: ClusterId, name: &str, found: InboxId) -> Result<String, Problem> {
-        let id = format!("{cluster}-{}", found.0);
+        let id = inbox_id(cluster, found);
         if self.inbox.as_ref().is_none_or(|meant| *meant == id) {
             return Ok(id);
         }
@@ -38,10 +42,23 @@ impl Meant {
     }
 }
 
-/// An image that waits.
+/// An image in an inbox.
 #[derive(Serialize, ToSchema)]
 pub struct Image {
     place: u64,
+    #[serde(flatten)]
+    facts: Facts,
+    /// Only in a pool, once the image is not fresh any more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    work: Option<Work>,
+    /// Where its bytes are, from the root of the gateway: put the path prefix of a proxy in front.
+    href: String,
+}
+
+/// What is the same for all receivers of an image.
+#[derive(Serialize, ToSchema)]
+pub struct Facts {
     from: String,
     name: String,
     #[serde(flatten)]
@@ -51,12 +68,23 @@ pub struct Image {
     checksum: String,
     accepted_ms: u64,
     is_damaged: bool,
-    /// Only in a pool, once the image is not fresh any more.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    work: Option<Work>,
-    /// Where its bytes are, from the root of the gateway: put the path prefix of a proxy in front.
-    href: String,
+    /// It is damaged because it was erased, and only keeps its place in an ordered inbox. Acknowledge it with the others.
+    is_erased: bool,
+}
+
+impl Facts {
+    pub fn of(image: &WaitingImage) -> Facts {
+        Facts {
+            from: image.sender.clone(),
+            name: image.name.clone(),
+            details: Shown::of(&image.details),
+            bytes: image.fingerprint.length,
+            checksum: format!("{:016x}", image.fingerprint.checksum),
+            accepted_ms: image.accepted_ms,
+            is_damaged: image.is_damaged,
+            is_erased: is_erased(image),
+        }
+    }
 }
 
 /// What workers have done with an image.
@@ -89,6 +117,18 @@ pub struct Viewer {
 }
 
 impl Viewer {
+    /// The one who makes a request.
+    pub fn of(door: &Door, headers: &HeaderMap, name: String, meant: Meant) -> Result<Viewer, Problem> {
+        let caller = door.callers.of(callers::token(headers)?)?;
+        check_inner_name(&name).map_err(|error| Problem::bad(format!("{}: {error}", quoted(&name))))?;
+        Ok(Viewer { caller, name, meant })
+    }
+
+    /// The inbox, with everything that was committed before.
+    pub async fn status(&mut self) -> Result<InboxStatus, Problem> {
+        Ok(self.page(InboxSeq(u64::MAX), true).await?.inbox)
+    }
+
     /// The images after a place. With `is_fresh`, the node asks the leader first.
     pub async fn page(&mut self, after: InboxSeq, is_fresh: bool) -> Result<WaitingPage, Problem> {
         let mut client = self.caller.client()?;
@@ -133,18 +173,52 @@ impl Viewer {
         }
     }
 
+    /// One answer to a query about this inbox, which also sees retained images.
+    pub async fn query(&mut self, query: &Query) -> Result<Findings, Problem> {
+        let mut client = self.caller.client()?;
+        let page = client.find(query).await.map_err(Problem::of_history)?;
+        let inbox = page.history.as_ref().map(|history| history.inbox).unwrap_or_default();
+        self.meant.inbox = Some(self.meant.check(client.cluster(), &self.name, inbox)?);
+        Ok(page)
+    }
+
+    /// The whole answer for one place. See `Query::seen`.
+    pub async fn query_at(&mut self, place: u64, seen: LogIndex) -> Result<Findings, Problem> {
+        let mut query = Query::of(&self.name).at(place);
+        query.seen = seen;
+        let page = self.query(&query).await?;
+        if page.images.is_empty() && page.next.is_some() {
+            return Err(Problem::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the node cannot read the image's name now; try again",
+            ));
+        }
+        Ok(page)
+    }
+
+    /// As `find`, for an image that waits or is retained. It works in every cluster.
+    pub async fn find_in_history(&mut self, place: u64) -> Result<Option<WaitingImage>, Problem> {
+        let first = |page: Findings| page.images.first().map(listed);
+        match self.query_at(place, LogIndex(1)).await.map(first) {
+            Ok(Some(image)) => Ok(Some(image)),
+            Err(problem) if problem.status == StatusCode::NOT_IMPLEMENTED => self.find(place).await,
+            Err(problem) if problem.status.is_server_error() => Err(problem),
+            _ => self.query_at(place, LogIndex(0)).await.map(first),
+        }
+    }
+
+    /// An image of the last query, as answers show it.
+    pub fn describe_found(&self, found: &FoundImage) -> Image {
+        let inbox = self.meant.inbox.as_ref().expect("the image is from a query");
+        Image { href: history_href(&self.name, found.place().0, inbox), ..self.describe(&listed(found)) }
+    }
+
     /// An image of the last page, as answers show it.
     pub fn describe(&self, image: &WaitingImage) -> Image {
         let inbox = self.meant.inbox.as_ref().expect("the image is from a page");
         Image {
             place: image.seq.0,
-            from: image.sender.clone(),
-            name: image.name.clone(),
-            details: Shown::of(&image.details),
-            bytes: image.fingerprint.length,
-            checksum: format!("{:016x}", image.fingerprint.checksum),
-            accepted_ms: image.accepted_ms,
-            is_damaged: image.is_damaged,
+            facts: Facts::of(image),
             work: image.work.clone().map(|work| Work {
                 is_suspect: work.is_suspect(),
                 stage: work.stage.to_string(),
@@ -154,6 +228,45 @@ impl Viewer {
             href: format!("/v1/inboxes/{}/{}?inbox={inbox}", self.name, image.seq),
         }
     }
+}
+
+/// The id of an inbox among all clusters.
+pub fn inbox_id(cluster: ClusterId, inbox: InboxId) -> String {
+    format!("{cluster}-{}", inbox.0)
+}
+
+/// Where the bytes of an image are, whether it waits or is retained.
+pub fn history_href(name: &str, place: u64, inbox: &str) -> String {
+    format!("/v1/inboxes/{name}/history/{place}?inbox={inbox}")
+}
+
+/// An image that was found, as a list of its first inbox would have it.
+pub fn listed(found: &FoundImage) -> WaitingImage {
+    let work = found.receivers.first().and_then(|at| {
+        let stage = match at.fate {
+            Fate::Leased => Stage::Leased,
+            Fate::Failed => Stage::Failed,
+            Fate::Waiting if at.attempts > 0 => Stage::Waiting,
+            _ => return None,
+        };
+        Some(pools::Work { stage, attempts: at.attempts, reason: at.reason.clone() })
+    });
+    WaitingImage {
+        seq: found.place(),
+        image: found.image,
+        fingerprint: found.fingerprint,
+        sender: found.sender.clone(),
+        name: found.description.name().to_owned(),
+        details: found.description.details().clone(),
+        accepted_ms: found.accepted_ms,
+        is_damaged: found.is_damaged,
+        work,
+    }
+}
+
+/// Whether only its place is left. The content type alone proves nothing: a sender can choose it.
+pub fn is_erased(image: &WaitingImage) -> bool {
+    image.is_damaged && image.details.content_type() == Some(ERASED_TYPE)
 }
 
 /// Bytes of all that the sender wrote about an image.

@@ -54,7 +54,7 @@ impl Way {
     pub async fn open(caller: Arc<Caller>, sending: Sending, key: Option<String>) -> Result<Way, Problem> {
         key.as_deref().map(check_key).transpose()?;
         let Sending { from, to, described } = sending;
-        check_name(&from).map_err(|error| Problem::bad(format!("from: {}: {error}", quoted(&from))))?;
+        check_from(&from)?;
         let receivers = receivers_of(&to)?;
         let name = described.description.name();
         check_file_name(name).map_err(|error| Problem::bad(format!("file name {}: {error}", quoted(name))))?;
@@ -232,6 +232,11 @@ pub fn check_key(key: &str) -> Result<(), Problem> {
         return Err(Problem::bad(format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} printable characters")));
     }
     Ok(())
+}
+
+/// Whether that may be the name of a sender.
+pub fn check_from(from: &str) -> Result<(), Problem> {
+    check_name(from).map_err(|error| Problem::bad(format!("from: {}: {error}", quoted(from))))
 }
 
 /// Names of receivers that are separated by commas, each once.

@@ -32,12 +32,21 @@ pub struct Shown {
     #[schema(required = true)]
     content_type: Option<String>,
     labels: BTreeMap<String, String>,
+    /// Its first sender, if it was forwarded or replayed.
+    #[schema(required = true)]
+    origin: Option<String>,
 }
 
 impl Shown {
     pub fn of(details: &Details) -> Shown {
         let (path, content_type) = (details.path().map(str::to_owned), details.content_type().map(str::to_owned));
-        Shown { path, modified: modified_of(details), content_type, labels: labels_of(details) }
+        Shown {
+            path,
+            modified: modified_of(details),
+            content_type,
+            labels: labels_of(details),
+            origin: details.origin().map(str::to_owned),
+        }
     }
 }
 
@@ -53,6 +62,7 @@ pub fn write_headers(details: &Details, headers: &mut HeaderMap, notes: &Notes) 
     let lines = [
         ("heliograph-modified", modified_of(details)),
         ("heliograph-content-type", details.content_type().map(str::to_owned)),
+        ("heliograph-origin", details.origin().map(str::to_owned)),
         ("heliograph-path", details.path().map(escaped)),
         ("heliograph-labels", (!labels.is_empty()).then(|| labels.join("&"))),
     ];

@@ -1,0 +1,19 @@
+//! The routes that also see retained images. `read` has the one for their bytes.
+
+mod deleting;
+mod find;
+mod locate;
+mod replay;
+mod retention;
+mod selection;
+
+use std::sync::Arc;
+
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::shared::door::Door;
+
+/// Its routes.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    find::routes().merge(locate::routes()).merge(replay::routes()).merge(retention::routes()).merge(deleting::routes())
+}

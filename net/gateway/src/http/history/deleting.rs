@@ -1,0 +1,202 @@
+//! Deletes images for good. Each request names them by more than a number, and may be repeated (promise P10).
+
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use proto::ids::{ImageId, InboxSeq, LogIndex};
+use proto::inboxes::InboxStatus;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::shared::body::unused::UnusedBody;
+use crate::shared::callers;
+use crate::shared::door::{Door, Shared};
+use crate::shared::openapi::Name;
+use crate::shared::problem::{Notes, Path, Problem, Query, Strict};
+use crate::shared::viewer::{Meant, Viewer};
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new()
+        .routes(routes!(delete_waiting))
+        .routes(routes!(delete_retained))
+        .routes(routes!(erase_in_inbox))
+        .routes(routes!(erase))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Known {
+    /// The `inbox` of a list.
+    inbox: String,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct End {
+    /// The last place.
+    upto: u64,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Proof {
+    /// The image's `record`.
+    record: u64,
+    /// Its `checksum`. Another cluster may have another image with that id and record.
+    #[param(nullable = false)]
+    checksum: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Deleted {
+    /// How many places were removed.
+    images: u64,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Erased {
+    #[serde(flatten)]
+    deleted: Deleted,
+    /// The records of the image's results. They stay.
+    results: Vec<u64>,
+}
+
+/// Delete the images that wait in an ordered inbox up to a place, without retaining them
+#[utoipa::path(
+    post, path = "/v1/inboxes/{name}/drop", tag = "history",
+    params(("name" = Name, Path, description = "The receiver."), Known, End),
+    responses((status = 200, description = "They are gone.", body = Deleted)),
+)]
+async fn delete_waiting(
+    State(door): Shared,
+    Strict(notes): Strict,
+    Path(name): Path<String>,
+    (Query(known), Query(end)): (Query<Known>, Query<End>),
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Deleted>, Problem> {
+    let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
+    let inbox = viewer.status().await?;
+    if inbox.pool.is_some() {
+        let text = format!("'{0}' is a pool: delete each image with DELETE /v1/pools/{0}/images/PLACE", inbox.name);
+        return Err(Problem::new(StatusCode::CONFLICT, text));
+    }
+    let images =
+        viewer.caller.client()?.delete_waiting(&inbox, end.within(&inbox)).await.map_err(Problem::of_history)?;
+    Ok(Json(Deleted::of(images, &notes)))
+}
+
+/// Delete the images that an inbox retains up to a place
+#[utoipa::path(
+    delete, path = "/v1/inboxes/{name}/history", tag = "history",
+    params(("name" = Name, Path, description = "The receiver."), Known, End),
+    responses((status = 200, description = "They are gone.", body = Deleted)),
+)]
+async fn delete_retained(
+    State(door): Shared,
+    Strict(notes): Strict,
+    Path(name): Path<String>,
+    (Query(known), Query(end)): (Query<Known>, Query<End>),
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Deleted>, Problem> {
+    let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
+    let inbox = viewer.status().await?;
+    let images =
+        viewer.caller.client()?.delete_retained(&inbox, end.within(&inbox)).await.map_err(Problem::of_history)?;
+    Ok(Json(Deleted::of(images, &notes)))
+}
+
+/// Remove one image from this inbox, whether it waits or is retained
+///
+/// Its other receivers keep it. In an ordered inbox, no image may wait before it.
+#[utoipa::path(
+    delete, path = "/v1/inboxes/{name}/history/{place}", tag = "history",
+    params(
+        ("name" = Name, Path, description = "The receiver."),
+        ("place" = u64, Path, description = "The image's place in the inbox."),
+        Known,
+    ),
+    responses((status = 200, description = "The inbox has no image at that place.", body = Deleted)),
+)]
+async fn erase_in_inbox(
+    State(door): Shared,
+    Strict(notes): Strict,
+    Path((name, place)): Path<(String, u64)>,
+    Query(known): Query<Known>,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Deleted>, Problem> {
+    let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
+    let inbox = viewer.status().await?;
+    let was_there = match viewer.query_at(place, LogIndex(0)).await?.images.first() {
+        Some(image) => viewer.caller.client()?.erase_in(&inbox, image).await?,
+        None => false,
+    };
+    Ok(Json(Deleted::of(was_there.into(), &notes)))
+}
+
+/// Erase an image from every inbox, with all that share its bytes, as an administrator
+///
+/// Its results stay, and so does what receivers and other clusters have got. Freed blocks are not overwritten at once.
+/// 404 means that the key sees no such image, perhaps because an earlier try has erased it.
+#[utoipa::path(
+    delete, path = "/v1/images/{id}", tag = "history",
+    params(("id" = String, Path, pattern = "^s?[0-9]+\\.[0-9]+$", description = "The image's id."), Proof),
+    responses((status = 200, description = "Its bytes are freed.", body = Erased)),
+)]
+async fn erase(
+    State(door): Shared,
+    Strict(notes): Strict,
+    Path(id): Path<String>,
+    Query(Proof { record, checksum }): Query<Proof>,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Erased>, Problem> {
+    let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
+    let id: ImageId = id.parse().map_err(Problem::bad)?;
+    let found = client.find_first(&client::Query::everywhere().at(record), 1).await.map_err(Problem::of_history)?;
+    let Some(image) = found.first() else {
+        let text =
+            format!("this key sees no image with record {record}: it may be erased already. See /v1/where?id={id}");
+        return Err(Problem::new(StatusCode::NOT_FOUND, text));
+    };
+    if image.image != id || checksum.is_some_and(|given| given != format!("{:016x}", image.fingerprint.checksum)) {
+        let text = format!("record {record} has another image, so nothing was erased: see /v1/where?id={id}");
+        return Err(Problem::new(StatusCode::CONFLICT, text));
+    }
+    let deleted = Deleted::of(client.erase(image).await?, &notes);
+    // A result that was forwarded has the same bytes, and is erased with them.
+    let results =
+        image.results.iter().filter(|record| !image.forwards.contains(record)).map(|record| record.0).collect();
+    Ok(Json(Erased { deleted, results }))
+}
+
+impl From<Known> for Meant {
+    fn from(known: Known) -> Meant {
+        Meant { inbox: Some(known.inbox) }
+    }
+}
+
+impl End {
+    /// Images that come later are not meant.
+    fn within(&self, inbox: &InboxStatus) -> InboxSeq {
+        InboxSeq(self.upto.min(inbox.acked.0 + inbox.images))
+    }
+}
+
+impl Deleted {
+    fn of(images: u64, notes: &Notes) -> Deleted {
+        Deleted { images, notes: notes.texts() }
+    }
+}

@@ -1,0 +1,216 @@
+//! Tells what became of an image, for each of its receivers.
+
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use client::{AsyncClient, FoundImage, Whereabouts};
+use proto::ids::{ClusterId, LogIndex};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::find::Lineage;
+use super::selection::checked_path;
+use crate::shared::callers;
+use crate::shared::door::{Door, Shared};
+use crate::shared::limits::SEARCH_STEPS_MAX;
+use crate::shared::problem::{Notes, Problem, Query};
+use crate::shared::viewer::{Facts, Meant, Viewer, history_href, inbox_id, listed};
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(locate))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Sought {
+    /// The `image` of a receipt.
+    #[param(nullable = false, pattern = "^s?[0-9]+\\.[0-9]+$")]
+    id: Option<String>,
+    /// The `record` of a receipt.
+    #[param(nullable = false)]
+    record: Option<u64>,
+    /// A whole path, or its last parts.
+    #[param(nullable = false)]
+    path: Option<String>,
+    /// A receiver, together with `place`.
+    #[param(nullable = false)]
+    name: Option<String>,
+    /// A place in its inbox.
+    #[param(nullable = false)]
+    place: Option<u64>,
+    /// The `next_past` of the last answer.
+    #[param(nullable = false)]
+    past: Option<u64>,
+    /// The `seen` of an earlier answer. The node then answers from its own state, which saves a commit.
+    #[serde(default)]
+    seen: u64,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Locations {
+    /// Newest first. An image that no inbox has any more is unknown.
+    images: Vec<LocatedWithRelated>,
+    /// The `past` with which the search goes on, even if it has found nothing yet; null at its end.
+    #[schema(required = true)]
+    next_past: Option<u64>,
+    /// The last record that the node has applied.
+    seen: u64,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct LocatedWithRelated {
+    #[serde(flatten)]
+    image: Located,
+    /// Its input, results and forwards, as far as the cluster has them and the key may see them.
+    related: Vec<Located>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Located {
+    #[serde(flatten)]
+    lineage: Lineage,
+    #[serde(flatten)]
+    facts: Facts,
+    /// All of them for its sender; otherwise those that the key may read.
+    receivers: Vec<Delivery>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Delivery {
+    name: String,
+    inbox: String,
+    /// Null if the inbox does not have the image any more.
+    #[schema(required = true)]
+    place: Option<u64>,
+    /// `waiting`, `leased`, `failed`, `received`, `deleted` without being received, or `gone` in either way.
+    state: String,
+    /// Since when, in milliseconds since 1970, if that is known.
+    #[schema(required = true)]
+    since_ms: Option<u64>,
+    /// Attempts that workers have begun, while it is in a pool.
+    attempts: u32,
+    /// The worker that has it, or had it last.
+    worker: String,
+    /// Why the last attempt failed.
+    reason: String,
+    /// Where its bytes are, from the root of the gateway.
+    #[schema(required = true)]
+    href: Option<String>,
+}
+
+/// Ask what became of an image that the key has sent or may read
+///
+/// Name it by `id`, by `record`, by `path`, or by `name` and `place`.
+#[utoipa::path(
+    get, path = "/v1/where", tag = "history", params(Sought, Meant),
+    responses((status = 200, description = "The images that match; perhaps none.", body = Locations)),
+)]
+async fn locate(
+    State(door): Shared,
+    Query(sought): Query<Sought>,
+    Query(meant): Query<Meant>,
+    notes: Notes,
+    headers: HeaderMap,
+) -> Result<Json<Locations>, Problem> {
+    let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
+    let mut query = sought.into_query(&door, &headers, meant).await?;
+    let mut images = Vec::new();
+    let mut steps = 0;
+    loop {
+        let page = client.find(&query).await.map_err(Problem::of_history)?;
+        steps += 1;
+        for found in &page.images {
+            let records: BTreeSet<LogIndex> =
+                found.input.iter().chain(&found.results).chain(&found.forwards).copied().collect();
+            steps += records.len();
+            let related = at_records(&mut client, records, page.applied).await?;
+            images.push(LocatedWithRelated { image: Located::of(found, client.cluster()), related });
+        }
+        match query.after(&page).filter(|_| steps < SEARCH_STEPS_MAX) {
+            Some(rest) => query = rest,
+            None => {
+                let next_past = page.next.map(|record| record + 1);
+                return Ok(Json(Locations { images, next_past, seen: page.applied.0, notes: notes.texts() }));
+            }
+        }
+    }
+}
+
+async fn at_records(
+    client: &mut AsyncClient,
+    records: BTreeSet<LogIndex>,
+    seen: LogIndex,
+) -> Result<Vec<Located>, Problem> {
+    let mut images = Vec::new();
+    for record in records {
+        let mut query = client::Query::everywhere().at(record.0);
+        query.seen = seen;
+        let found = client.find_first(&query, 1).await?;
+        images.extend(found.iter().map(|found| Located::of(found, client.cluster())));
+    }
+    Ok(images)
+}
+
+impl Sought {
+    async fn into_query(self, door: &Door, headers: &HeaderMap, meant: Meant) -> Result<client::Query, Problem> {
+        let mut query = client::Query::everywhere();
+        query.is_backwards = true;
+        query.limit = 1; // Each image may cost many further queries.
+        query.seen = LogIndex(self.seen);
+        match (self.id, self.record, self.path, self.name, self.place) {
+            (Some(id), None, None, None, None) => query.image = Some(id.parse().map_err(Problem::bad)?),
+            (None, Some(record), None, None, None) => query = query.at(record),
+            (None, None, Some(path), None, None) => {
+                query.path = checked_path(path)?;
+                query.is_exact = true;
+            }
+            (None, None, None, Some(name), Some(place)) => {
+                let page = Viewer::of(door, headers, name, meant)?.query_at(place, query.seen).await?;
+                query.seen = page.applied;
+                // No image has the record 0.
+                query = query.at(page.images.first().map_or(0, |found| found.record.0));
+            }
+            _ => {
+                return Err(Problem::bad("name the image in one way: by id, by record, by path, or by name and place"));
+            }
+        }
+        query.last = query.last.or(self.past.map(|record| record.saturating_sub(1)));
+        Ok(query)
+    }
+}
+
+impl Located {
+    fn of(found: &FoundImage, cluster: ClusterId) -> Located {
+        let receivers = found.receivers.iter().map(|at| Delivery::of(at, cluster)).collect();
+        Located { lineage: Lineage::of(found), facts: Facts::of(&listed(found)), receivers }
+    }
+}
+
+impl Delivery {
+    fn of(at: &Whereabouts, cluster: ClusterId) -> Delivery {
+        let inbox = inbox_id(cluster, at.inbox);
+        let place = Some(at.place.0).filter(|place| *place > 0);
+        Delivery {
+            name: at.name.clone(),
+            href: place.map(|place| history_href(&at.name, place, &inbox)),
+            inbox,
+            place,
+            state: at.fate.to_string(),
+            since_ms: Some(at.since_ms).filter(|ms| *ms > 0),
+            attempts: at.attempts,
+            worker: at.worker.clone(),
+            reason: at.reason.clone(),
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! Sends images of an inbox again, in steps that may be repeated at any gateway.
+//!
+//! The cluster remembers only the last place that was forwarded. Two rules keep a lost answer from hiding a gap: a request forwards only
+//! places that it has brought along itself, and it ends when it finds one missing. Its repetition then finds the same.
+
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+mod plan;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, Uri};
+use client::Forward;
+use proto::history::FORWARD_RECEIVERS_MAX;
+use proto::ids::LogIndex;
+use proto::limits::SEQUENCE_MAX;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use self::plan::Plan;
+use super::selection::Selection;
+use crate::http::send::key_of;
+use crate::shared::body::content::Content;
+use crate::shared::description::labels_of;
+use crate::shared::door::{Door, Shared};
+use crate::shared::limits::{REPLAY_BODY_BYTES_MAX, REPLAY_PLACES_MAX, REPLAY_STEP};
+use crate::shared::openapi::{Filter, IdempotencyKey, Name, Receivers};
+use crate::shared::problem::{Notes, Path, Problem, Query, Strict, quoted};
+use crate::shared::spool::InMemory;
+use crate::shared::viewer::{Meant, Viewer};
+use crate::shared::way::{check_from, receivers_of};
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(replay))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Target {
+    /// Who sends. Each image keeps its first sender as `origin`.
+    #[param(value_type = Name)]
+    from: String,
+    /// Who receives: at most 16, with the same public key as this inbox, if any.
+    #[param(value_type = Receivers)]
+    to: String,
+    /// Only count what the filter finds.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ReplayRequest {
+    /// Instead of a filter: up to 32,768 places. They need `inbox`.
+    places: Option<BTreeSet<u64>>,
+    /// That of the last answer.
+    next: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ReplayProgress {
+    name: String,
+    inbox: String,
+    /// `finding`, `replaying` or `done`.
+    stage: &'static str,
+    /// Images that were selected so far.
+    found: u64,
+    /// Their bytes; null for `places`.
+    #[schema(required = true)]
+    bytes: Option<u64>,
+    /// Those of them that were sent, also by earlier runs.
+    replayed: u64,
+    /// Those that were gone or damaged, and are left out.
+    missed: u64,
+    /// The places that this answer adds to `missed`.
+    missing: Vec<u64>,
+    /// Send the same request again, with this as `next` in its body; null at the end.
+    #[schema(required = true)]
+    next: Option<String>,
+    /// What was ignored, if anything.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
+}
+
+/// The work of one request.
+struct Step {
+    viewer: Viewer,
+    plan: Plan,
+    missing: Vec<u64>,
+    is_dry: bool,
+    began: Instant,
+}
+
+/// Send waiting or retained images again, in order, without copying their bytes
+///
+/// Each request does about a second of the work. Continue with `next` until it is null. Repeat a request that gets no answer or
+/// 5xx; 507 means that a receiver is full. Images that arrive after the first request are not replayed.
+#[utoipa::path(
+    post, path = "/v1/inboxes/{name}/replay", tag = "history",
+    params(
+        ("name" = Name, Path, description = "The receiver that has the images."), Target, Selection, Filter, Meant,
+        ("Idempotency-Key" = Option<IdempotencyKey>, Header, nullable = false,
+            description = "Required, except for a dry run. With the same key, selection, sender and receivers, no image is sent twice."),
+    ),
+    request_body = Option<ReplayRequest>,
+    responses((status = 200, description = "How far it has come.", body = ReplayProgress)),
+)]
+async fn replay(
+    State(door): Shared,
+    Strict(notes): Strict,
+    Path(name): Path<String>,
+    (Query(target), Query(selection), Query(meant)): (Query<Target>, Query<Selection>, Query<Meant>),
+    uri: Uri,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<ReplayProgress>, Problem> {
+    let names_inbox = meant.inbox.is_some();
+    let mut viewer = Viewer::of(&door, &headers, name, meant)?;
+    let query = selection.into_query(&viewer.name, &uri)?;
+    let receivers = target.receivers()?;
+    let key = key_of(&headers)?.or(target.dry_run.then(String::new)).ok_or_else(|| {
+        Problem::bad("a replay needs the header Idempotency-Key: a new one, or an earlier one to continue that replay")
+    })?;
+    let source = viewer.status().await?;
+    // It stays charged until the answer, which bounds the memory of all plans.
+    let text = read_body(&headers, body, &notes).await?;
+    let ReplayRequest { places, next } = ReplayRequest::parse(text.as_ref())?;
+    if places.is_some() && (!names_inbox || target.dry_run || query != client::Query::of(&viewer.name)) {
+        return Err(Problem::bad("places need the `inbox` of their list, and take no filter and no dry run"));
+    }
+    let key = key_of_selection(&key, &query, places.as_ref());
+    let request = json!([key, viewer.meant.inbox, target.from, receivers, target.dry_run]).to_string();
+    let forward = Forward::new(&source, &target.from, receivers, &key);
+    let plan = match (next, &places) {
+        (Some(next), _) => Plan::decode(&next, &request).ok_or_else(|| {
+            let text =
+                "`next` is from another request or another inbox: repeat the request unchanged, or leave `next` out";
+            Problem::new(StatusCode::CONFLICT, text)
+        })?,
+        (None, Some(places)) => plan_of(places)?,
+        (None, None) if target.dry_run => Plan::of_search(viewer.query_at(0, LogIndex(0)).await?.applied.0 + 1),
+        // A session's id is the record that opened it, so every run has the same end.
+        (None, None) => Plan::of_search(
+            viewer.caller.client()?.forward(&forward, &[]).await.map_err(Problem::of_history)?.session.0,
+        ),
+    };
+    let mut step = Step { viewer, plan, missing: Vec::new(), is_dry: target.dry_run, began: Instant::now() };
+    if step.plan.search_from.is_some() {
+        step.search(query).await?;
+    } else if !step.is_dry {
+        step.forward(&forward).await?;
+    }
+    let progress = step.into_progress(&request, &notes);
+    Ok(Json(ReplayProgress { bytes: progress.bytes.filter(|_| places.is_none()), ..progress }))
+}
+
+impl Step {
+    async fn search(&mut self, mut query: client::Query) -> Result<(), Problem> {
+        query.before = Some(LogIndex(self.plan.before));
+        query.seen = LogIndex(self.plan.before.saturating_sub(1));
+        while let Some(place) = self.plan.search_from.filter(|_| self.may_go_on()) {
+            query.continue_at(place);
+            let page = self.viewer.query(&query).await?;
+            for image in page.images.iter().filter(|image| !image.is_erased) {
+                self.plan.found += 1;
+                self.plan.bytes += image.fingerprint.length;
+                // Told now: a later run could not tell it from the images that were forwarded.
+                if image.is_damaged {
+                    self.plan.missed += 1;
+                    self.missing.push(image.place().0);
+                } else if !self.is_dry {
+                    self.plan.push(image.place().0)?;
+                }
+            }
+            self.plan.search_from = page.next;
+        }
+        Ok(())
+    }
+
+    async fn forward(&mut self, forward: &Forward) -> Result<(), Problem> {
+        let mut client = self.viewer.caller.client()?;
+        let left = self.plan.left();
+        while self.plan.left() > 0 && self.may_go_on() {
+            let forwarded = match client.forward(forward, &self.plan.batch()).await {
+                Ok(forwarded) => forwarded,
+                // The client hears of the progress first. Its next request gets the error, if that lasts.
+                Err(_) if self.plan.left() < left => break,
+                Err(error) => return Err(Problem::of_history(error)),
+            };
+            self.plan.pass(forwarded.upto.0);
+            for place in forwarded.missing {
+                self.plan.miss(place.0);
+                self.missing.push(place.0);
+            }
+        }
+        Ok(())
+    }
+
+    fn may_go_on(&self) -> bool {
+        self.missing.is_empty() && self.began.elapsed() < REPLAY_STEP
+    }
+
+    fn into_progress(self, request: &str, notes: &Notes) -> ReplayProgress {
+        let Step { viewer, plan, missing, is_dry, .. } = self;
+        let stage = match (plan.search_from, plan.left()) {
+            (Some(_), _) => "finding",
+            (None, 1..) => "replaying",
+            (None, 0) => "done",
+        };
+        ReplayProgress {
+            name: viewer.name,
+            inbox: viewer.meant.inbox.expect("its status was read"),
+            stage,
+            found: plan.found,
+            bytes: Some(plan.bytes),
+            replayed: if is_dry { 0 } else { plan.found.saturating_sub(plan.missed + plan.left()) },
+            missed: plan.missed,
+            missing,
+            next: (stage != "done").then(|| plan.encode(request)),
+            notes: notes.texts(),
+        }
+    }
+}
+
+impl Target {
+    /// Checks both ends.
+    fn receivers(&self) -> Result<Vec<String>, Problem> {
+        check_from(&self.from)?;
+        let receivers = receivers_of(&self.to)?;
+        if receivers.len() > FORWARD_RECEIVERS_MAX {
+            return Err(Problem::bad(format!("a replay has at most {FORWARD_RECEIVERS_MAX} receivers: make several")));
+        }
+        Ok(receivers)
+    }
+}
+
+impl ReplayRequest {
+    fn parse(text: &[u8]) -> Result<ReplayRequest, Problem> {
+        let expected = r#"expected no body, or one like {"places": [7, 9], "next": "..."}; filters go into the query"#;
+        match text.trim_ascii() {
+            b"" | b"null" => Ok(ReplayRequest::default()),
+            [b'{', ..] => serde_json::from_slice(text)
+                .map_err(|error| Problem::bad(format!("{}: {expected}", quoted(&error.to_string())))),
+            _ => Err(Problem::bad(expected)),
+        }
+    }
+}
+
+/// Each selection has its own progress: under a shared one, its places below the other's last one would be skipped.
+///
+/// A replay continues across upgrades only while this text stays the same.
+fn key_of_selection(key: &str, query: &client::Query, places: Option<&BTreeSet<u64>>) -> String {
+    let times = [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms];
+    json!([
+        key,
+        times,
+        query.sender,
+        query.details.origin(),
+        query.path,
+        labels_of(&query.details),
+        query.fates,
+        places
+    ])
+    .to_string()
+}
+
+fn plan_of(places: &BTreeSet<u64>) -> Result<Plan, Problem> {
+    if places.len() > REPLAY_PLACES_MAX {
+        return Err(Problem::bad(format!(
+            "a replay takes at most {REPLAY_PLACES_MAX} places: make several, or use a filter"
+        )));
+    }
+    if let Some(place) = places.iter().find(|place| !(1..SEQUENCE_MAX).contains(place)) {
+        return Err(Problem::bad(format!("no image can have the place {place}: take the places from a list")));
+    }
+    let mut plan = Plan::default();
+    plan.found = places.len() as u64;
+    places.iter().try_for_each(|place| plan.push(*place))?;
+    Ok(plan)
+}
+
+async fn read_body(headers: &HeaderMap, body: Body, notes: &Notes) -> Result<InMemory, Problem> {
+    let too_large =
+        |bytes_max| Problem::bad(format!("the body has over {bytes_max} bytes: replay fewer places at a time"));
+    let mut content = Content::open((headers, body), (REPLAY_BODY_BYTES_MAX as u64, too_large), notes)?;
+    let mut text = InMemory::default();
+    while let Some(piece) = content.next().await? {
+        if !text.add(&piece, REPLAY_BODY_BYTES_MAX) {
+            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "this gateway is short of memory; try again"));
+        }
+    }
+    Ok(text)
+}

@@ -1,0 +1,100 @@
+//! Which images of an inbox are to be found or replayed.
+
+#![allow(unused_qualifications)] // In what `IntoParams` makes.
+
+use axum::http::Uri;
+use client::{Fate, Query};
+use proto::limits::PATH_BYTES_MAX;
+use proto::name::check_inner_name;
+use serde::Deserialize;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use utoipa::IntoParams;
+
+use crate::shared::description::filter_of;
+use crate::shared::problem::{Problem, quoted};
+
+/// Those of an image that is in an inbox.
+const STATES: [Fate; 4] = [Fate::Waiting, Fate::Leased, Fate::Failed, Fate::Received];
+
+/// The parameters beside `label`. An empty one is refused: an unset variable must not select everything.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct Selection {
+    /// Only images that were accepted at this time or later: RFC 3339, with a zone. Times are compared by the second.
+    #[param(nullable = false, format = DateTime)]
+    since: Option<String>,
+    /// Only images that were accepted before this time.
+    #[param(nullable = false, format = DateTime)]
+    until: Option<String>,
+    /// As `since`, for the time of the file. An image without one does not match.
+    #[param(nullable = false, format = DateTime)]
+    modified_since: Option<String>,
+    /// As `until`, for the time of the file.
+    #[param(nullable = false, format = DateTime)]
+    modified_until: Option<String>,
+    /// Only images of this sender.
+    #[param(nullable = false)]
+    sender: Option<String>,
+    /// Only images that this sender sent first, whether or not they were forwarded since.
+    #[param(nullable = false)]
+    origin: Option<String>,
+    /// A part of the path or name, in upper or lower case. With `*`, a pattern for the whole path or name.
+    #[param(nullable = false)]
+    path: Option<String>,
+    /// Only images in one of these states, separated by commas.
+    #[param(nullable = false, pattern = "^(waiting|leased|failed|received)(,(waiting|leased|failed|received))*$")]
+    state: Option<String>,
+}
+
+impl Selection {
+    /// With the labels in `uri`.
+    pub fn into_query(self, name: &str, uri: &Uri) -> Result<Query, Problem> {
+        let mut query = Query::of(name);
+        query.since_ms = ms_of("since", self.since)?;
+        query.until_ms = ms_of("until", self.until)?;
+        query.modified_since_ms = ms_of("modified_since", self.modified_since)?;
+        query.modified_until_ms = ms_of("modified_until", self.modified_until)?;
+        let ranges = [query.since_ms.zip(query.until_ms), query.modified_since_ms.zip(query.modified_until_ms)];
+        if ranges.into_iter().flatten().any(|(since, until)| until < since) {
+            return Err(Problem::bad("the range of time ends before it begins: swap its ends"));
+        }
+        query.details = filter_of(uri)?;
+        if let Some(origin) = self.origin {
+            query.details = query.details.with_origin(&origin).map_err(|_| no_sender(&origin))?;
+        }
+        if let Some(sender) = self.sender {
+            check_inner_name(&sender).map_err(|_| no_sender(&sender))?;
+            query.sender = sender;
+        }
+        if let Some(path) = self.path {
+            query.path = checked_path(path)?;
+        }
+        for word in self.state.iter().flat_map(|words| words.split(',')) {
+            let unknown =
+                || Problem::bad(format!("{} is no state: give waiting, leased, failed or received", quoted(word)));
+            query.fates |= STATES.into_iter().find(|state| state.to_string() == word).ok_or_else(unknown)?.bit();
+        }
+        Ok(query)
+    }
+}
+
+/// The text, if it can be a part of a path.
+pub fn checked_path(path: String) -> Result<String, Problem> {
+    if path.is_empty() || path.len() > PATH_BYTES_MAX {
+        return Err(Problem::bad(format!("path has 1 to {PATH_BYTES_MAX} bytes")));
+    }
+    Ok(path)
+}
+
+fn no_sender(name: &str) -> Problem {
+    Problem::bad(format!("{} is not the name of a sender", quoted(name)))
+}
+
+fn ms_of(parameter: &str, text: Option<String>) -> Result<Option<i64>, Problem> {
+    let Some(text) = text else { return Ok(None) };
+    let expected = "expected a time with its zone, like 2026-03-01T12:30:00Z; a query writes + as %2B";
+    let invalid = |_| Problem::bad(format!("{parameter} {}: {expected}", quoted(&text)));
+    let time = OffsetDateTime::parse(&text, &Rfc3339).map_err(invalid)?;
+    Ok(Some(time.unix_timestamp() * 1000 + i64::from(time.millisecond())))
+}
