@@ -8,27 +8,45 @@ from __future__ import annotations
 
 import os
 import tempfile
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
-from typing import Callable, Iterable, Iterator, Mapping, Optional, Union
+from typing import TYPE_CHECKING, Callable, Iterable, Iterator, Mapping, Optional, Union
 
-from . import _calls, _work
+from . import _calls, _history, _work
 from ._blocking import Blocking, run
 from ._blocking_handler import BlockingHandler
 from ._calls import Receipt, Source
 from ._door import Door
 from ._errors import HeliographError, RejectedError, SupersededError
+from ._history import Delivery, Filter, Retention, Trace
 from ._image import BaseImage
 from ._outage import Stop
 from ._receive import Receiver
+from ._replay import MissingError, Order, Replay, Replayer
 from ._source import MEMORY_BYTES_MAX, PIECE_BYTES
 from ._upload import Uploader
 
-__all__ = ["Heliograph", "HeliographError", "Image", "Receipt", "RejectedError", "SupersededError"]
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+__all__ = [
+    "Delivery",
+    "Filter",
+    "Heliograph",
+    "HeliographError",
+    "Image",
+    "MissingError",
+    "Receipt",
+    "RejectedError",
+    "Replay",
+    "Retention",
+    "SupersededError",
+    "Trace",
+]
 
 
 class Image(BaseImage):
-    """An image that waits for its receiver."""
+    """An image that waits for its receiver, or is retained."""
 
     def pieces(self) -> Iterator[bytes]:
         """The bytes, a piece at a time, once all have arrived and are right. A large image waits in a temporary file."""
@@ -129,7 +147,7 @@ class Heliograph:
         return run(_calls.waiting(self._door, partial(Image, self), name, after, labels))
 
     def acknowledge(self, image: Image) -> None:
-        """Says that this image and all before it were received. The cluster deletes them."""
+        """Says that this image and all before it were received. They are retained for as long as the inbox says."""
         run(_calls.acknowledge(self._door, image))
 
     def receive(self, name: str, handle: Callable[[Image], object], *, forever: bool = True, stop: Optional[Stop] = None) -> int:
@@ -142,3 +160,76 @@ class Heliograph:
         """
         with BlockingHandler(handle, self._door.patience) as handler:
             return run(Receiver(self._door, partial(Image, self), name, forever, stop).run(handler))
+
+    def find(self, name: str, *, newest_first: bool = False, **wanted: Unpack[Filter]) -> Iterator[Image]:
+        """The images that wait for a receiver or that it retains, if they match the filter. They stay."""
+        search = _history.Search(self._door, partial(Image, self), name, wanted, newest_first)
+        while images := run(search.next_page()):
+            yield from images
+
+    def replay(
+        self,
+        source: str | Iterable[Image],
+        *,
+        sender: str,
+        to: str | Iterable[str],
+        key: str | None = None,
+        dry_run: bool = False,
+        on_progress: Callable[[Replay], object] | None = None,
+        resume: Replay | None = None,
+        **wanted: Unpack[Filter],
+    ) -> Replay:
+        """Sends these images again, or what `find` finds for this name, in order and without copying their bytes.
+
+        The same call with the same `key` continues the replay, also in another process. Images that are gone when it is their turn
+        raise `MissingError` at the end. That includes those lost between two calls if `resume` is the last progress of the first.
+        """
+        replayer = Replayer(self._door, source, Order(sender, to, key, dry_run, wanted), resume)
+        while progress := run(replayer.step()):
+            if on_progress:
+                on_progress(progress)
+        return replayer.result()
+
+    def where(
+        self,
+        image: str | Receipt | Image | None = None,
+        *,
+        record: int | None = None,
+        path: str | None = None,
+        receiver: str | None = None,
+        place: int | None = None,
+    ) -> list[Trace]:
+        """What became of an image, or of all with that path, newest first. A text is the `image` of a receipt."""
+        return run(_history.where(self._door, image, record=record, path=path, name=receiver, place=place))
+
+    def retention(self, name: str) -> Retention:
+        """What an inbox retains, and for how long."""
+        return run(_history.retention(self._door, name))
+
+    def retain(self, name: str, *, time: timedelta | None = None, max_bytes: int | None = None) -> Retention:
+        """Sets both limits of an inbox's history; one that is left out does not apply. What exceeds them is deleted at once."""
+        return run(_history.retain(self._door, name, time, max_bytes))
+
+    def reset_retention(self, name: str) -> Retention:
+        """Returns an inbox to the cluster's default. What exceeds that is deleted at once."""
+        return run(_history.reset_retention(self._door, name))
+
+    def retain_by_default(self, time: timedelta) -> None:
+        """Sets the cluster's default, as an administrator. What is older is deleted at once."""
+        run(_history.retain_by_default(self._door, time))
+
+    def delete(self, image: Image) -> None:
+        """Removes one image from its inbox for good. In an ordered inbox, no image may wait before it."""
+        run(_history.delete(self._door, image))
+
+    def delete_waiting(self, *, upto: Image) -> int:
+        """Deletes all images that wait in an ordered inbox up to this one, without retaining them. Returns how many."""
+        return run(_history.delete_waiting(self._door, upto))
+
+    def delete_retained(self, *, upto: Image) -> int:
+        """Deletes all images that an inbox retains up to this one. Returns how many."""
+        return run(_history.delete_retained(self._door, upto))
+
+    def erase(self, image: Receipt | Trace | Image) -> int:
+        """Removes an image and its forwards from every inbox, as an administrator. Returns from how many places. Its results stay."""
+        return run(_history.erase(self._door, image))

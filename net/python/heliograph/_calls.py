@@ -97,7 +97,7 @@ async def waiting(
 
 async def acknowledge(door: Door, image: BaseImage) -> None:
     if image._is_filtered:
-        raise ValueError("this would also delete the images that the filter left out: list without `labels` to acknowledge")
+        raise ValueError("this would also delete the images that the filter left out: list without `labels`, by `waiting`")
     await image._reads.check(door, image.place)
     text = json.dumps({"upto": image.place}).encode()
     path = f"{inbox_path(image.receiver)}/ack?inbox={image.inbox}"

@@ -23,7 +23,7 @@ class Details:
     ) -> None:
         given = {
             "path": None if path is None else text_of(path),
-            "modified": None if modified_ns is None else _moment(modified_ns),
+            "modified": None if modified_ns is None else moment_of(modified_ns),
             "content_type": content_type,
         }
         pairs = [(name, text) for name, text in given.items() if text is not None]
@@ -66,7 +66,8 @@ def ns_of_moment(text: str) -> int:
     return ns_of(datetime.fromisoformat(f"{whole}+00:00")) + int(fraction.ljust(9, "0"))
 
 
-def _moment(ns: int) -> str:
+def moment_of(ns: int) -> str:
+    """A time as a gateway reads it."""
     seconds, fraction = divmod(ns, _SECOND_NS)
     whole = _EPOCH + timedelta(seconds=min(max(seconds, _SECONDS_MIN), _SECONDS_MAX))
     return f"{whole.replace(tzinfo=None).isoformat()}.{fraction:09}Z"

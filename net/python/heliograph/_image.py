@@ -27,7 +27,7 @@ class Client(Protocol):
 
 
 class BaseImage:
-    """An image that waits for its receiver."""
+    """An image that waits for its receiver, or is retained."""
 
     def __init__(self, helio: Client, page: Mapping[str, Any], facts: Mapping[str, Any], reads: Reads | None = None) -> None:
         self._door = helio._door
@@ -43,6 +43,10 @@ class BaseImage:
         self.place: int = facts["place"]
         #: Who sent it.
         self.sender: str = facts["from"]
+        #: Its first sender, if it was forwarded or replayed.
+        self.origin: str | None = facts.get("origin")
+        #: Only from `find`: "waiting", "leased", "failed" or "received".
+        self.state: str | None = facts.get("state")
         #: The sender's file name: a hint. Use `safe_name` for files.
         self.name: str = facts["name"]
         #: The sender's relative path, which ends with the name. Use `safe_path` for files.
@@ -55,7 +59,7 @@ class BaseImage:
         self.labels: dict[str, str] = facts.get("labels", {})
         #: False if the gateway is too old to tell path, time, content type and labels. The image may have them.
         self.are_details_known: bool = "labels" in facts
-        self._is_filtered = bool(page.get("filter"))
+        self._is_filtered = bool(page.get("filter") or self.state)
         #: Its length in bytes.
         self.bytes: int = facts["bytes"]
         #: CRC-64 of its bytes.
@@ -64,6 +68,8 @@ class BaseImage:
         self.accepted: float = facts["accepted_ms"] / 1000
         #: No server has its bytes any more. Reading it fails.
         self.is_damaged: bool = facts["is_damaged"]
+        #: It is damaged because it was erased, and only its place is left.
+        self.is_erased: bool = facts.get("is_erased", False)
         #: How many attempts workers have begun with it, if it is in a pool.
         self.attempt: int = facts.get("work", {}).get("attempts", 0)
 
@@ -114,7 +120,8 @@ class BaseImage:
         self._is_saved = True
 
     async def _download(self, file: IO[builtins.bytes], is_light: bool) -> None:
-        path = f"{inbox_path(self.receiver)}/{self.place}?inbox={self.inbox}"
+        route = "/history" if self.state else ""
+        path = f"{inbox_path(self.receiver)}{route}/{self.place}?inbox={self.inbox}"
         self._progress = Progress()
         await Download(self._door, path, file, is_light, self._progress).run(self.bytes, self.checksum)
         self._is_read = True

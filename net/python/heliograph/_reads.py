@@ -84,7 +84,7 @@ class Reads:
     async def is_gone(self, door: Door, place: int) -> bool:
         """Asks the inbox itself. A 404 may also come from another cluster at the same address."""
         page = await door.json("GET", f"{self._listing}&after={place - 1}&limit=1", expects="received_upto")
-        return all(image["place"] != place for image in page["images"])
+        return all(image["place"] != place or image.get("is_erased") for image in page["images"])
 
 
 def inbox_path(name: str) -> str:

@@ -58,9 +58,12 @@ class Receiver:
             for image in images:
                 if not await claim.check() and image is not images[0]:
                     break
-                if not await self._offer(image, handler):
+                if image.is_erased:
+                    LOG.warning("%s skips place %d, whose image was erased", self._outages.who, image.place)
+                elif await self._offer(image, handler):
+                    self._count += 1
+                else:
                     break
-                self._count += 1
                 self._done = image
                 if self._is_acknowledgement_due():
                     await self._acknowledge(self._asking)
@@ -71,13 +74,13 @@ class Receiver:
                 await claim.wait()
 
     async def _offer(self, image: BaseImage, handler: Handler) -> bool:
-        """False if the image left its inbox before it was read: the former receiver had it, or it was dropped."""
+        """False if the image left its inbox before it was read: the former receiver had it, or it was dropped or erased."""
         reads = image._reads
         image._door = self._finishing
         try:
             value = await handler.run(image)
         except HeliographError as failure:
-            is_missing = failure is reads.failures.get(image.place) and failure.status == 404
+            is_missing = failure is reads.failures.get(image.place) and failure.status in (404, 410)
             if not is_missing or not await reads.is_gone(self._asking, image.place):
                 raise
             return False

@@ -7,22 +7,27 @@ import inspect
 import os
 import tempfile
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Coroutine, Iterable, Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, Protocol, Union
+from typing import TYPE_CHECKING, Any, Protocol, Union
 
-from . import _calls, _work
+from . import _calls, _history, _work
 from ._aio_handler import TaskHandler
 from ._aio_runtime import OnLoop
 from ._calls import Receipt, Source
 from ._door import Door
 from ._errors import HeliographError
+from ._history import Filter, Retention, Trace
 from ._image import BaseImage
 from ._outage import Stop
 from ._receive import Receiver
+from ._replay import Order, Replay, Replayer
 from ._runtime import Runtime, entered
 from ._source import IMAGE_BYTES_MAX, MEMORY_BYTES_MAX, PIECE_BYTES, Picture, checked_piece
 from ._upload import Uploader
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 __all__ = ["AsyncHeliograph", "AsyncImage"]
 
@@ -35,7 +40,7 @@ AsyncSource = Union[Source, _AsyncFile, AsyncIterable[bytes]]
 
 
 class AsyncImage(BaseImage):
-    """An image that waits for its receiver. It is not acknowledged while one of these calls lacks its `await`."""
+    """An image that waits for its receiver, or is retained. It is not acknowledged while one of these calls lacks its `await`."""
 
     def pieces(self) -> AsyncIterator[bytes]:
         """The bytes, a piece at a time, once all have arrived and are right. A large image waits in a temporary file."""
@@ -146,7 +151,7 @@ class AsyncHeliograph:
         return await _calls.waiting(self._door, partial(AsyncImage, self), name, after, labels)
 
     async def acknowledge(self, image: AsyncImage) -> None:
-        """Says that this image and all before it were received. The cluster deletes them."""
+        """Says that this image and all before it were received. They are retained for as long as the inbox says."""
         await _calls.acknowledge(self._door, image)
 
     async def receive(self, name: str, handle: Callable[[AsyncImage], object], *, forever: bool = True, stop: Stop | None = None) -> int:
@@ -154,6 +159,76 @@ class AsyncHeliograph:
         handler = TaskHandler(handle, self._door.patience)
         with self._runtime.lasting(f"the receiver of {name}"):
             return await Receiver(self._door, partial(AsyncImage, self), name, forever, stop).run(handler)
+
+    async def find(self, name: str, *, newest_first: bool = False, **wanted: Unpack[Filter]) -> AsyncIterator[AsyncImage]:
+        """The images that wait for a receiver or that it retains, if they match the filter. They stay."""
+        search = _history.Search(self._door, partial(AsyncImage, self), name, wanted, newest_first)
+        while images := await search.next_page():
+            for image in images:
+                yield image
+
+    async def replay(
+        self,
+        source: str | Iterable[AsyncImage],
+        *,
+        sender: str,
+        to: str | Iterable[str],
+        key: str | None = None,
+        dry_run: bool = False,
+        on_progress: Callable[[Replay], object] | None = None,
+        resume: Replay | None = None,
+        **wanted: Unpack[Filter],
+    ) -> Replay:
+        """As `Heliograph.replay`. `on_progress` may be a coroutine function."""
+        replayer = Replayer(self._door, source, Order(sender, to, key, dry_run, wanted), resume)
+        while progress := await replayer.step():
+            if on_progress and inspect.isawaitable(reporting := on_progress(progress)):
+                await reporting
+        return replayer.result()
+
+    async def where(
+        self,
+        image: str | Receipt | AsyncImage | None = None,
+        *,
+        record: int | None = None,
+        path: str | None = None,
+        receiver: str | None = None,
+        place: int | None = None,
+    ) -> list[Trace]:
+        """What became of an image, or of all with that path, newest first. A text is the `image` of a receipt."""
+        return await _history.where(self._door, image, record=record, path=path, name=receiver, place=place)
+
+    async def retention(self, name: str) -> Retention:
+        """What an inbox retains, and for how long."""
+        return await _history.retention(self._door, name)
+
+    async def retain(self, name: str, *, time: timedelta | None = None, max_bytes: int | None = None) -> Retention:
+        """Sets both limits of an inbox's history; one that is left out does not apply. What exceeds them is deleted at once."""
+        return await _history.retain(self._door, name, time, max_bytes)
+
+    async def reset_retention(self, name: str) -> Retention:
+        """Returns an inbox to the cluster's default. What exceeds that is deleted at once."""
+        return await _history.reset_retention(self._door, name)
+
+    async def retain_by_default(self, time: timedelta) -> None:
+        """Sets the cluster's default, as an administrator. What is older is deleted at once."""
+        await _history.retain_by_default(self._door, time)
+
+    async def delete(self, image: AsyncImage) -> None:
+        """Removes one image from its inbox for good. In an ordered inbox, no image may wait before it."""
+        await _history.delete(self._door, image)
+
+    async def delete_waiting(self, *, upto: AsyncImage) -> int:
+        """Deletes all images that wait in an ordered inbox up to this one, without retaining them. Returns how many."""
+        return await _history.delete_waiting(self._door, upto)
+
+    async def delete_retained(self, *, upto: AsyncImage) -> int:
+        """Deletes all images that an inbox retains up to this one. Returns how many."""
+        return await _history.delete_retained(self._door, upto)
+
+    async def erase(self, image: Receipt | Trace | AsyncImage) -> int:
+        """Removes an image and its forwards from every inbox, as an administrator. Returns from how many places. Its results stay."""
+        return await _history.erase(self._door, image)
 
 
 @contextlib.asynccontextmanager

@@ -9,18 +9,23 @@ import { Door } from "./door.js";
 import { type Wanted, download, downloadBlocks } from "./download.js";
 import { HeliographError } from "./errors.js";
 import { finish, isUncalled } from "./handler.js";
+import * as history from "./history.js";
 import { withName } from "./identity.js";
+import { warn } from "./log.js";
 import { safeName, safePath } from "./names.js";
 import { Outages } from "./outages.js";
 import { type Rules, poolPath, queryOf } from "./pools.js";
 import { Reads } from "./reads.js";
+import { type Replay, type Replaying, replay } from "./replay.js";
 import { type Source, measure } from "./source.js";
 import { type Receipt, Uploader } from "./upload.js";
 import { Worker, type Working } from "./work.js";
 
 export { HeliographError, SupersededError } from "./errors.js";
+export type { Delivery, Filter, Finding, Retaining, Retention, Sought, State, Trace } from "./history.js";
+export { MissingError } from "./replay.js";
 export { RejectedError } from "./work.js";
-export type { Details, Labels, Receipt, Rules, Source, Working };
+export type { Details, Labels, Receipt, Replay, Replaying, Rules, Source, Working };
 
 /** Images are acknowledged together, but none waits for longer than this. */
 const ACKNOWLEDGE_MS = 500;
@@ -79,6 +84,9 @@ interface Facts {
   checksum: string;
   accepted_ms: number;
   is_damaged: boolean;
+  is_erased?: boolean;
+  origin?: string | null;
+  state?: history.State;
   work?: { attempts: number; is_suspect: boolean };
 }
 
@@ -92,7 +100,7 @@ interface Page {
   next_after: number | null;
 }
 
-/** An image that waits for its receiver. */
+/** An image that waits for its receiver, or is retained. */
 export class Image {
   /** For whom it waits. */
   readonly to: string;
@@ -102,6 +110,10 @@ export class Image {
   readonly place: number;
   /** Who sent it. */
   readonly from: string;
+  /** Its first sender, if it was forwarded or replayed. */
+  readonly origin: string | undefined;
+  /** Only from `find`. */
+  readonly state: history.State | undefined;
   /** The sender's file name: a hint. Use `safeName` for files. */
   readonly name: string;
   /** The sender's relative path, which ends with the name. Use `safePath` for files. */
@@ -121,6 +133,8 @@ export class Image {
   readonly accepted: Date;
   /** No server has its bytes any more. Reading it fails. */
   readonly isDamaged: boolean;
+  /** It is damaged because it was erased, and only its place is left. */
+  readonly isErased: boolean;
   /** How many attempts workers have begun with it, if it is in a pool. */
   readonly attempt: number;
   readonly #door: Door;
@@ -134,20 +148,24 @@ export class Image {
     this.to = page.name;
     this.inbox = page.inbox;
     this.#door = door;
-    this.#wanted = { path: `${inbox(page.name)}/${facts.place}?inbox=${page.inbox}`, length: facts.bytes, checksum: facts.checksum };
+    const route = inbox(page.name) + (facts.state ? "/history" : "");
+    this.#wanted = { path: `${route}/${facts.place}?inbox=${page.inbox}`, length: facts.bytes, checksum: facts.checksum };
     this.place = facts.place;
     this.from = facts.from;
+    this.origin = facts.origin ?? undefined;
+    this.state = facts.state;
     this.name = facts.name;
     this.path = facts.path ?? undefined;
     this.modified = facts.modified ? new Date(facts.modified) : undefined;
     this.contentType = facts.content_type ?? undefined;
     this.labels = facts.labels ?? {};
     this.areDetailsKnown = facts.labels !== undefined;
-    if (Object.keys(page.filter ?? {}).length) filtered.add(this);
+    if (facts.state || Object.keys(page.filter ?? {}).length) filtered.add(this);
     this.length = facts.bytes;
     this.checksum = facts.checksum;
     this.accepted = new Date(facts.accepted_ms);
     this.isDamaged = facts.is_damaged;
+    this.isErased = facts.is_erased ?? false;
     this.attempt = facts.work?.attempts ?? 0;
   }
 
@@ -249,10 +267,10 @@ export class Heliograph {
     }
   }
 
-  /** Says that this image and all before it were received. The cluster deletes them. */
+  /** Says that this image and all before it were received. They are retained for as long as the inbox says. */
   async acknowledge(image: Image): Promise<void> {
     if (filtered.has(image)) {
-      throw new TypeError("this would also delete the images that the filter left out: list without `labels` to acknowledge");
+      throw new TypeError("this would also delete the images that the filter left out: list without `labels`, by `waiting`");
     }
     await checkRead(image);
     await this.#door.json(...acknowledgement(image));
@@ -295,8 +313,9 @@ export class Heliograph {
         const images = await this.#list(door, name, done, "", signal).catch((error) => (signal?.aborted ? [] : Promise.reject(error)));
         for (const image of images) {
           if (!(await claim.check(signal)) && (signal?.aborted || image !== images[0])) break;
-          if (!(await this.#offer(image, handle))) break;
-          count++;
+          if (image.isErased) warn(`receiver ${name} skips place ${image.place}, whose image was erased`);
+          else if (await this.#offer(image, handle)) count++;
+          else break;
           done = image;
           if (Date.now() - toldAt > ACKNOWLEDGE_MS) await acknowledge();
           if (signal?.aborted) break;
@@ -317,14 +336,75 @@ export class Heliograph {
     return count;
   }
 
-  /** False if the image left its inbox before it was read: the former receiver had it, or it was dropped. */
+  /** The images that wait for a receiver or that it retains, if they match the filter. They stay. */
+  async *find(name: string, finding: history.Finding = {}): AsyncGenerator<Image> {
+    for await (const page of history.pages<Facts>(this.#door, name, finding)) {
+      yield* page.images.map((facts) => new Image(this.#door, page, facts));
+    }
+  }
+
+  /**
+   * Sends these images again, or what `find` finds for this name, in order and without copying their bytes.
+   *
+   * Images that are gone when it is their turn throw `MissingError` at the end.
+   */
+  replay(source: string | readonly Image[], replaying: Replaying): Promise<Replay> {
+    return replay(this.#door, source, replaying);
+  }
+
+  /** What became of an image, or of all with that path, newest first. */
+  where(sought: history.Sought): Promise<history.Trace[]> {
+    return history.where(this.#door, sought);
+  }
+
+  /** What an inbox retains, and for how long. */
+  retention(name: string): Promise<history.Retention> {
+    return history.retention(this.#door, "GET", name);
+  }
+
+  /** Sets both limits of an inbox's history. What exceeds them is deleted at once. */
+  retain(name: string, limits: history.Retaining): Promise<history.Retention> {
+    return history.retention(this.#door, "PUT", name, limits);
+  }
+
+  /** Returns an inbox to the cluster's default. What exceeds that is deleted at once. */
+  resetRetention(name: string): Promise<history.Retention> {
+    return history.retention(this.#door, "DELETE", name);
+  }
+
+  /** Sets the cluster's default, as an administrator. What is older is deleted at once. */
+  async retainByDefault({ forMs }: { forMs: number }): Promise<void> {
+    await history.retainByDefault(this.#door, forMs);
+  }
+
+  /** Removes one image from its inbox for good. In an ordered inbox, no image may wait before it. */
+  async delete(image: Image): Promise<void> {
+    await history.deleteOne(this.#door, image);
+  }
+
+  /** Deletes all images that wait in an ordered inbox up to this one, without retaining them. Returns how many. */
+  async deleteWaiting({ upto }: { upto: Image }): Promise<number> {
+    return history.deleteWaiting(this.#door, upto);
+  }
+
+  /** Deletes all images that an inbox retains up to this one. Returns how many. */
+  async deleteRetained({ upto }: { upto: Image }): Promise<number> {
+    return history.deleteRetained(this.#door, upto);
+  }
+
+  /** Removes an image and its forwards from every inbox, as an administrator. Returns from how many places. Its results stay. */
+  erase(image: Receipt | history.Trace | Image): Promise<number> {
+    return history.erase(this.#door, image);
+  }
+
+  /** False if the image left its inbox before it was read: the former receiver had it, or it was dropped or erased. */
   async #offer(image: Image, handle: (image: Image) => unknown): Promise<boolean> {
     let value: unknown;
     try {
       value = await finish(handle(image));
     } catch (error) {
       const reads = readsOf.get(image)!;
-      const isNotFound = error instanceof HeliographError && error.status === 404 && reads.failures.get(image.place) === error;
+      const isNotFound = error instanceof HeliographError && [404, 410].includes(error.status) && reads.failures.get(image.place) === error;
       if (!isNotFound || !(await reads.isGone(image.place))) throw error;
       return false;
     }

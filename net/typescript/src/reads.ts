@@ -68,8 +68,8 @@ export class Reads {
   /** Asks the inbox itself. A 404 may also come from another cluster at the same address. */
   async isGone(place: number): Promise<boolean> {
     const path = `${this.#listing}&after=${place - 1}&limit=1`;
-    const page = await this.#door.json<{ images: { place: number }[] }>("GET", path, { expects: "received_upto" });
-    return page.images.every((image) => image.place !== place);
+    const page = await this.#door.json<{ images: { place: number; is_erased?: boolean }[] }>("GET", path, { expects: "received_upto" });
+    return page.images.every((image) => image.place !== place || image.is_erased);
   }
 
   async *#follow(place: number, length: number, blocks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {

@@ -6,7 +6,8 @@ USER is the command that runs user.py, user_asyncio.py or user.mjs. The key must
 `camera`, and to receive for all names. This program needs the Python module, too. Tests whose names begin with `proxy` put a lying
 proxy in front of the first address; the others use the addresses as they are. `openssl` makes the certificates of proxies. Those
 that begin with `python` are about both clients of that module, and `blocking`, `asyncio` and `typescript` about one client. Those
-of `asyncio` need the module's extra, fastapi, python-multipart and uvicorn.
+of `asyncio` need the module's extra, fastapi, python-multipart and uvicorn. With keys, those of `history` need an administrator's
+token in ADMIN_TOKEN.
 """
 
 import argparse
@@ -46,6 +47,8 @@ parser.add_argument("addresses", nargs="+")
 arguments = parser.parse_args(sys.argv[1 : sys.argv.index("--")])
 user_command = sys.argv[sys.argv.index("--") + 1 :]
 helio = Heliograph(arguments.addresses, key_file=arguments.key_file)
+admin_token = os.environ.get("ADMIN_TOKEN")
+admin = Heliograph(arguments.addresses, key_file=arguments.key_file, token=admin_token)
 
 
 class Ground:
@@ -800,6 +803,48 @@ def test_asyncio_works_inside_fastapi_until_ctrl_c(ground):
 
 def test_typescript_ends_what_hangs(ground):
     User(ground, "work_hung", name=ground.pool(), to=ground.name).result()
+
+
+def test_history_is_found_traced_and_deleted(ground):
+    for number in range(1, 6):
+        details = {"path": f"{ground.name}/{number}.png", "modified": number * 1000, "labels": {"odd": str(number % 2)}}
+        helio.send(b"image %d" % number, sender="camera", to=ground.name, **details)
+    helio.acknowledge(helio.waiting(ground.name)[3])
+
+    def shorten_pages(exchange):
+        if exchange.command == "GET" and exchange.route.endswith("/history"):
+            exchange.path += "&limit=2"
+
+    User(ground, "history", ground.proxy(shorten_pages), to=ground.register(), token=admin_token).result()
+
+
+def test_history_replay_loses_every_answer_once_and_reports_the_gap(ground):
+    data = ground.send(4)
+    helio.acknowledge(helio.waiting(ground.name)[-1])
+    asked = set()
+
+    def lose_first_answer(exchange):
+        if exchange.route.endswith("/replay") and exchange.read() not in asked:
+            asked.add(exchange.read())
+            exchange.fetch()
+            exchange.answer(502, {}, PAGE % b"Bad Gateway")
+
+    assert User(ground, "replay_with_gap", ground.proxy(lose_first_answer)).result() == [4, 3, [2]]
+    assert [(image.read(), image.origin) for image in helio.waiting(ground.name)] == [(data, "camera")] * 3
+
+
+def test_history_erased_images_do_not_stop_a_receiver(ground):
+    data = ground.send(6)
+    images = helio.waiting(ground.name)
+    for image in images[1], images[5]:
+        admin.erase(image)
+
+    def erase_listed_image(exchange):
+        if exchange.is_download and exchange.route.endswith("/1"):
+            admin.erase(images[3])
+
+    user = User(ground, "receive", ground.proxy(erase_listed_image))
+    assert (user.result(), user.files(), ground.waiting()) == (3, [data] * 3, [])
 
 
 def main():

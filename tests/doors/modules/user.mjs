@@ -11,10 +11,10 @@ import { appendFile, open, readFile, utimes, writeFile } from "node:fs/promises"
 import process from "node:process";
 import { Readable, Writable } from "node:stream";
 import { setTimeout } from "node:timers/promises";
-import { Heliograph, HeliographError, RejectedError, SupersededError } from "heliograph";
+import { Heliograph, HeliographError, MissingError, RejectedError, SupersededError } from "heliograph";
 
 const job = JSON.parse(process.argv[2]);
-const helio = new Heliograph(job.addresses, { keyFile: job.key_file ?? undefined, patience: job.patience * 1000 });
+const helio = new Heliograph(job.addresses, { keyFile: job.key_file ?? undefined, token: job.token ?? undefined, patience: job.patience * 1000 });
 const say = (facts) => process.stdout.write(`${JSON.stringify(facts)}\n`);
 const { content_type: contentType, modified: seconds, ...given } = job.details ?? {};
 const modified = seconds && new Date(seconds * 1000);
@@ -244,7 +244,54 @@ async function sendParts() {
   await sent(await download("whole"));
 }
 
+async function found(finding) {
+  const images = [];
+  for await (const image of helio.find(job.name, finding)) images.push(image);
+  return images;
+}
+
+async function history() {
+  const places = async (finding) => (await found(finding)).map((image) => image.place);
+  const kept = await helio.retain(job.name, { forMs: 600_000 });
+  assert.deepEqual([kept.forMs, kept.images, kept.isDefault, await helio.retention(job.name)], [600_000, 4, false, kept]);
+  await helio.retainByDefault({ forMs: 86_400_000 });
+  assert.equal((await helio.resetRetention(job.name)).forMs, 86_400_000);
+  assert.deepEqual(await places({ newestFirst: true, labels: { odd: "1" }, sentBy: "camera", since: new Date(Date.now() - 600_000) }), [5, 3, 1]);
+  assert.deepEqual(await places({ modifiedSince: new Date(2_000_000), modifiedUntil: "1970-01-01T10:00:00+09:00" }), [2, 3]);
+  await assert.rejects(places({ label: { odd: "1" } }), /no option `label`/);
+  await assert.rejects(places({ since: "2026-12-26T08:00:00" }), /zone/);
+  const images = await found();
+  assert.deepEqual([Buffer.from(await images[0].bytes()).toString(), images[0].state], ["image 1", "received"]);
+  await assert.rejects(helio.acknowledge(images[4]), /filter/);
+
+  const route = { from: "camera", to: job.to };
+  assert.equal((await helio.replay(job.name, { ...route, dryRun: true, state: ["received"] })).bytes, 28);
+  for (const count of [0, 1, 1]) assert.equal((await helio.replay(images.slice(0, count), { ...route, key: "undo" })).replayed, count);
+  const [trace] = await helio.where(images[0]);
+  const [forward] = trace.forwards;
+  assert.deepEqual([trace.receivers[0].state, forward.origin, forward.receivers[0].name], ["received", "camera", job.to]);
+  for (const sought of [trace.image, { record: trace.record }, { to: job.name, place: 1 }]) assert.deepEqual(await helio.where(sought), [trace]);
+  assert.deepEqual(await helio.where({ path: `${job.name}/1.png` }), [forward, trace]);
+
+  assert.deepEqual([await helio.erase(images[0]), await helio.where(trace.image)], [2, []]);
+  assert.deepEqual([await helio.deleteRetained({ upto: images[2] }), await helio.deleteWaiting({ upto: images[4] }), await places()], [2, 1, [4]]);
+  const receipt = await sent(Buffer.from("cat"));
+  assert.deepEqual([(await helio.where(receipt)).length, await helio.erase(receipt)], [1, 1]);
+}
+
+async function replayWithGap() {
+  const replay = (options) => helio.replay(job.name, { from: "camera", to: job.name, key: "again", ...options }).catch((error) => error);
+  const stop = new AbortController();
+  const stored = await replay({ signal: stop.signal, onProgress: (progress) => stop.abort(JSON.stringify(progress)) });
+  await helio.delete((await found())[1]);
+  const error = await replay({ resume: JSON.parse(stored) });
+  assert.ok(error instanceof MissingError, error);
+  return [error.replay.found, error.replay.replayed, error.replay.missing];
+}
+
 const jobs = {
+  history,
+  replay_with_gap: replayWithGap,
   register: () => helio.register(job.name),
   receive_kinds: receiveKinds,
   receive_undone: receiveUndone,

@@ -18,13 +18,14 @@ import unittest
 import urllib.request
 import warnings
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timedelta, timezone
 from multiprocessing.pool import ThreadPool
 from pathlib import Path
 
-from heliograph import Heliograph, HeliographError, RejectedError, SupersededError, _checksum
+from heliograph import Heliograph, HeliographError, MissingError, RejectedError, SupersededError, _checksum
 
 job = json.loads(sys.argv[1])
-helio = Heliograph(job["addresses"], key_file=job["key_file"], patience=job["patience"])
+helio = Heliograph(job["addresses"], key_file=job["key_file"], token=job.get("token"), patience=job["patience"])
 raises = unittest.TestCase().assertRaisesRegex
 
 
@@ -403,6 +404,55 @@ def receive_copies():
 
     raises(StopIteration, "100", helio.receive, job["name"], handle, stop=threading.Event())
     assert "aiohttp" not in sys.modules
+
+
+def history():
+    name = job["name"]
+
+    def places(**wanted):
+        return [image.place for image in helio.find(name, **wanted)]
+
+    kept = helio.retain(name, time=timedelta(days=7))
+    assert (kept.time.days, kept.images, kept.is_default) == (7, 4, False) and helio.retention(name) == kept
+    helio.retain_by_default(timedelta(days=1))
+    assert helio.reset_retention(name).time == timedelta(days=1)
+    raises(TypeError, "timedelta", helio.retain, name, time=7)
+    assert places(newest_first=True, labels={"odd": "1"}, sent_by="camera", since=datetime.now() - timedelta(minutes=9)) == [5, 3, 1]
+    assert places(modified_since=2000, modified_until=datetime.fromtimestamp(4000, timezone(timedelta(hours=9)))) == [2, 3]
+    raises(TypeError, "no filter `label`", places, label={"odd": "1"})
+    raises(TypeError, "datetime", places, since="yesterday")
+    images = list(helio.find(name))
+    assert (images[0].read(), images[0].state) == (b"image 1", "received")
+    raises(ValueError, "filter", helio.acknowledge, images[4])
+
+    replay = functools.partial(helio.replay, sender="camera", to=job["to"])
+    assert replay(name, dry_run=True, state=["received"]).bytes == 28
+    assert [replay(some, key="undo").replayed for some in ([], images[:1], images[:1])] == [0, 1, 1]
+    [trace] = helio.where(images[0])
+    [forward] = trace.forwards
+    assert (trace.receivers[0].state, forward.origin, forward.receivers[0].name) == ("received", "camera", job["to"])
+    assert helio.where(trace.image) == helio.where(record=trace.record) == helio.where(receiver=name, place=1) == [trace]
+    assert helio.where(path=f"{name}/1.png") == [forward, trace]
+
+    assert (helio.erase(images[0]), helio.where(trace.image)) == (2, [])
+    assert (helio.delete_retained(upto=images[2]), helio.delete_waiting(upto=images[4]), places()) == (2, 1, [4])
+    receipt = helio.send(b"cat", sender="camera", to=name)
+    assert (len(helio.where(receipt)), helio.erase(receipt)) == (1, 1)
+
+
+def replay_with_gap():
+    replay = functools.partial(helio.replay, job["name"], sender="camera", to=job["name"], key="again")
+
+    def interrupt(progress):
+        raise InterruptedError(progress)
+
+    with raises(InterruptedError, "replaying") as stopped:
+        replay(on_progress=interrupt)
+    helio.delete(list(helio.find(job["name"]))[1])
+    with raises(MissingError, "1 of 4") as ended:
+        replay(resume=stopped.exception.args[0])
+    result = ended.exception.replay
+    return result.found, result.replayed, result.missing
 
 
 def main(jobs):

@@ -22,7 +22,7 @@ from heliograph import Heliograph, HeliographError, Image, _checksum
 from heliograph.aio import AsyncHeliograph, AsyncImage
 from user import job, raises
 
-helio = AsyncHeliograph(job["addresses"], key_file=job["key_file"], patience=job["patience"])
+helio = AsyncHeliograph(job["addresses"], key_file=job["key_file"], token=job.get("token"), patience=job["patience"])
 loop = asyncio.new_event_loop()
 send = functools.partial(helio.send, sender="camera", to=job["name"])
 receive_with = functools.partial(helio.receive, job["name"], forever=False)
@@ -45,13 +45,20 @@ class Bridge:
         return functools.partial(self.call, found) if callable(found) else found
 
     def call(self, method, *arguments, **options):
+        options = {name: value.inner if isinstance(value, Bridge) else value for name, value in options.items()}
         value = wait(method(*map(self.argument_of, arguments), **options))
-        return [Bridge(image) for image in value] if isinstance(value, list) else value
+        return [Bridge(each) if isinstance(each, AsyncImage) else each for each in value] if isinstance(value, list) else value
 
     def argument_of(self, value):
         if inspect.isfunction(value):
             return lambda image: asyncio.to_thread(value, Bridge(image))
         return value.inner if isinstance(value, Bridge) else value
+
+    def find(self, name, **wanted):
+        async def gather():
+            return [image async for image in self.inner.find(name, **wanted)]
+
+        return self.call(gather)
 
     def pieces(self):
         pieces = self.inner.pieces()

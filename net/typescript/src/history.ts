@@ -1,0 +1,261 @@
+// The requests about history: retaining, finding, tracing and deleting.
+
+import { type Labels, labelQuery } from "./details.js";
+import type { Asking, Door } from "./door.js";
+import { HeliographError, ours } from "./errors.js";
+
+/** How a gateway without these routes refuses them. It takes a word after an inbox's name for a place. */
+const NO_ROUTE = /^(there is nothing here|this resource does not know|Invalid URL: Cannot parse)/;
+
+/** Of an image that is in an inbox. */
+export type State = "waiting" | "leased" | "failed" | "received";
+
+/** Which images are wanted. A time as a text is RFC 3339, with its zone. */
+export interface Filter {
+  since?: Date | string;
+  until?: Date | string;
+  modifiedSince?: Date | string;
+  modifiedUntil?: Date | string;
+  sentBy?: string;
+  origin?: string;
+  /** A part of the path or name, or a pattern with `*`. */
+  path?: string;
+  labels?: Labels;
+  state?: State | State[];
+}
+
+export interface Finding extends Filter {
+  newestFirst?: boolean;
+}
+
+/** Limits of an inbox's history. One that is left out does not apply; 0 retains nothing. */
+export interface Retaining {
+  forMs?: number;
+  maxBytes?: number;
+}
+
+/** What an inbox retains. */
+export interface Retention extends Retaining {
+  /** It has the cluster's default, which gives way to new images. */
+  isDefault: boolean;
+  images: number;
+  bytes: number;
+  /** When the first of them was received. */
+  oldest: Date | undefined;
+}
+
+/** An image in an inbox, such as an `Image`. */
+export interface Placed {
+  to: string;
+  inbox: string;
+  place: number;
+}
+
+/** An image in a cluster, such as a `Receipt` or a `Trace`. */
+export interface Accepted {
+  image: string;
+  record: number;
+  checksum: string;
+}
+
+/** A text is the `image` of a receipt. */
+export type Sought = string | Accepted | { to: string; place: number; inbox?: string } | { record: number } | { path: string };
+
+/** What became of an image for one receiver. */
+export interface Delivery {
+  name: string;
+  inbox: string;
+  place: number | undefined;
+  /** `deleted` without being received, or `gone` in either way. */
+  state: State | "deleted" | "gone";
+  since: Date | undefined;
+  attempts: number;
+  worker: string;
+  reason: string;
+}
+
+/** An image that the cluster still has. */
+export interface Trace extends Accepted {
+  bytes: number;
+  from: string;
+  origin: string | undefined;
+  name: string;
+  path: string | undefined;
+  labels: Record<string, string>;
+  accepted: Date;
+  isDamaged: boolean;
+  isErased: boolean;
+  receivers: Delivery[];
+  /** These three are one level deep, and have only what the key may see. */
+  input: Trace | undefined;
+  results: Trace[];
+  forwards: Trace[];
+}
+
+/** A `Trace` as the gateway writes it. */
+interface Located extends Pick<Trace, "record" | "checksum" | "bytes" | "from" | "name" | "labels"> {
+  id: string;
+  origin: string | null;
+  path: string | null;
+  accepted_ms: number;
+  is_damaged: boolean;
+  is_erased: boolean;
+  receivers: (Omit<Delivery, "place" | "since"> & { place: number | null; since_ms: number | null })[];
+  input: number | null;
+  results: number[];
+  forwards: number[];
+  related?: Located[];
+}
+
+/** A `Retention` as the gateway writes it. */
+interface Retained {
+  retention: { for_ms: number | null; bytes: number | null } | null;
+  default_for_ms: number;
+  images: number;
+  bytes: number;
+  oldest_ms: number | null;
+}
+
+interface Page<T> {
+  images: T[];
+  next_past: number | null;
+  seen: number;
+}
+
+type InboxPage<T> = Page<T> & { name: string; inbox: string };
+
+/** Images that arrive after the first page are left out, so it ends. */
+export async function* pages<T>(door: Door, name: string, { newestFirst, ...filter }: Finding): AsyncGenerator<InboxPage<T>> {
+  let path = `${inboxPath(name)}/history?order=${newestFirst ? "newest" : "oldest"}${filterQuery(filter)}`;
+  for (let past: number | null = 0; past !== null; ) {
+    const page: InboxPage<T> = await ask(door, "GET", `${path}&past=${past}`, { expects: "retained" });
+    if (!past) path += query({ inbox: page.inbox, seen: page.seen, before: page.seen + 1 });
+    past = page.next_past;
+    yield page;
+  }
+}
+
+export async function retention(door: Door, method: string, name: string, { forMs, maxBytes, ...rest }: Retaining = {}): Promise<Retention> {
+  refuseUnknown(rest);
+  const path = `${inboxPath(name)}/retention?${query({ for_ms: forMs, bytes: maxBytes })}`;
+  const answer = await ask<Retained>(door, method, path, { expects: "retention" });
+  const limits = answer.retention ?? { for_ms: answer.default_for_ms, bytes: null };
+  return {
+    forMs: limits.for_ms ?? undefined,
+    maxBytes: limits.bytes ?? undefined,
+    isDefault: !answer.retention,
+    images: answer.images,
+    bytes: answer.bytes,
+    oldest: dateOf(answer.oldest_ms),
+  };
+}
+
+export async function retainByDefault(door: Door, forMs: number): Promise<void> {
+  await ask(door, "PUT", `/v1/retention?${query({ for_ms: forMs })}`, { expects: "default_for_ms" });
+}
+
+export async function where(door: Door, sought: Sought): Promise<Trace[]> {
+  // Another cluster may have another image under a receipt's record.
+  const isMeant = (found: Located): boolean => typeof sought === "string" || !("checksum" in sought) || sought.checksum === found.checksum;
+  const traces: Trace[] = [];
+  for (let rest = ""; ; ) {
+    const page = await ask<Page<Located>>(door, "GET", `/v1/where?${soughtQuery(sought)}${rest}`, { expects: "next_past" });
+    traces.push(...page.images.filter(isMeant).map(traceOf));
+    if (page.next_past === null) return traces;
+    rest = query({ past: page.next_past, seen: page.seen });
+  }
+}
+
+export async function erase(door: Door, image: Accepted | Placed): Promise<number> {
+  if (typeof image !== "object") throw new TypeError("`erase` takes an image, a receipt, or what `where` has found");
+  const found = "place" in image ? (await where(door, image))[0] : image;
+  if (!found) throw new HeliographError(404, "its inbox does not have the image any more: look for it with `where`, by its path");
+  return count(door, "DELETE", `/v1/images/${encodeURIComponent(found.image)}?record=${found.record}&checksum=${found.checksum}`);
+}
+
+export function deleteOne(door: Door, { to, inbox, place }: Placed): Promise<number> {
+  return count(door, "DELETE", `${inboxPath(to)}/history/${place}?inbox=${inbox}`);
+}
+
+export function deleteWaiting(door: Door, { to, inbox, place }: Placed): Promise<number> {
+  return count(door, "POST", `${inboxPath(to)}/drop?inbox=${inbox}&upto=${place}`);
+}
+
+export function deleteRetained(door: Door, { to, inbox, place }: Placed): Promise<number> {
+  return count(door, "DELETE", `${inboxPath(to)}/history?inbox=${inbox}&upto=${place}`);
+}
+
+/** The answer of the first gateway that knows history. It does not wait for a cluster to be upgraded. */
+export function ask<T>(door: Door, method: string, path: string, asking: Asking): Promise<T> {
+  const attempt = async (): Promise<T | undefined> => {
+    try {
+      return await door.json<T>(method, path, { ...asking, final: [501] });
+    } catch (error) {
+      if (NO_ROUTE.test(ours(error).message)) return undefined;
+      throw error;
+    }
+  };
+  return door.jsonOfNewer(attempt, "know history");
+}
+
+export function filterQuery({ since, until, modifiedSince, modifiedUntil, sentBy, origin, path, labels, state, ...rest }: Filter): string {
+  refuseUnknown(rest);
+  const times = { since, until, modified_since: modifiedSince, modified_until: modifiedUntil };
+  return query({ ...times, sender: sentBy, origin, path, state }) + labelQuery(labels);
+}
+
+/** The parameters that are given, each with its `&`. */
+export function query(parameters: Record<string, Date | string | string[] | number | boolean | undefined>): string {
+  const given = Object.entries(parameters).filter(([, value]) => value !== undefined);
+  return given.map(([name, value]) => `&${name}=${encodeURIComponent(value instanceof Date ? value.toISOString() : String(value))}`).join("");
+}
+
+export function inboxPath(name: string): string {
+  return `/v1/inboxes/${encodeURIComponent(name)}`;
+}
+
+async function count(door: Door, method: string, path: string): Promise<number> {
+  return (await ask<{ images: number }>(door, method, path, { expects: "images" })).images;
+}
+
+/** A misspelled filter would select every image. */
+function refuseUnknown(options: object): void {
+  const [name] = Object.keys(options);
+  if (name !== undefined) throw new TypeError(`there is no option \`${name}\`: see "History" in the module's README`);
+}
+
+function soughtQuery(sought: Sought): string {
+  if (typeof sought === "string") return query({ id: sought });
+  if ("place" in sought) return query({ name: sought.to, place: sought.place, inbox: sought.inbox });
+  return query("record" in sought ? { record: sought.record } : { path: sought.path });
+}
+
+function dateOf(ms: number | null): Date | undefined {
+  return ms === null ? undefined : new Date(ms);
+}
+
+function deliveryOf({ name, inbox, place, state, since_ms, attempts, worker, reason }: Located["receivers"][number]): Delivery {
+  return { name, inbox, place: place ?? undefined, state, since: dateOf(since_ms), attempts, worker, reason };
+}
+
+function traceOf(found: Located): Trace {
+  const related = (found.related ?? []).map(traceOf);
+  return {
+    image: found.id,
+    record: found.record,
+    checksum: found.checksum,
+    bytes: found.bytes,
+    from: found.from,
+    origin: found.origin ?? undefined,
+    name: found.name,
+    path: found.path ?? undefined,
+    labels: found.labels,
+    accepted: new Date(found.accepted_ms),
+    isDamaged: found.is_damaged,
+    isErased: found.is_erased,
+    receivers: found.receivers.map(deliveryOf),
+    input: related.find((other) => other.record === found.input),
+    results: related.filter((other) => found.results.includes(other.record)),
+    forwards: related.filter((other) => found.forwards.includes(other.record)),
+  };
+}
