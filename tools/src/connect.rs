@@ -12,6 +12,7 @@ use client::{Client, KeySource, Options};
 use proto::ids::ClusterId;
 
 use crate::exit::{Cause, Failure};
+use crate::secret_file::file_failure;
 use crate::survey;
 
 /// A command checks the state of the cluster after this long without progress.
@@ -165,6 +166,13 @@ pub fn own_seal_key(named: Option<&std::path::Path>, receiver: &str) -> Result<O
         Some(path) => Ok(Some(path.to_owned())),
         None => Ok(seal_key_path(receiver).ok()),
     }
+}
+
+/// The private keys in such a file.
+pub fn seal_keys(path: &std::path::Path) -> Result<seal::Keys, Failure> {
+    let text = client::text_file::read(path).map_err(file_failure(path))?;
+    client::warn_if_public(path);
+    seal::Keys::parse(&text).map_err(|error| Failure::new(Cause::File, format!("{}: {error}", path.display())))
 }
 
 /// A client of the cluster.

@@ -2,6 +2,7 @@
 
 use client::Details;
 use client::file_name::printable;
+use proto::history::ERASED_TYPE;
 use serde_json::{Map, Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -22,7 +23,18 @@ pub fn added_to(mut object: Value, path_field: &str, details: &Details) -> Value
     object["modified"] = json!(modified(details));
     object["content_type"] = json!(details.content_type());
     object["labels"] = labels.into();
+    object["origin"] = json!(details.origin());
     object
+}
+
+/// Who has sent an image, and who sent it first if it was forwarded.
+pub fn sender(sender: &str, details: &Details) -> String {
+    details.origin().map_or_else(|| sender.to_owned(), |origin| format!("{sender} (origin {origin})"))
+}
+
+/// Whether only the place of an image is left, because somebody has erased it.
+pub fn is_erased(is_damaged: bool, details: &Details) -> bool {
+    is_damaged && details.content_type() == Some(ERASED_TYPE)
 }
 
 /// The modification time in RFC 3339.
@@ -36,6 +48,7 @@ pub fn after_comma(details: &Details) -> String {
         modified(details).map(|time| format!("modified {time}")),
         details.content_type().map(str::to_owned),
         labels(details),
+        details.origin().map(|origin| format!("origin {origin}")),
     ];
     parts.into_iter().flatten().map(|part| format!(", {}", printable(&part))).collect()
 }

@@ -8,6 +8,7 @@ use client::file_name::printable;
 use client::session::SessionFailure;
 use client::{ClientError, SendError};
 use proto::error::Refusal;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 /// Why a command did not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -41,13 +42,14 @@ pub enum Cause {
     Rot = 13,
     /// `log verify`: the node would refuse to start.
     Refuses = 14,
-    /// `trace`: no directory knows the image.
+    /// `trace`: no directory knows the image. `where`, `erase`: the cluster does not.
     Untraced = 15,
     /// `inbox`: an image came without bytes, because no node has them any more. `migrate`, `salvage`: no directory has them.
+    /// `find`, `replay`: some images were gone when it was their turn.
     Damaged = 16,
     /// `send --wait received`: the images are accepted, and not everybody has received them yet.
     Unreceived = 17,
-    /// `inbox`: a sealed image cannot be opened with the keys that are here.
+    /// `inbox`, `find`: a sealed image cannot be opened with the keys that are here.
     Sealed = 18,
     /// `inbox` without `--follow`: interrupted before the inbox was empty.
     Interrupted = 130,
@@ -74,6 +76,11 @@ Exit codes:
   14  the node would refuse to start
 `trace`:
   15  the image is in none of the data directories
+`where`, `erase`:
+  15  the cluster does not know the image, or no longer
+`find --out`, `replay`:
+  16  some images were deleted or lost before their turn; all others are saved or replayed
+  18  `find`: some sealed images cannot be opened with the keys on this machine
 `inbox`:
   16  some of the received images are lost: no node has their bytes any more
   18  a sealed image cannot be opened with the keys on this machine
@@ -103,6 +110,13 @@ pub fn note(text: fmt::Arguments<'_>) {
 /// Whatever a message quotes, it cannot control the terminal. Only whoever quotes can tell a name's line breaks from ours.
 pub fn printable_lines(text: fmt::Arguments<'_>) -> String {
     text.to_string().split('\n').map(printable).collect::<Vec<_>>().join("\n")
+}
+
+/// As after `| head`.
+pub fn is_output_closed() -> bool {
+    let output = io::stdout();
+    let mut watched = [PollFd::new(&output, PollFlags::empty())];
+    poll(&mut watched, Some(&Timespec::default())).is_ok() && watched[0].revents().contains(PollFlags::ERR)
 }
 
 /// Turns the result of printing into that of the command. A closed output is not an error.

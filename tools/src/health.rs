@@ -1,18 +1,26 @@
 //! The health of a cluster in JSON, for `helio status`, `/v1/cluster` and the console. `client::health` judges it.
 
-use client::Options;
 use client::health::Trouble;
+use client::{Histories, Options};
 use serde_json::{Value, json};
 
-use crate::survey::{Survey, glance};
+use crate::history;
+use crate::survey::{PATIENCE_MAX, Survey, glance};
 
 /// The state of the cluster, as `helio status --json` prints it.
 pub fn report(options: &Options) -> Value {
-    json_of(&glance(options))
+    let survey = glance(options);
+    json_of(&survey, histories(options, &survey).as_ref())
+}
+
+/// What is retained, as the node with the newest state knows it.
+pub fn histories(options: &Options, survey: &Survey) -> Option<Histories> {
+    let (address, _) = survey.nodes.get(&survey.newest()?.node)?;
+    history::at_node(options, address, PATIENCE_MAX)
 }
 
 /// The survey with its health.
-pub fn json_of(survey: &Survey) -> Value {
+pub fn json_of(survey: &Survey, histories: Option<&Histories>) -> Value {
     let health = survey.health();
     let mut report = survey.json();
     report["health"] = json!({
@@ -20,7 +28,17 @@ pub fn json_of(survey: &Survey) -> Value {
         "troubles": health.troubles.iter().map(json_of_trouble).collect::<Vec<_>>(),
         "survives": { "nodes": health.survives.nodes, "zone": health.survives.zone, "text": health.survives.to_string() },
     });
+    report["history"] = json!(histories.map(json_of_histories));
     report
+}
+
+/// Only totals: a gateway shows them to every key.
+fn json_of_histories(all: &Histories) -> Value {
+    let (images, bytes) = history::total(&all.inboxes);
+    json!({
+        "images": images, "bytes": bytes, "damaged": all.damaged, "retain_for_ms": all.default_ms,
+        "default_images_max": all.default_images_max, "default_bytes_max": all.default_bytes_max,
+    })
 }
 
 fn json_of_trouble(trouble: &Trouble) -> Value {

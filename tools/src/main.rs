@@ -27,14 +27,17 @@ mod details;
 mod exit;
 mod format1;
 mod health;
+mod history;
 mod key_file;
 mod logging;
 mod moment;
+mod new_file;
 mod picture;
 mod secret_file;
 mod signals;
 mod survey;
 mod table;
+mod when;
 
 use std::process::ExitCode;
 
@@ -104,6 +107,14 @@ enum Command {
     Retry(command::retry::RetryArguments),
     /// Look at images that wait for a receiver, without taking them
     Peek(command::peek::PeekArguments),
+    /// Search the waiting and received images of a receiver, and list or save them
+    Find(command::find::FindArguments),
+    /// Send images of an inbox again, also received ones
+    Replay(command::replay::ReplayArguments),
+    /// Ask what has become of an image
+    Where(command::whereabouts::WhereArguments),
+    /// Remove an image for good, wherever it waits or is retained
+    Erase(command::erase::EraseArguments),
     /// Delete images that nobody will receive
     Drop(command::drop::DropArguments),
     /// Show the state of the cluster and its nodes
@@ -163,6 +174,10 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Gateway(arguments) => command::gateway::run(&arguments),
         Command::Register(arguments) => command::register::run(&arguments),
         Command::Peek(arguments) => command::peek::run(&arguments),
+        Command::Find(arguments) => command::find::run(&arguments),
+        Command::Replay(arguments) => command::replay::run(&arguments),
+        Command::Where(arguments) => command::whereabouts::run(&arguments),
+        Command::Erase(arguments) => command::erase::run(&arguments),
         Command::List(arguments) => command::list::run(&arguments),
         Command::Cluster(which) => command::cluster::run(&which),
         Command::Keys(which) => command::keys::run(&which),

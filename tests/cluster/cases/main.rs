@@ -17,6 +17,7 @@ mod garbage;
 mod handlers;
 mod healing;
 mod histories;
+mod history;
 mod inboxes;
 mod inspector;
 mod key_files;

@@ -13,6 +13,7 @@ mod capture;
 mod confined;
 mod files;
 mod ground;
+mod history;
 mod lagging;
 mod outages;
 mod restricted;
@@ -31,10 +32,11 @@ fn main() -> ExitCode {
     let is_full = arguments.iter().any(|argument| argument == "--full");
     let only = arguments.iter().position(|argument| argument == "--only").and_then(|at| arguments.get(at + 1));
     type Part = fn(bool) -> Result<String, Problem>;
-    let parts: [(&str, Part, bool); 12] = [
+    let parts: [(&str, Part, bool); 13] = [
         ("admission", admission::run, false),
         ("rights", rights::run, false),
         ("restricted", restricted::run, false),
+        ("history", history::run, false),
         ("signing_in", signing_in::run, false),
         ("outages", outages::run, false),
         ("confined", confined::run, false),

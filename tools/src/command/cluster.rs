@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 pub use self::arguments::ClusterCommand;
 use self::arguments::ClusterSetArguments;
 use super::rules;
-use super::tightening::{GRACE, Start, explain_cluster_limits, note_grace, postponed_of};
+use super::tightening::{GRACE, Start, explain_cluster_limits, explain_default_retention, note_grace, postponed_of};
 use crate::connect::{self, Nodes, Watch};
 use crate::exit::{Cause, Failure};
 use crate::survey;
@@ -51,7 +51,11 @@ fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
     let (_watch, mut client) = connect::watched(nodes)?;
     let mut wanted = arguments.settings.change();
     let limits = Rules { max_images: wanted.inbox_images_max, max_bytes: wanted.inbox_bytes_max, ..Rules::default() };
-    let start = explain_cluster_limits(&mut client, limits)?.confirm(arguments.yes)?;
+    let mut loss = explain_cluster_limits(&mut client, limits)?;
+    if let Some(for_ms) = arguments.retain_for {
+        explain_default_retention(&mut client, for_ms, &mut loss)?;
+    }
+    let start = loss.confirm(arguments.yes)?;
     if start == Start::AfterGrace {
         wanted = Settings { inbox_images_max: None, inbox_bytes_max: None, ..wanted };
     }
@@ -65,14 +69,19 @@ fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
     if start == Start::AfterGrace {
         client.postpone_limits(None, limits, GRACE)?;
     }
+    let retain_ms = match arguments.retain_for {
+        Some(for_ms) => client.retain_by_default(Duration::from_millis(for_ms)).map(|()| for_ms)?,
+        None => client.histories()?.default_ms,
+    };
     let NodeStatus { settings: known, .. } = client.status()?;
     // The node that answers may not have applied the change yet.
     let shown = settings::named(&settings::changed(&known, &wanted));
     let shown = shown.into_iter().map(|(name, value)| (name, value.unwrap_or_default()));
     if *json {
-        say!("{}", Value::from_iter(shown));
+        say!("{}", Value::from_iter(shown.chain([("retain_for_ms", retain_ms)])));
     } else {
         shown.for_each(|(name, value)| say!("{:<17}{value}", name.replace('_', "-")));
+        say!("{:<17}{}", "retain-for", if retain_ms == 0 { "off".to_owned() } else { rules::time_of(retain_ms) });
     }
     if let Some(postponed) = postponed_of(&mut client, None)? {
         note!("For every inbox, {}.", rules::text_of_postponed(&postponed));

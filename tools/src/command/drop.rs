@@ -1,22 +1,30 @@
-//! `helio drop` and `helio unregister`: delete images that nobody will receive. Nothing is deleted without --yes.
+//! `helio drop` and `helio unregister`: delete images that nobody will receive. They end history, too.
 
 use std::io::IsTerminal;
 
-use clap::Args;
-use client::Client;
-use indicatif::{ProgressBar, ProgressDrawTarget};
+use clap::{Args, ValueEnum};
+use client::{Client, ClientError, Fate, InboxHistory, Query};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish};
+use proto::error::Refusal;
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
 use serde_json::json;
 
+use super::tightening::need_consent;
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
+use crate::history::{self, Search};
 use crate::table::counted;
+
+/// Images that are deleted between two moves of the progress bar.
+const STEP_IMAGES: usize = 16_384;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
 If images wait for a name, the command fails without --yes. With --yes it deletes them; other receivers of the same images \
 still get them. A connected receiver is told that its name is gone.
+
+The received images that it retains are deleted. If it has a retention of its own, the command asks first; a script needs --yes.
 
 An image with a receiver that is not registered is refused for all of its receivers. A name may be registered again. It then \
 has a new, empty inbox, where nothing arrives that was accepted before.
@@ -28,7 +36,7 @@ pub struct UnregisterArguments {
     /// Names to remove.
     #[arg(required = true, value_name = "NAME")]
     pub names: Vec<String>,
-    /// Delete the images that wait for them.
+    /// Delete the images that wait for them, and those that they were told to retain.
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
@@ -40,15 +48,16 @@ pub struct UnregisterArguments {
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Deletes the images that wait for NAME at places up to and including PLACE, as if NAME had received them. `helio list` shows \
-the places. Other receivers still get these images; their bytes are freed when nobody waits for them any more. Later images \
-stay, and so does the name. Without --yes nothing is deleted: the command says how many images it would delete, and ends with \
-exit code 3.
+Deletes the images of NAME at places up to and including PLACE: those that wait, and the received ones that it retains. \
+`helio list` shows the places. Other receivers keep these images; their bytes are freed when no inbox has them any more. Later \
+images stay, and so does the name. Without --yes nothing is deleted: the command says how many images it would delete, and ends \
+with exit code 3 if some of them wait.
 
-Of a pool, only the image at PLACE is deleted, unless a worker has it. `helio peek` shows the places.
+Of a pool, only the image at PLACE is deleted, unless a worker has it. `helio find` shows the places.
 
-Example:
+Examples:
   helio drop gallery 1216 --yes
+  helio drop gallery 1216 --only waiting --yes
   helio link drop @east/3 17 --yes")]
 pub struct DropArguments {
     /// The receiver.
@@ -57,6 +66,9 @@ pub struct DropArguments {
     /// The last place to delete.
     #[arg(value_name = "PLACE", value_parser = clap::value_parser!(u64).range(1..))]
     pub place: u64,
+    /// Delete only these images.
+    #[arg(long, value_name = "WHICH")]
+    pub only: Option<Only>,
     /// Delete them.
     #[arg(long)]
     pub yes: bool,
@@ -67,34 +79,138 @@ pub struct DropArguments {
     pub json: bool,
 }
 
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Only {
+    /// The history stays.
+    Waiting,
+    /// The waiting images stay.
+    Retained,
+}
+
 /// Deletes the images of one inbox up to a place.
 pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
     let name = &arguments.name;
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     let inbox = client.inbox(name)?;
+    let history = history::of_inbox(&mut client, name)?;
+    let ending = history.as_ref().filter(|_| arguments.only != Some(Only::Waiting));
     if inbox.pool.is_some() {
-        return drop_one(&mut client, arguments, &inbox);
+        return drop_of_pool(&mut client, arguments, &inbox, ending);
     }
     // Images that arrive while this runs have later places, and stay.
-    let upto = InboxSeq(arguments.place.min(inbox.acked.0 + inbox.images));
-    let images = upto.0.saturating_sub(inbox.acked.0);
-    if images > 0 && !arguments.yes {
-        let all = if images == inbox.images { String::new() } else { format!("{images} of ") };
-        let text = format!(
-            "{all}{} that wait for '{name}' would be deleted, places {} to {upto}: add --yes to delete them",
-            amount(inbox.images, inbox.bytes),
-            inbox.acked.0 + 1
-        );
-        return Err(Failure::new(Cause::Refused, text));
+    let waiting = if arguments.only == Some(Only::Retained) { 0 } else { inbox.images };
+    let upto = InboxSeq(arguments.place.min(inbox.acked.0 + waiting));
+    if !arguments.yes {
+        preview(&mut client, arguments, &inbox, ending, upto)?;
     }
-    let bar = bar(images);
-    let dropped = client.drop_images(&inbox, upto, |done| bar.set_position(done.images));
-    bar.finish_and_clear();
-    let dropped = dropped?;
-    if arguments.json {
-        say!("{}", json!({ "name": name, "images": dropped.images, "bytes": dropped.bytes, "upto": upto.0 }));
+    let bar = bar(upto.0.saturating_sub(inbox.acked.0));
+    let (images, bytes) = if history.is_some() {
+        delete_waiting(&mut client, &inbox, upto, &bar)?
     } else {
-        say!("{name}: {} deleted, up to place {upto}", amount(dropped.images, dropped.bytes));
+        client.drop_images(&inbox, upto, |done| bar.set_position(done.images)).map(|done| (done.images, done.bytes))?
+    };
+    bar.finish_and_clear();
+    let retained = match ending.filter(|_| arguments.yes).map(|_| client.delete_retained(&inbox, upto)) {
+        Some(Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. })) if arguments.only.is_none() => {
+            note!("{name}: its history stays, since this key was made with --no-manage.");
+            0
+        }
+        deleted => deleted.unwrap_or(Ok(0))?,
+    };
+    if arguments.json {
+        say!("{}", json!({ "name": name, "images": images, "bytes": bytes, "upto": upto.0, "retained": retained }));
+    } else {
+        say!("{name}: {} deleted, up to place {upto}", amount(images, bytes));
+        note_retained(name, retained);
+    }
+    Ok(())
+}
+
+/// Says what --yes would delete. History alone is no failure unless it was named: scripts ask this way whether images wait.
+fn preview(
+    client: &mut Client,
+    arguments: &DropArguments,
+    inbox: &InboxStatus,
+    history: Option<&InboxHistory>,
+    upto: InboxSeq,
+) -> Result<(), Failure> {
+    let name = &inbox.name;
+    let retained = match history {
+        Some(history) if upto < inbox.acked => {
+            let mut query = history::retained_by(history);
+            query.last = Some(upto.0);
+            Search::new(query).total(client)?.0
+        }
+        _ => history.map_or(0, |history| history.images),
+    };
+    if retained > 0 {
+        let text = format!("--yes would delete {} of '{name}'", counted(retained, "retained image"));
+        if arguments.only == Some(Only::Retained) {
+            return Err(Failure::new(Cause::Refused, text));
+        }
+        note!("{text}; --only waiting spares the history.");
+    }
+    let images = upto.0.saturating_sub(inbox.acked.0);
+    if images == 0 {
+        return Ok(());
+    }
+    let all = if images == inbox.images { String::new() } else { format!("{images} of ") };
+    let text = format!(
+        "{all}{} that wait for '{name}' would be deleted, places {} to {upto}: add --yes to delete them",
+        amount(inbox.images, inbox.bytes),
+        inbox.acked.0 + 1
+    );
+    Err(Failure::new(Cause::Refused, text))
+}
+
+/// Returns how many images and bytes. If the receiver takes some meanwhile, the bytes are an estimate.
+fn delete_waiting(
+    client: &mut Client,
+    inbox: &InboxStatus,
+    upto: InboxSeq,
+    bar: &ProgressBar,
+) -> Result<(u64, u64), Failure> {
+    let (planned, bytes) = if upto.0 == inbox.acked.0 + inbox.images {
+        (inbox.images, inbox.bytes)
+    } else {
+        let mut query = Query::of(&inbox.name);
+        query.last = Some(upto.0);
+        query.fates = Fate::Waiting.bit();
+        Search::new(query).total(client)?
+    };
+    let mut images = 0;
+    for passed in (inbox.acked.0..upto.0).step_by(STEP_IMAGES) {
+        images += client.delete_waiting(inbox, upto.min(InboxSeq(passed + STEP_IMAGES as u64)))?;
+        bar.set_position(images);
+    }
+    Ok((images, if images == planned { bytes } else { bytes / planned.max(1) * images }))
+}
+
+fn drop_of_pool(
+    client: &mut Client,
+    arguments: &DropArguments,
+    pool: &InboxStatus,
+    history: Option<&InboxHistory>,
+) -> Result<(), Failure> {
+    let DropArguments { name, place, .. } = arguments;
+    let found = history.map(|history| client.find_first(&history::retained_by(history).at(*place), 1)).transpose()?;
+    let refused = |text: String| Err(Failure::new(Cause::Refused, text));
+    let retained = match found.unwrap_or_default().first() {
+        Some(image) if arguments.yes => u64::from(client.erase_in(pool, image)?),
+        Some(_) => {
+            return refused(format!(
+                "the retained image at place {place} of '{name}' would be deleted: add --yes to delete it"
+            ));
+        }
+        None if arguments.only == Some(Only::Retained) => {
+            return refused(format!("'{name}' retains no image at place {place}: see `helio find {name}`"));
+        }
+        None => return drop_one(client, arguments, pool),
+    };
+    if arguments.json {
+        say!("{}", json!({ "name": name, "images": 0, "bytes": 0, "place": place, "retained": retained }));
+    } else {
+        say!("{name}: {} deleted, at place {place}", counted(retained, "retained image"));
     }
     Ok(())
 }
@@ -119,7 +235,7 @@ fn drop_one(client: &mut Client, arguments: &DropArguments, pool: &InboxStatus) 
         ));
     }
     if arguments.json {
-        say!("{}", json!({ "name": name, "images": 1, "bytes": bytes, "place": place.0 }));
+        say!("{}", json!({ "name": name, "images": 1, "bytes": bytes, "place": place.0, "retained": 0 }));
     } else {
         say!("{name}: {} deleted, at place {place}", amount(1, bytes));
     }
@@ -131,6 +247,12 @@ pub fn run_unregister(arguments: &UnregisterArguments) -> Result<(), Failure> {
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     for name in &arguments.names {
         let inbox = client.inbox(name)?;
+        let history = history::of_inbox(&mut client, name)?.unwrap_or_default();
+        let retained = history.images;
+        if retained > 0 && history.retention.is_some() {
+            let fact = format!("'{name}' retains {}", amount(retained, history.bytes));
+            need_consent(arguments.yes, &format!("{fact}. Delete them?"), &format!("{fact}, and is still registered"))?;
+        }
         let bar = bar(inbox.images);
         let dropped = client.unregister(&inbox, arguments.yes, |done| bar.set_position(done.images));
         bar.finish_and_clear();
@@ -145,12 +267,19 @@ pub fn run_unregister(arguments: &UnregisterArguments) -> Result<(), Failure> {
             return Err(Failure::new(Cause::Refused, text));
         }
         if arguments.json {
-            say!("{}", json!({ "name": name, "images": dropped.images, "bytes": dropped.bytes }));
+            say!("{}", json!({ "name": name, "images": dropped.images, "bytes": dropped.bytes, "retained": retained }));
         } else {
             say!("{name}: unregistered, {} deleted", amount(dropped.images, dropped.bytes));
+            note_retained(name, retained);
         }
     }
     Ok(())
+}
+
+fn note_retained(name: &str, images: u64) {
+    if images > 0 {
+        note!("{name}: {} deleted from its history", counted(images, "received image"));
+    }
 }
 
 fn waiting(images: u64, bytes: u64) -> String {
@@ -165,5 +294,5 @@ fn amount(images: u64, bytes: u64) -> String {
 fn bar(images: u64) -> ProgressBar {
     let is_shown = std::io::stderr().is_terminal();
     let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
-    ProgressBar::with_draw_target(Some(images), target)
+    ProgressBar::with_draw_target(Some(images), target).with_finish(ProgressFinish::AndClear)
 }

@@ -33,7 +33,7 @@ const FLUSH_PATIENCE: Duration = Duration::from_secs(15);
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
 Each image becomes a file, named after its place in the inbox and a safe form of its own name (000000000001-cat.png). It is \
-acknowledged once the file is synced; then the cluster frees its copies. Without --follow the command ends when the inbox is \
+acknowledged once the file is synced; then it is only in the inbox's history. Without --follow the command ends when the inbox is \
 empty. It fails (exit code 4) after --timeout without progress, unless the cluster confirms that the inbox is empty.
 
 With --keep-paths each image gets the path and the modification time that it was sent with. Nothing is written outside DIR or \
@@ -244,7 +244,7 @@ fn receive(
         }
         for file in &files {
             tally.stored += 1;
-            tally.damaged += u64::from(file.head.is_damaged);
+            tally.damaged += u64::from(file.head.is_damaged && !is_erased(file));
             bar.suspend(|| show(file, arguments));
         }
         match &mut outage {
@@ -283,6 +283,10 @@ fn draw(bar: &ProgressBar, inbox: &DirectoryInbox) {
     bar.set_position(inbox.received_bytes());
 }
 
+fn is_erased(file: &StoredFile) -> bool {
+    details::is_erased(file.head.is_damaged, &file.head.details)
+}
+
 fn show(file: &StoredFile, arguments: &InboxArguments) {
     let (head, path) = (&file.head, printable_path(&file.path));
     let own_path = head.details.path().unwrap_or(&head.name);
@@ -293,8 +297,11 @@ fn show(file: &StoredFile, arguments: &InboxArguments) {
         let line = json!({ "seq": head.seq.0, "image": head.image.to_string(), "bytes": file.content.length,
             "checksum": format!("{:016x}", file.content.checksum), "sender": head.sender, "name": head.name,
             "index": head.index.0, "path": file.path.to_string_lossy(), "damaged": head.is_damaged,
-            "renamed": file.is_renamed });
+            "renamed": file.is_renamed, "erased": is_erased(file) });
         return say!("{}", details::added_to(line, "relative_path", &head.details));
+    }
+    if is_erased(file) {
+        return say!("{path}: only a notice; image {} at place {} was erased", head.image, head.seq);
     }
     let what = if head.is_damaged { "lost,".to_owned() } else { counted(file.content.length, "byte") };
     let shown = [
@@ -304,7 +311,12 @@ fn show(file: &StoredFile, arguments: &InboxArguments) {
         details::labels(&head.details),
     ];
     let more: String = shown.into_iter().flatten().map(|text| format!(", {}", printable(&text))).collect();
-    say!("{path}: {what} from {}, image {}, place {}{more}", head.sender, head.image, head.seq);
+    say!(
+        "{path}: {what} from {}, image {}, place {}{more}",
+        details::sender(&head.sender, &head.details),
+        head.image,
+        head.seq
+    );
 }
 
 /// A script may compute a time that is already over.

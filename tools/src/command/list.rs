@@ -5,16 +5,17 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
-use client::{Client, PostponedLimits};
+use client::{Client, InboxHistory, PostponedLimits};
 use proto::grants::matches;
 use proto::ids::LogIndex;
 use proto::inboxes::{InboxPage, InboxStatus};
 use proto::name::check_prefix;
 use serde_json::json;
 
-use super::rules;
+use super::{retention, rules};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
+use crate::history;
 use crate::moment::now_ms;
 use crate::table::{Table, counted, grouped};
 
@@ -30,7 +31,7 @@ One line for each name:
   places   places of the first and the last of them in the inbox, as in the file names of `helio inbox`
   oldest   how long ago the first of them was accepted
   notes    whether it is full; of a pool, its images by their stage, and its workers; what expired or was dropped; the rules,
-           and limits that begin later
+           limits that begin later, and the received images that it retains
 
 Any node answers. If it cannot reach a leader, the list may be out of date. Then a line on standard error says so, and the \
 exit code is 4.
@@ -57,6 +58,7 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
     let mut page = first_page(&mut client, prefix)?;
     let postponed = client.postponed_limits()?;
     let postponed: BTreeMap<_, _> = postponed.iter().map(|change| (change.inbox, change)).collect();
+    let histories = client.histories()?;
     let (mut names, mut images, mut bytes) = (0, 0, 0);
     let mut table = Rows::new();
     loop {
@@ -66,10 +68,11 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
             let newer = (inbox.pool.is_some() && page.contact).then(|| client.inbox(&inbox.name).ok()).flatten();
             let inbox = &InboxStatus { receivers: newer.as_ref().unwrap_or(inbox).receivers, ..inbox.clone() };
             let later = postponed.get(&Some(inbox.inbox)).copied();
+            let history = history::among(&histories, inbox.inbox).cloned().unwrap_or_default();
             if arguments.json {
-                say!("{}", json_of(inbox, later));
+                say!("{}", json_of(inbox, later, &history));
             } else {
-                table.add(inbox, later);
+                table.add(inbox, later, &history);
             }
         }
         let Some(last) = page.inboxes.last().filter(|_| page.more) else { break };
@@ -114,13 +117,15 @@ fn prefix_of(pattern: &str) -> Result<&str, Failure> {
     }
 }
 
-fn json_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>) -> serde_json::Value {
+fn json_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &InboxHistory) -> serde_json::Value {
     let oldest = (inbox.images > 0).then_some(inbox.oldest_ms);
     json!({
         "name": inbox.name, "inbox": inbox.inbox.0, "images": inbox.images, "bytes": inbox.bytes,
         "received_upto": inbox.acked.0, "last": inbox.acked.0 + inbox.images, "oldest_ms": oldest,
         "expired": inbox.expired, "dropped": inbox.dropped, "rules": rules::json_of(&inbox.rules), "full": inbox.is_full,
         "postponed": postponed.map(rules::json_of_postponed),
+        "retention": retention::json_of(history.retention),
+        "retained": { "images": history.images, "bytes": history.bytes, "oldest_ms": (history.images > 0).then_some(history.oldest_ms) },
         "pool": inbox.pool.map(|pool| json!({
             "fresh": inbox.images - pool.out(), "leased": pool.leased, "waiting": pool.waiting, "failed": pool.failed,
             "workers": inbox.receivers,
@@ -128,7 +133,7 @@ fn json_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>) -> serde_js
     })
 }
 
-fn notes_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>) -> String {
+fn notes_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &InboxHistory) -> String {
     let pool = inbox.pool.map(|pool| {
         let [fresh, leased, waiting, failed] =
             [inbox.images - pool.out(), pool.leased, pool.waiting, pool.failed].map(grouped);
@@ -143,6 +148,11 @@ fn notes_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>) -> String 
     parts
         .chain(rules::text_of(&inbox.rules))
         .chain(postponed.map(rules::text_of_postponed))
+        .chain(history.retention.map(|own| retention::text_of(Some(own))))
+        .chain(
+            (history.images > 0)
+                .then(|| format!("{} retained ({})", grouped(history.images), counted(history.bytes, "byte"))),
+        )
         .collect::<Vec<_>>()
         .join("; ")
 }
@@ -158,12 +168,19 @@ impl Rows {
         Rows { rows: Vec::new(), now_ms: now_ms() }
     }
 
-    fn add(&mut self, inbox: &InboxStatus, postponed: Option<&PostponedLimits>) {
+    fn add(&mut self, inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &InboxHistory) {
         let InboxStatus { name, acked, images, bytes, oldest_ms, .. } = inbox;
         let places = (*images > 0 && inbox.pool.is_none()).then(|| format!("{}-{}", acked.0 + 1, acked.0 + images));
         let age = (*images > 0).then(|| age(self.now_ms.saturating_sub(*oldest_ms)));
         let [places, age] = [places, age].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
-        self.rows.push([name.clone(), grouped(*images), grouped(*bytes), places, age, notes_of(inbox, postponed)]);
+        self.rows.push([
+            name.clone(),
+            grouped(*images),
+            grouped(*bytes),
+            places,
+            age,
+            notes_of(inbox, postponed, history),
+        ]);
         if self.rows.len() == ROWS_MAX {
             self.print();
         }

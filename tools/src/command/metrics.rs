@@ -9,7 +9,7 @@ use std::fmt;
 use std::time::Duration;
 
 use client::health::Health;
-use client::{ClientError, Options, report_of};
+use client::{ClientError, Histories, Options, report_of};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
@@ -21,7 +21,7 @@ use proto::links::link_of;
 
 use self::gauges::{gauge, signed};
 use self::inboxes::Inboxes;
-use crate::survey;
+use crate::{history, survey};
 
 /// How long the node may take to answer.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -35,8 +35,17 @@ pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientEr
     let survey = survey::around(options, address, report);
     let key_until_ms = survey.keys.get(&status.node).copied();
     let inboxes = (inboxes_max > 0).then(|| Inboxes::ask(options, inboxes_max, PATIENCE)).flatten();
-    Ok(Reading { status, condition, health: survey.health(), is_partial: survey.is_partial, key_until_ms, inboxes }
-        .page())
+    let histories = history::at_node(options, address, PATIENCE);
+    Ok(Reading {
+        status,
+        condition,
+        health: survey.health(),
+        is_partial: survey.is_partial,
+        key_until_ms,
+        inboxes,
+        histories,
+    }
+    .page())
 }
 
 /// What the node said at one moment.
@@ -48,6 +57,7 @@ struct Reading {
     is_partial: bool, // no other node was asked
     key_until_ms: Option<u64>,
     inboxes: Option<Inboxes>,
+    histories: Option<Histories>,
 }
 
 impl Reading {
@@ -68,6 +78,7 @@ impl Collector for Reading {
         parts(&mut page, &self.status)?;
         drives(&mut page, &self.status.drives)?;
         self.inboxes.iter().try_for_each(|inboxes| inboxes.encode(&mut page))?;
+        self.histories.iter().try_for_each(|all| retained(&mut page, all, self.inboxes.as_ref()))?;
         let help = "When the node's key expires, since 1970.";
         self.key_until_ms.map_or(Ok(()), |until_ms| gauge(&mut page, "key_expires_seconds", help, until_ms / 1000))
     }
@@ -98,15 +109,27 @@ fn state(page: &mut DescriptorEncoder<'_>, status: &NodeStatus) -> fmt::Result {
         ("nodes_slow", "Nodes of the cluster that are avoided because they are slow.", status.slow.len() as u64),
         ("slow", "Whether the node is one of them.", u64::from(status.slow.contains(&status.node))),
         ("images_waiting", "Accepted images in the cluster that are not received yet.", status.undelivered),
-        ("images_with_few_copies", "Those that fewer nodes store than they should.", status.few_copies),
+        (
+            "images_with_few_copies",
+            "Waiting and retained images that fewer nodes store than they should.",
+            status.few_copies,
+        ),
         ("images_with_copy_down", "Those with a copy on a node that is down.", status.copies_down),
-        ("images_damaged", "Those whose bytes no node has any more.", status.damaged),
+        ("images_damaged", "Waiting images whose bytes no node has any more.", status.damaged),
         ("room_bytes", "Bytes of images that the node can still take.", room),
         ("late_scrub_seconds", "How long a scrub takes, if longer than its setting; else 0.", status.scrub_seconds),
         ("log_bytes", "Bytes of entries in the log.", status.log_bytes),
     ];
     all.into_iter().try_for_each(|(name, help, value)| gauge(page, name, help, value))?;
     counter(page, "records_applied", "Log entries that the node has applied.", status.applied.0)
+}
+
+fn retained(page: &mut DescriptorEncoder<'_>, all: &Histories, inboxes: Option<&Inboxes>) -> fmt::Result {
+    let (images, bytes) = history::total(&all.inboxes);
+    gauge(page, "retained_images", "Received images that are retained; each inbox counts its own.", images)?;
+    gauge(page, "retained_bytes", "Their bytes.", bytes)?;
+    gauge(page, "retained_damaged", "Retained images whose bytes no node has any more.", all.damaged)?;
+    inboxes.map_or(Ok(()), |inboxes| inboxes.encode_retained(page, all))
 }
 
 /// The gauges of each core and each link.
@@ -189,6 +212,9 @@ mod tests {
         status.drives.push(DriveStatus { path: "/a\"b".to_owned(), image_bytes: 1, room_bytes: 2 });
         status.counts.refuse(Refusal::NoSpace, 3);
         [200, 400, 9_000_000].into_iter().for_each(|us| status.counts.acceptance.add(us));
+        let mut histories = client::Histories::default();
+        histories.inboxes.resize_with(2, Default::default);
+        histories.inboxes.iter_mut().for_each(|inbox| inbox.images = 4);
         let page = Reading {
             status,
             condition: None,
@@ -196,6 +222,7 @@ mod tests {
             is_partial: true,
             key_until_ms: Some(7000),
             inboxes: None,
+            histories: Some(histories),
         }
         .page();
         for line in [
@@ -209,6 +236,7 @@ mod tests {
             "heliograph_key_expires_seconds 7\n",
             "heliograph_nodes_slow 1\n",
             "heliograph_slow 1\n",
+            "heliograph_retained_images 8\n",
             "heliograph_drive_room_bytes{path=\"/a\\\"b\"} 2\n",
         ] {
             assert!(page.contains(line), "{line} in {page}");

@@ -1,29 +1,27 @@
 //! `helio peek`: lists the images that wait for a receiver, or copies one of them into a file. All stay in the inbox.
 
-use std::fs::{File, Permissions};
+use std::fs::File;
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use client::drafts::Drafts;
 use client::{Client, Details};
 use proto::checksum::{crc64, crc64_combine};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use serde_json::json;
-use tempfile::NamedTempFile;
 
 use super::list::age;
 use super::retry::{has_failed, need_pool};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
+use crate::new_file::NewFile;
 use crate::table::{Table, counted, grouped};
 use crate::{details, moment};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The receiver does not notice: it still gets every image, in order.
+The receiver does not notice: it still gets every image, in order. `helio find` also shows received images.
 
 Examples:
   helio peek gallery
@@ -66,6 +64,9 @@ pub fn run(arguments: &PeekArguments) -> Result<(), Failure> {
                 let text = format!("no image waits at place {place} for '{0}': see `helio peek {0}`", arguments.name);
                 return Err(Failure::new(Cause::Refused, text));
             };
+            if is_erased(image) {
+                return Err(Failure::new(Cause::Refused, format!("the image at place {place} was erased")));
+            }
             if out == Path::new("-") {
                 return copy(&mut client, &arguments.name, image, &mut io::stdout().lock());
             }
@@ -124,14 +125,24 @@ fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Res
     Ok(())
 }
 
+fn is_erased(image: &WaitingImage) -> bool {
+    details::is_erased(image.is_damaged, &image.details)
+}
+
 fn row_of(image: &WaitingImage, now_ms: u64) -> Vec<String> {
     let since = match image.is_damaged {
+        true if is_erased(image) => "erased".to_owned(),
         true => "lost: no server has it any more".to_owned(),
         false => age(now_ms.saturating_sub(image.accepted_ms)),
     };
     let (name, shown) = (image.details.path().unwrap_or(&image.name), &image.details);
-    let mut row =
-        vec![image.seq.to_string(), image.sender.clone(), name.to_owned(), grouped(image.fingerprint.length), since];
+    let mut row = vec![
+        image.seq.to_string(),
+        details::sender(&image.sender, shown),
+        name.to_owned(),
+        grouped(image.fingerprint.length),
+        since,
+    ];
     let more = [details::modified(shown), shown.content_type().map(str::to_owned), details::labels(shown)];
     row.extend(more.map(|cell| cell.unwrap_or_else(|| "-".to_owned())));
     row.extend(match &image.work {
@@ -152,7 +163,7 @@ fn json_of(image: &WaitingImage) -> serde_json::Value {
     let line = json!({
         "place": image.seq.0, "image": image.image.to_string(), "from": image.sender, "name": image.name,
         "bytes": image.fingerprint.length, "checksum": format!("{:016x}", image.fingerprint.checksum),
-        "accepted_ms": image.accepted_ms, "is_damaged": image.is_damaged,
+        "accepted_ms": image.accepted_ms, "is_damaged": image.is_damaged, "is_erased": is_erased(image),
         "work": image.work.as_ref().map(|work| json!({
             "stage": work.stage.to_string(), "attempts": work.attempts, "reason": work.reason,
         })),
@@ -170,31 +181,9 @@ fn save(path: &Path, write: impl FnOnce(&mut File) -> Result<(), Failure>) -> Re
         return Err(failed(rustix::io::Errno::EXIST.into()));
     }
     let folder = path.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
-    let drafts = Drafts::in_folder(folder).map_err(failed)?;
-    let mut builder = tempfile::Builder::new();
-    builder.prefix(".heliograph-partial.").permissions(Permissions::from_mode(drafts.mode()));
-    let mut partial = builder.tempfile_in(folder).map_err(failed)?;
-    write(partial.as_file_mut())?;
-    drafts.finish(partial.as_file()).map_err(failed)?;
-    publish(partial, path).and_then(|()| sync_folder(folder)).map_err(failed)
-}
-
-fn publish(partial: NamedTempFile, path: &Path) -> io::Result<()> {
-    let (file, partial) = partial.into_parts();
-    file.sync_all()?;
-    nix::unistd::close(file)?; // Some shares report a failed write only here.
-    let Err(refused) = partial.persist_noclobber(path) else { return Ok(()) };
-    // Filesystems such as exFAT through FUSE can only rename by replacing. So the name is claimed first, if it is free.
-    File::create_new(path)?;
-    Ok(refused.path.persist(path)?)
-}
-
-/// Some folders cannot be read by this user, and some shares cannot sync one.
-fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder).and_then(|folder| folder.sync_all()).or_else(|error| match error.kind() {
-        ErrorKind::PermissionDenied | ErrorKind::InvalidInput | ErrorKind::Unsupported => Ok(()),
-        _ => Err(error),
-    })
+    let mut copy = NewFile::in_folder(folder).map_err(failed)?;
+    write(copy.file())?;
+    copy.publish(path).map_err(failed)
 }
 
 /// Copies an image piece by piece, and compares its checksum at the end.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use client::{Client, ClientError, PostponedLimits, Rules, text_file, warn_if_public};
+use client::{Client, ClientError, PostponedLimits, Query, Retention, Rules};
 use proto::error::Refusal;
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
@@ -11,10 +11,12 @@ use proto::name::{check_name, check_receiver};
 use seal::Keys;
 use serde_json::json;
 
+use super::retention::{self, RetentionArguments};
 use super::rules::{self, RuleArguments};
 use super::tightening::{GRACE, Loss, Start, note_grace, postponed_of};
 use crate::connect::{self, Nodes};
-use crate::exit::{Cause, Failure};
+use crate::exit::Failure;
+use crate::history;
 use crate::secret_file::{Draft, file_failure, make_folder};
 
 #[derive(Args, Debug)]
@@ -27,6 +29,9 @@ An ordered inbox has one receiver, which gets the images in order. The images of
 If a new or tighter limit would delete waiting images, the command says how many, and asks on a terminal. In a script the former \
 limits hold for ten more minutes, in which you can set the limit again. --yes skips both.
 
+Received images stay for `helio find` and `helio replay`: by default as long as `helio cluster set` shows, if there is room. With \
+--retain-for or --retain-bytes they stay even if new images must be refused. A change that deletes some asks first; a script needs --yes.
+
 With --seal, senders encrypt images for this receiver, and no server can see them. The command makes a private key on this machine and \
 prints the public one: tell it to senders, so that they can compare. Make a copy of the private key. Without it nobody can open the \
 images. It is a key of the program `age`. If the file exists, its last key is used.
@@ -34,7 +39,7 @@ images. It is a key of the program `age`. If the file exists, its last key is us
 Examples:
   helio register gallery archive
   helio register gallery --seal
-  helio register detect --pool
+  helio register detect --pool --retain-for 7d --retain-bytes 2T
   helio register archive --keep-for 2d --max-bytes 500G --when-full drop-oldest
   helio register gallery@east")]
 pub struct RegisterArguments {
@@ -50,7 +55,7 @@ pub struct RegisterArguments {
     /// File with the private key [default: ~/.config/heliograph/NAME.seal-key]
     #[arg(long, requires = "seal", value_name = "FILE")]
     pub seal_key: Option<PathBuf>,
-    /// Apply a limit at once and without asking, even if it deletes waiting images.
+    /// Apply a limit at once and without asking, even if it deletes waiting or retained images.
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
@@ -60,6 +65,8 @@ pub struct RegisterArguments {
     pub json: bool,
     #[command(flatten)]
     pub rules: RuleArguments,
+    #[command(flatten)]
+    pub retention: RetentionArguments,
 }
 
 impl RegisterArguments {
@@ -71,9 +78,11 @@ impl RegisterArguments {
 
 /// Registers the names one after the other; a known one keeps its inbox.
 pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {
+    arguments.retention.check()?;
+    let is_local = arguments.seal || arguments.has_rules() || arguments.retention.is_given();
     for name in &arguments.names {
         // A receiver in another cluster gets its key there.
-        let checked = if arguments.seal || arguments.has_rules() { check_name(name) } else { check_receiver(name) };
+        let checked = if is_local { check_name(name) } else { check_receiver(name) };
         checked.map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
     }
     let (watch, mut client) = connect::watched(&arguments.nodes)?;
@@ -85,7 +94,9 @@ pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {
 }
 
 fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> Result<(), Failure> {
-    let loss = explain_limits(client, name, arguments.rules.change().limits())?;
+    let mut loss = explain_limits(client, name, arguments.rules.change().limits())?;
+    let retention =
+        arguments.retention.is_given().then(|| explain_retention(client, arguments, name, &mut loss)).transpose()?;
     let start = loss.confirm(arguments.yes)?;
     let sealing = arguments.seal.then(|| Sealing::prepare(client, arguments, name)).transpose()?;
     let public = sealing.as_ref().map_or("", |sealing| &sealing.public);
@@ -98,6 +109,14 @@ fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> R
     if arguments.has_rules() {
         fields["deletes"] = json!(loss.images);
         fields["postponed"] = json!(postponed.as_ref().map(rules::json_of_postponed));
+    }
+    if let Some(retention) = retention {
+        client.retain(&InboxStatus { name: name.to_owned(), inbox, ..InboxStatus::default() }, retention)?;
+        fields["retention"] = retention::json_of(retention);
+        words.push(retention::text_of(retention));
+    }
+    if arguments.has_rules() || retention.is_some() {
+        fields["deletes_retained"] = json!(loss.retained());
     }
     if let Some(sealing) = &sealing {
         fields["key"] = json!(public);
@@ -118,7 +137,7 @@ fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> R
     Ok(())
 }
 
-/// Says what the limits mean, and how many waiting images they delete.
+/// Says what the limits mean, and how many images they delete.
 fn explain_limits(client: &mut Client, name: &str, change: Rules) -> Result<Loss, Failure> {
     let mut loss = Loss::default();
     if change == Rules::default() {
@@ -135,11 +154,44 @@ fn explain_limits(client: &mut Client, name: &str, change: Rules) -> Result<Loss
     }
     if inbox.inbox != InboxId::default() {
         loss.add(client, &inbox, change)?;
+        loss.add_expiring(client, &inbox, change)?;
     }
     if loss.images == 0 && !meaning.is_empty() {
         note!("{name}: this change deletes no waiting image now.");
     }
     Ok(loss)
+}
+
+/// Returns the new retention. Says what it replaces, and adds what it deletes.
+fn explain_retention(
+    client: &mut Client,
+    arguments: &RegisterArguments,
+    name: &str,
+    loss: &mut Loss,
+) -> Result<Option<Retention>, Failure> {
+    // A cluster that is not upgraded refuses this, before anything has changed.
+    client.find(&Query::everywhere().at(0))?;
+    let Some(inbox) = history::of_inbox(client, name)? else { return Ok(arguments.retention.applied_to(None)) };
+    let after = arguments.retention.applied_to(inbox.retention);
+    if after != inbox.retention {
+        note!(
+            "{name}: so far it {}; after this change it {}.",
+            retention::text_of(inbox.retention),
+            retention::text_of(after)
+        );
+    }
+    let keep_ms = client.inbox(name)?.rules.changed_by(arguments.rules.change()).keep_ms;
+    let is_shorter =
+        |keep_ms: &u64| after.is_some_and(|after| !after.is_off() && *keep_ms < after.for_ms.unwrap_or(u64::MAX));
+    if let Some(keep_ms) = keep_ms.filter(is_shorter) {
+        note!(
+            "{name}: --keep-for deletes retained images sooner, {} after they were accepted.",
+            rules::time_in_words(keep_ms)
+        );
+    }
+    let all = client.histories()?;
+    loss.add_trimmed(client, &all, &inbox, after)?;
+    Ok(after)
 }
 
 #[derive(Default)]
@@ -203,7 +255,5 @@ fn load_or_make(path: &Path) -> Result<Keys, Failure> {
         path.parent().map_or(Ok(()), make_folder).map_err(file_failure(path))?;
         Draft::new(path, Keys::generate().to_text()).and_then(Draft::create).map_err(file_failure(path))?;
     }
-    let text = text_file::read(path).map_err(file_failure(path))?;
-    warn_if_public(path);
-    Keys::parse(&text).map_err(|error| Failure::new(Cause::File, format!("{}: {error}", path.display())))
+    connect::seal_keys(path)
 }

@@ -20,7 +20,7 @@ pub struct RuleArguments {
     /// What happens to a new image then [default: refuse]
     #[arg(long, value_name = "WHAT")]
     when_full: Option<WhenFull>,
-    /// Delete images that have waited for this long, also those that wait now. 30d is days; a plain number counts seconds,
+    /// Delete images this long after they were accepted, waiting or retained. 30d is days; a plain number counts seconds,
     /// and both m and M are minutes.
     #[arg(long, value_name = "DURATION", value_parser = milliseconds(1000, KEEP_MS_MAX))]
     keep_for: Option<u64>,
@@ -62,7 +62,8 @@ impl RuleArguments {
     }
 }
 
-fn milliseconds(least: u64, most: u64) -> impl Fn(&str) -> Result<u64, String> + Clone {
+/// A parser for a duration within these bounds, or 0.
+pub fn milliseconds(least: u64, most: u64) -> impl Fn(&str) -> Result<u64, String> + Clone {
     move |text| {
         let time = duration(text, SECONDS)?;
         let ms = u64::try_from(time.as_millis()).ok().filter(|ms| time.is_zero() || (least..=most).contains(ms));
@@ -71,14 +72,14 @@ fn milliseconds(least: u64, most: u64) -> impl Fn(&str) -> Result<u64, String> +
 }
 
 /// In the largest unit that is exact.
-fn time_of(ms: u64) -> String {
+pub fn time_of(ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
     let (of, name) = units.into_iter().find(|(of, _)| ms > 0 && ms.is_multiple_of(*of)).unwrap_or((1, "ms"));
     format!("{}{name}", ms / of)
 }
 
 /// The same with the unit spelled out: `6M` may have been meant as months.
-fn time_in_words(ms: u64) -> String {
+pub fn time_in_words(ms: u64) -> String {
     let units = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1000, "second")];
     let (of, name) = units.into_iter().find(|(of, _)| ms.is_multiple_of(*of)).unwrap_or((1, "millisecond"));
     counted(ms / of, name)

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use client::health::Trouble;
+use client::{Histories, Retention};
 use proto::ids::NodeId;
 use proto::versions::Version;
 
+use super::retention;
 use crate::connect::{self, Nodes};
 use crate::exit::Failure;
-use crate::health;
 use crate::moment::now_ms;
 use crate::survey::{Survey, look_briefly, room_bytes, sum};
 use crate::table::{Table, counted, grouped};
+use crate::{health, history};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -37,11 +39,13 @@ pub struct StatusArguments {
 
 /// Asks and prints. Fails unless a majority of the voters runs.
 pub fn run(arguments: &StatusArguments) -> Result<(), Failure> {
-    let survey = look_briefly(&connect::options(&arguments.nodes)?);
+    let options = connect::options(&arguments.nodes)?;
+    let survey = look_briefly(&options);
+    let histories = health::histories(&options, &survey);
     if arguments.json {
-        say!("{:#}", health::json_of(&survey));
+        say!("{:#}", health::json_of(&survey, histories.as_ref()));
     } else {
-        print(&survey);
+        print(&survey, histories.as_ref());
     }
     survey.verdict()
 }
@@ -60,7 +64,18 @@ fn versions(survey: &Survey, enabled: Version) -> String {
     format!("version {}; the cluster uses {enabled}", each.collect::<Vec<_>>().join(", "))
 }
 
-fn print(survey: &Survey) {
+fn text_of_history(all: &Histories) -> String {
+    let (images, bytes) = history::total(&all.inboxes);
+    let lost = if all.damaged > 0 { format!(", {} lost", grouped(all.damaged)) } else { String::new() };
+    let default = retention::text_of(Some(Retention::new(Some(all.default_ms), None)));
+    format!(
+        "history: {}, {}{lost}; by default an inbox {default}",
+        counted(images, "received image"),
+        counted(bytes, "byte")
+    )
+}
+
+fn print(survey: &Survey, histories: Option<&Histories>) {
     if let Some(newest) = survey.newest() {
         let leader = survey.leader().map_or("none".to_owned(), |leader| leader.to_string());
         say!("cluster {}  leader {leader}  term {}  committed {}", newest.cluster, newest.term.0, newest.committed);
@@ -81,11 +96,12 @@ fn print(survey: &Survey) {
         }
         if newest.few_copies > 0 {
             let copies = newest.settings.copies.unwrap_or_default();
-            say!("{} of them on fewer than {copies} nodes: being copied", grouped(newest.few_copies));
+            say!("stored images: {} of them on fewer than {copies} nodes: being copied", grouped(newest.few_copies));
         }
         if let Some(images) = survey.copies_down().filter(|images| *images > 0) {
-            say!("{} of them with a copy on a node that is down", grouped(images));
+            say!("stored images: {} of them with a copy on a node that is down", grouped(images));
         }
+        histories.into_iter().for_each(|all| say!("{}", text_of_history(all)));
         if let Some(memory) = survey.findings().memory() {
             say!(
                 "memory: images take {} % of {}, idempotency keys {} % of {}",

@@ -1,17 +1,18 @@
-//! Before a new or tighter limit deletes waiting images: says how many, and finds out whether that is meant.
+//! Before a new or tighter limit deletes waiting or retained images: says how many, and finds out whether that is meant.
 
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::time::Duration;
 
-use client::{Client, ClientError, PostponedLimits, Rules};
+use client::{Client, ClientError, Histories, InboxHistory, PostponedLimits, Retention, Rules};
 use proto::error::Refusal;
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
 use proto::name::check_name;
 use proto::postponing::GRACE_MS;
 
-use super::{list, rules};
+use super::{list, retention, rules};
 use crate::exit::{Cause, Failure};
+use crate::history;
 use crate::moment::now_ms;
 use crate::table::{counted, grouped};
 
@@ -19,11 +20,15 @@ use crate::table::{counted, grouped};
 pub const GRACE: Duration = Duration::from_millis(GRACE_MS);
 const ANSWER_BYTES_MAX: u64 = 1024;
 
-/// The waiting images that a change of limits deletes.
+/// The images that a change of limits deletes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Loss {
+    /// Those that wait.
     pub images: u64,
-    is_estimate: bool, // The cluster is too old to count them, and to postpone the change.
+    is_estimate: bool,       // The cluster is too old to count them, and to postpone the change.
+    expiring: u64,           // retained, and too old for `--keep-for`
+    has_own_retention: bool, // their inbox
+    trimmed: u64,            // retained, and over the new retention
 }
 
 /// When a change begins.
@@ -53,16 +58,51 @@ impl Loss {
         Ok(())
     }
 
-    /// Asks on a terminal, unless nothing is lost or `--yes` has answered. A script cannot answer, so its change is postponed.
+    /// Adds the retained images that a lower `--keep-for` deletes.
+    pub fn add_expiring(&mut self, client: &mut Client, inbox: &InboxStatus, change: Rules) -> Result<(), Failure> {
+        if let Some(keep_ms) = inbox.rules.tightened_by(Rules::default(), change).keep_ms
+            && let Some(history) = history::of_inbox(client, &inbox.name)?
+        {
+            self.expiring = retention::count_older(client, &history, keep_ms)?;
+            self.has_own_retention = history.retention.is_some();
+            note_retained(&history, "--keep-for", self.expiring);
+        }
+        Ok(())
+    }
+
+    /// Adds the retained images that another retention deletes.
+    pub fn add_trimmed(
+        &mut self,
+        client: &mut Client,
+        all: &Histories,
+        inbox: &InboxHistory,
+        after: Option<Retention>,
+    ) -> Result<(), Failure> {
+        let images = retention::count_over(client, inbox, retention::tightened(all, inbox, after))?;
+        note_retained(inbox, "the new retention", images);
+        self.trimmed += images;
+        Ok(())
+    }
+
+    /// The retained images. Both limits take the oldest ones.
+    pub fn retained(&self) -> u64 {
+        self.expiring.max(self.trimmed)
+    }
+
+    /// Asks on a terminal, unless nothing is lost or `--yes` has answered. A script cannot answer, so its limits are postponed, and
+    /// its retention is refused.
     pub fn confirm(self, is_confirmed: bool) -> Result<Start, Failure> {
-        if self.images == 0 || is_confirmed {
+        let all = self.images + self.retained();
+        if all == 0 || is_confirmed {
             return Ok(Start::Now);
         }
-        if has_terminal() {
-            let refused = || Failure::new(Cause::Refused, "the limits were not changed");
-            return agrees(&format!("Delete {}?", counted(self.images, "image")))
-                .then_some(Start::Now)
-                .ok_or_else(refused);
+        if has_terminal() || self.trimmed > 0 {
+            let question = format!("Delete {}?", counted(all, "image"));
+            return need_consent(false, &question, "the limits were not changed").map(|()| Start::Now);
+        }
+        // History that nobody has asked for holds up no script.
+        if self.images == 0 && !self.has_own_retention {
+            return Ok(Start::Now);
         }
         if self.is_estimate {
             let text = "the limits were not changed: until all nodes are upgraded, a limit that deletes waiting images needs --yes";
@@ -111,6 +151,24 @@ pub fn explain_cluster_limits(client: &mut Client, limits: Rules) -> Result<Loss
     Ok(loss)
 }
 
+/// Says what a new default retention means, and adds what it deletes.
+pub fn explain_default_retention(client: &mut Client, for_ms: u64, loss: &mut Loss) -> Result<(), Failure> {
+    // The node must be up to date, and the cluster upgraded.
+    client.find(&client::Query::everywhere().at(0))?;
+    let after = Some(Retention::new(Some(for_ms), None));
+    note!("An inbox without a retention of its own {}.", retention::text_of(after));
+    let all = client.histories()?;
+    let mut following = all.inboxes.iter().filter(|inbox| inbox.retention.is_none());
+    following.try_for_each(|inbox| loss.add_trimmed(client, &all, inbox, after))
+}
+
+fn note_retained(inbox: &InboxHistory, limit: &str, images: u64) {
+    if images > 0 {
+        let all = counted(inbox.images.max(images), "retained image");
+        note!("{}: {limit} deletes up to {} of {all} within 10 minutes.", inbox.name, grouped(images));
+    }
+}
+
 /// Follows a change that was postponed.
 pub fn note_grace(begins_in: Duration) {
     let minutes = counted(begins_in.as_secs().div_ceil(60), "more minute");
@@ -136,6 +194,14 @@ fn estimate(inbox: &InboxStatus, change: Rules, now_ms: u64) -> u64 {
 pub fn has_terminal() -> bool {
     let is_background = rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
     io::stdin().is_terminal() && io::stderr().is_terminal() && !is_background
+}
+
+/// Fails with `otherwise`, unless `--yes` was given or the user agrees on a terminal.
+pub fn need_consent(is_confirmed: bool, question: &str, otherwise: &str) -> Result<(), Failure> {
+    if is_confirmed || has_terminal() && agrees(question) {
+        return Ok(());
+    }
+    Err(Failure::new(Cause::Refused, format!("{otherwise}: add --yes to delete without being asked")))
 }
 
 /// Asks on the terminal.

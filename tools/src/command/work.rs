@@ -16,14 +16,13 @@ use std::time::Duration;
 
 use client::file_name::printable;
 use client::{ClientError, Ending, Fault, FileSource, Job, Options, Worker};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::json;
 
 pub use self::arguments::WorkArguments;
 use self::guard::Guard;
 use self::scratch::{Download, Scratch};
 use crate::connect::{self, Watch};
-use crate::exit::{Cause, Failure, send_failure};
+use crate::exit::{Cause, Failure, is_output_closed, send_failure};
 use crate::signals::{self, Second};
 use crate::table::counted;
 
@@ -212,11 +211,18 @@ impl Hand<'_> {
         let path = head.details.path().unwrap_or(&head.name);
         if self.arguments.json {
             let image = head.image.to_string();
-            let line = json!({ "place": head.seq.0, "image": image, "path": path, "attempt": attempt, "ending": how, "reason": reason });
+            let line = json!({ "place": head.seq.0, "image": image, "path": path, "attempt": attempt, "ending": how,
+                "reason": reason, "origin": head.details.origin() });
             return say!("{line}");
         }
         let why = reason.and_then(|reason| reason.lines().last()).map(|line| format!(": {}", printable(line)));
-        note!("helio: {}, place {}, attempt {attempt}: {how}{}", printable(path), head.seq, why.unwrap_or_default());
+        let origin = head.details.origin().map(|origin| format!(", origin {origin}")).unwrap_or_default();
+        note!(
+            "helio: {}{origin}, place {}, attempt {attempt}: {how}{}",
+            printable(path),
+            head.seq,
+            why.unwrap_or_default()
+        );
     }
 }
 
@@ -242,11 +248,4 @@ impl From<io::Error> for Trouble {
 
 fn text_of_unwritten(error: &io::Error) -> String {
     format!("{}: {error}; TMPDIR names another folder", std::env::temp_dir().display())
-}
-
-/// As after `| head`.
-fn is_output_closed() -> bool {
-    let output = io::stdout();
-    let mut watched = [PollFd::new(&output, PollFlags::empty())];
-    poll(&mut watched, Some(&Timespec::default())).is_ok() && watched[0].revents().contains(PollFlags::ERR)
 }

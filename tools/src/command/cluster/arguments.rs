@@ -3,6 +3,7 @@
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::settings::SettingFlags;
+use crate::command::retention;
 use crate::connect::Nodes;
 
 #[derive(Subcommand, Debug)]
@@ -136,7 +137,8 @@ Example:
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The change counts for the whole cluster, at once. With more copies, the images that already wait get more, too. If a lower limit for inboxes \
-would delete waiting images, the command asks first, or postpones it by ten minutes, as `helio register` does.
+would delete waiting images, the command asks first, or postpones it by ten minutes, as `helio register` does. If a shorter \
+--retain-for would delete retained images, it asks, and a script needs --yes.
 
 A node with weight 2 serves twice as many clients as one with weight 1, and stores twice as many images. Nodes that may fail together, \
 since they share a rack or a building, belong to one zone: the copies of an image go to different zones, also those of waiting images. \
@@ -145,12 +147,16 @@ Surviving the loss of a zone takes three zones.
 Examples:
   helio cluster set                        show the settings
   helio cluster set --copies 3
+  helio cluster set --retain-for off       delete images as soon as they are received
   helio cluster set --gone-seconds 3600    a node may be away for an hour before its images are copied
   helio cluster set --node 3 --weight 2 --zone cellar")]
 #[command(group(ArgGroup::new("seat").args(["weight", "zone"]).multiple(true).requires("node")))]
 pub struct ClusterSetArguments {
     #[command(flatten)]
     pub settings: SettingFlags,
+    /// How long inboxes without a retention of their own retain received images, or `off`. This history gives way to new images.
+    #[arg(long, value_name = "DURATION", value_parser = retention::parse_time)]
+    pub retain_for: Option<u64>,
     /// The node to which --weight and --zone apply.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..), requires = "seat")]
     pub node: Option<u64>,
@@ -161,7 +167,7 @@ pub struct ClusterSetArguments {
     /// Its zone, such as a rack; an empty one for none.
     #[arg(long, value_name = "NAME")]
     pub zone: Option<String>,
-    /// Apply a limit at once and without asking, even if it deletes waiting images.
+    /// Apply a limit at once and without asking, even if it deletes waiting or retained images.
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]

@@ -3,12 +3,13 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use client::{Client, Options, Routing};
+use client::{Client, Histories, InboxHistory, Options, Routing};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use proto::inboxes::InboxStatus;
 
 use super::gauges::{gauge, signed};
+use crate::history;
 use crate::moment::now_ms;
 
 #[derive(Debug)]
@@ -76,5 +77,23 @@ impl Inboxes {
             }
         }
         gauge(page, "inboxes_hidden", "Inboxes without metrics, because of the setting metrics_inboxes.", self.hidden)
+    }
+
+    pub fn encode_retained(&self, page: &mut DescriptorEncoder<'_>, all: &Histories) -> fmt::Result {
+        type Of<'a> = &'a dyn Fn(&InboxHistory) -> u64;
+        let age = |history: &InboxHistory| self.now_ms.saturating_sub(history.oldest_ms) / 1000;
+        let gauges: [(&str, &str, Of<'_>); 3] = [
+            ("inbox_retained_images", "Received images that an inbox retains.", &|history| history.images),
+            ("inbox_retained_bytes", "Their bytes.", &|history| history.bytes),
+            ("inbox_retained_seconds", "How long ago the first of them was received.", &age),
+        ];
+        for (name, help, of) in gauges {
+            let mut family = page.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for inbox in &self.shown {
+                let value = history::among(all, inbox.inbox).filter(|history| history.images > 0).map_or(0, of);
+                family.encode_family(&[("inbox", inbox.name.as_str())])?.encode_gauge(&signed(value))?;
+            }
+        }
+        Ok(())
     }
 }

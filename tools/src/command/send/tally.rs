@@ -29,6 +29,7 @@ pub struct Tally<'a> {
     accepted_bytes: u64,
     failed: usize,
     first: Option<Cause>,
+    last_reason: String, // without its numbers
 }
 
 impl Tally<'_> {
@@ -50,6 +51,7 @@ impl Tally<'_> {
             accepted_bytes: 0,
             failed: 0,
             first: None,
+            last_reason: String::new(),
         }
     }
 
@@ -99,6 +101,7 @@ impl Tally<'_> {
         self.first.get_or_insert(failure.cause);
         self.is_cut_off |= failure.cause == Cause::Unreachable;
         self.passed_over(subject, failure);
+        self.last_reason = without_numbers(&failure.text);
     }
 
     /// As `failed`, without counting it.
@@ -106,6 +109,9 @@ impl Tally<'_> {
         if self.arguments.json {
             let code = failure.cause as u8;
             say!("{}", subject.added_to(json!({ "accepted": false, "error": failure.text, "exit_code": code })));
+        }
+        if failure.cause == Cause::NoRoom && without_numbers(&failure.text) == self.last_reason {
+            return self.warn(subject, "not accepted, for the same reason");
         }
         // The text may begin with the image's name or path already.
         let parts = failure.text.split_once(&format!("{}: ", subject.name));
@@ -136,4 +142,9 @@ impl Tally<'_> {
         }
         Ok(())
     }
+}
+
+/// A lack of space is the same reason, whichever node or size it names.
+fn without_numbers(text: &str) -> String {
+    text.replace(|letter: char| letter.is_ascii_digit(), "")
 }

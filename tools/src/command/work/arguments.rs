@@ -11,7 +11,7 @@ use crate::connect::Nodes;
 #[command(after_help = "\
 COMMAND runs without a shell, once for each image. {} in its arguments becomes the image's file, which is also its standard \
 input. The environment has HELIO_IMAGE_PATH (or the name, if it has no path), HELIO_IMAGE_SENDER, HELIO_IMAGE_LABELS (JSON), \
-HELIO_IMAGE_TYPE, HELIO_IMAGE_ID and HELIO_IMAGE_ATTEMPT.
+HELIO_IMAGE_ORIGIN (the first sender, also after a replay), HELIO_IMAGE_TYPE, HELIO_IMAGE_ID and HELIO_IMAGE_ATTEMPT.
 
 Exit code 0 of COMMAND means done, and 65 rejects the image. Anything else is a failed attempt, whose reason is the end of \
 standard error, the code or signal, and the worker. A worker on which 8 images in a row fail slows down until one succeeds. Children that keep its output open are waited for. A command that takes longer than the pool's --attempt-time is killed.

@@ -61,6 +61,7 @@ impl Task<'_> {
         let environment = [
             ("HELIO_IMAGE_PATH", head.details.path().unwrap_or(&head.name).replace('\0', "\u{fffd}")),
             ("HELIO_IMAGE_SENDER", head.sender.clone()),
+            ("HELIO_IMAGE_ORIGIN", head.details.origin().unwrap_or(&head.sender).to_owned()),
             ("HELIO_IMAGE_LABELS", Value::from(labels).to_string()),
             ("HELIO_IMAGE_TYPE", head.details.content_type().unwrap_or_default().to_owned()),
             ("HELIO_IMAGE_ID", head.image.to_string()),

@@ -1,0 +1,6 @@
+//! History on the command line. What keys may do with it is in `tests/cluster/keys/history.rs`.
+
+mod deleting;
+mod finding;
+mod replaying;
+mod user;

@@ -1,0 +1,82 @@
+//! What ends history, and what asks before it does.
+
+use serde_json::json;
+
+use super::user::User;
+
+#[test]
+fn retained_images_go_only_with_consent_and_one_limit_leaves_the_other() {
+    let user = User::new();
+    assert_eq!(user.json("cluster set")["retain_for_ms"], 86_400_000);
+    user.helio("send a b c --to gallery").ok();
+    user.receive("gallery");
+    user.helio("cluster set --retain-for off").fails(3, "--yes");
+    user.helio("register gallery --retain-for 7d; helio register gallery --retain-bytes 2K; helio register gallery --max-images 9").ok();
+    user.hears("cluster set --retain-for off", &["retain-for       off"]);
+    for (change, count) in [("for 6M", 3), ("for off", 3), ("for default", 3), ("bytes 2", 1)] {
+        let refused = user.helio(&format!("register gallery --retain-{change}")).fails(3, "--yes");
+        assert!(refused.stderr.contains(&format!("up to {count} of 3 retained")), "{refused:?}");
+    }
+    user.helio("register gallery --retain-for 7d --retain-bytes 0").fails(2, "contradict");
+    user.helio("unregister gallery").fails(3, "retains 3 images");
+    user.hears("register gallery --keep-for 1", &["3 of 3 retained", "10 more minutes"]);
+    let listed = user.json("list gallery");
+    assert_eq!(listed["retention"], json!({ "for_ms": 604_800_000, "bytes": 2048 }));
+    assert_eq!(
+        [&listed["images"], &listed["retained"]["images"], &user.json("status")["history"]["images"]],
+        [0, 3, 3]
+    );
+    assert_eq!(
+        user.json("register gallery --retain-for unlimited")["retention"],
+        json!({ "for_ms": null, "bytes": 2048 })
+    );
+    assert_eq!(user.json("register gallery --retain-bytes 2 --yes")["deletes_retained"], 1);
+    user.helio("unregister gallery --yes; helio register gallery").ok();
+    user.hears("find gallery", &["turns history on", "0 images found"]);
+}
+
+#[test]
+fn dropping_retains_nothing_and_default_history_holds_up_no_script() {
+    let user = User::new();
+    user.helio("send a b c --to gallery,pool; helio drop pool 2 --yes").ok();
+    ["gallery", "pool"].into_iter().for_each(|name| user.receive(name));
+    user.hears("drop gallery 2", &["would delete 2 retained", "0 images"]);
+    user.helio("send a b c --to gallery").ok();
+    user.helio("drop gallery 4").fails(3, "--yes");
+    for (words, counts, left) in [
+        ("4 --only waiting", [1, 1, 0], "1 2 3 5 6"),
+        ("1", [0, 0, 1], "2 3 5 6"),
+        ("5", [1, 1, 2], "6"),
+        ("9 --only retained", [0, 0, 0], "6"),
+    ] {
+        let dropped = user.json(&format!("drop gallery {words} --yes"));
+        assert_eq!([&dropped["images"], &dropped["bytes"], &dropped["retained"]], counts, "{words}");
+        assert_eq!(user.column("find gallery", "place"), left, "{words}");
+    }
+    user.helio("drop pool 3").fails(3, "--yes");
+    assert_eq!(user.finds("pool"), "a c");
+    user.helio("drop pool 3 --yes").ok();
+    assert_eq!(user.finds("pool"), "a");
+    let changed = user.json("register pool --keep-for 5m");
+    assert_eq!(json!([changed["deletes"], changed["deletes_retained"], changed["postponed"]]), json!([0, 1, null]));
+    assert_eq!(user.json("unregister pool")["retained"], 1);
+}
+
+#[test]
+fn erasing_needs_consent_reaches_every_forward_and_names_what_remains() {
+    let user = User::new();
+    user.helio("register sums; helio send a b c --to pool; helio work pool --result-to sums -- cksum").ok();
+    user.helio("replay pool --to gallery").ok();
+    user.helio(&format!("erase {} --yes", user.column("find pool --path b", "index"))).fails(2, "plain number");
+    user.helio("erase b --yes").fails(3, "--all");
+    user.helio("erase gallery 2").fails(3, "nothing was erased");
+    assert_eq!(user.finds("pool"), "a b c");
+    let report = user.json("erase gallery 2 --yes");
+    assert_eq!(report["results"], json!([user.column("find sums --path b", "image")]));
+    assert_eq!([user.finds("pool"), user.column("peek gallery", "is_erased")], ["a c", "false true false"]);
+    user.helio("peek gallery 2 --out copy").fails(3, "erased");
+    user.hears("find gallery --out found", &["2 of 3 images saved"]);
+    assert_eq!(user.column("inbox gallery --out gallery --wait 0", "erased"), "false true false");
+    user.hears("erase c --all --yes", &["erased from 3 places", "overwritten"]);
+    assert_eq!(["pool", "gallery", "sums"].map(|name| user.finds(name)), ["a", "a", "a b erased"]);
+}

@@ -1,0 +1,80 @@
+//! `helio replay`. A full receiver stops it at a known image.
+
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use cluster::Process;
+use serde_json::json;
+
+use super::user::User;
+use crate::setup::PATIENCE;
+
+/// Starts a replay, and returns when it waits for its receiver.
+fn stalled(user: &User, words: &str, log: &str) -> Process {
+    let process =
+        Process::start(&mut user.site.command(&format!("exec helio {words}")), &user.site.home.join(log)).unwrap();
+    let began = Instant::now();
+    while !user.read(log).contains("Waiting: ") {
+        assert!(began.elapsed() < PATIENCE, "{}", user.read(log));
+        thread::sleep(Duration::from_millis(10));
+    }
+    process
+}
+
+#[test]
+fn killed_replay_continues_without_duplicates_and_lists_what_went_meanwhile() {
+    const REPLAY: &str = "replay pool --since '1h ago' --to gallery";
+    let user = User::new();
+    user.helio("send a b c a b --to pool; helio register gallery --max-images 1").ok();
+    user.receive("pool");
+    let first = stalled(&user, REPLAY, "first");
+    user.helio(REPLAY).fails(3, "another process");
+    first.kill().unwrap();
+
+    // The first was sent before it went. The second run passes the second, so only the journal knows of that gap.
+    user.helio(
+        "drop pool 1 --yes; helio drop pool 2 --yes; helio send c --to pool; helio register gallery --max-images 2",
+    )
+    .ok();
+    stalled(&user, REPLAY, "second").kill().unwrap();
+    let mut third = stalled(&user, REPLAY, "third");
+    user.helio("register gallery --max-images 0").ok();
+    assert_eq!(third.wait(PATIENCE).unwrap().unwrap().code(), Some(16));
+    let said = user.read("third");
+    assert!(said.contains("4 images replayed to gallery, 2 of them by an earlier run\nmissing: place 2\n"), "{said}");
+    assert_eq!(user.finds("gallery"), "a c a b");
+    assert_eq!(fs::read_dir(user.site.home.join(".local/state/heliograph/replays")).unwrap().count(), 0);
+}
+
+#[test]
+fn finished_replay_is_repeated_unless_it_has_a_key() {
+    let user = User::new();
+    user.helio("send a b --from camera --label line=3 --to gallery").ok();
+    user.receive("gallery");
+    user.hears("replay gallery --to pool --dry-run", &["2 images (2 bytes) would be"]);
+    user.helio("replay gallery --to nobody --dry-run").fails(3, "nobody");
+    (0..2).for_each(|_| user.hears("replay gallery --to pool --from operator", &["2 images replayed"]));
+    let worked =
+        user.helio("work pool -- sh -c 'cat; echo $HELIO_IMAGE_SENDER $HELIO_IMAGE_ORIGIN $HELIO_IMAGE_LABELS'").ok();
+    assert_eq!(
+        worked.stdout,
+        ["a", "b", "a", "b"].map(|bytes| format!("{bytes}operator camera {{\"line\":\"3\"}}\n")).concat()
+    );
+    for (path, earlier) in [("b", 0), ("b", 1), ("a", 0)] {
+        let report = user.json(&format!("replay gallery --path {path} --to gallery --idempotency-key k"));
+        assert_eq!(json!([report["replayed"], report["earlier"]]), json!([1, earlier]));
+    }
+    assert_eq!(user.column("peek gallery", "name"), "b a");
+}
+
+#[test]
+fn receiver_that_stays_full_ends_a_replay_and_is_explained_once_to_a_sender() {
+    let user = User::new();
+    user.helio("send a b c --to pool; helio register gallery --max-images 1").ok();
+    user.helio("replay pool --to gallery --timeout 2").fails(9, "2 images left");
+    let refused = user.helio("send a b c --to gallery");
+    let counts = ["too much waits", "same reason"].map(|part| refused.stderr.matches(part).count());
+    assert_eq!((refused.code, counts), (9, [1, 2]), "{refused:?}");
+    user.helio("register gallery --max-images 0; helio replay pool --to gallery --restart").ok();
+    assert_eq!(user.finds("gallery"), "a a b c");
+}

@@ -1,0 +1,91 @@
+//! History needs the right to its inbox, and a sender learns only the fate of its own images.
+
+use std::fs;
+
+use client::{Client, Forward, Query};
+use cluster::{Problem, problem};
+use proto::ids::InboxSeq;
+
+use crate::ground::{Ground, ensure, ensure_refused};
+
+const REFUSAL: &str = "may not";
+
+pub fn run(_: bool) -> Result<String, Problem> {
+    let ground = Ground::make(&[])?;
+    ground.client("camera", &["--send-to", "gallery", "--send-to", "archive"])?;
+    ground.client("gallery", &["--receive", "gallery", "--send-to", "review"])?;
+    ground.client("review", &[])?;
+    ground.client("worker", &["--receive", "gallery", "--no-manage"])?;
+    ["a", "b", "c"].into_iter().try_for_each(|name| fs::write(ground.file(name), name)).map_err(problem("write"))?;
+    ground.run("admin", "register gallery archive review --retain-for 1d")?;
+    ground.run("camera", "send a b --to gallery,archive")?;
+    ground.run("gallery", "inbox gallery --out got --wait 0")?;
+    ground.run("admin", "send c --to gallery")?;
+    reading(&ground)?;
+    without_the_checks_of_the_commands(&ground)?;
+    replaying(&ground)?;
+    deleting(&ground)?;
+    Ok("history is read, replayed and erased only with the right to its inbox".to_owned())
+}
+
+/// The command succeeds, and prints `part`.
+fn says(ground: &Ground, holder: &str, words: &str, part: &str) -> Result<String, Problem> {
+    let said = ground.run(holder, words)?;
+    ensure(said.contains(part), || format!("{holder}: {words}: {said}")).map(|()| said)
+}
+
+fn reading(ground: &Ground) -> Result<(), Problem> {
+    says(ground, "worker", "find gallery --out found", "3 of 3")?;
+    says(ground, "camera", "where a", "archive: waiting")?;
+    let said = says(ground, "gallery", "where a", "gallery: received")?;
+    ensure(!said.contains("archive"), || said.clone())?;
+    ensure_refused(ground.run("camera", "where c"), "cannot tell")?;
+    ensure_refused(ground.run("review", "where a"), "cannot tell")?;
+    ensure_refused(ground.run("camera", "where gallery 1"), REFUSAL)?;
+    ensure_refused(ground.run("camera", "find gallery"), REFUSAL)
+}
+
+/// A key that knows the ids and places of another inbox gains nothing from them.
+fn without_the_checks_of_the_commands(ground: &Ground) -> Result<(), Problem> {
+    let mut administrator = ground.administrator()?;
+    let gallery = administrator.inbox("gallery").map_err(problem("look up"))?;
+    let image = administrator.find_first(&Query::of("gallery"), 1).map_err(problem("find"))?.remove(0);
+    let mut client = Client::new(ground.options(&ground.file("review.pem"))).map_err(problem("client"))?;
+    let first = [InboxSeq(1)];
+    ensure_refused(client.peek_history("gallery", first[0], 0), REFUSAL)?;
+    ensure_refused(client.forward(&Forward::new(&gallery, "review", ["review"], "k"), &first), REFUSAL)?;
+    ensure_refused(client.erase_in(&gallery, &image), REFUSAL)?;
+    ensure_refused(client.erase(&image), "administrator")?;
+    let mut misnamed = gallery.clone();
+    misnamed.name = "review".to_owned();
+    ensure_refused(client.forward(&Forward::new(&misnamed, "review", ["review"], "k"), &first), "another inbox")?;
+    ensure_refused(client.delete_retained(&misnamed, first[0]), "another inbox")?;
+    administrator.register_sealed("vault", &seal::Keys::generate().public()).map_err(problem("register"))?;
+    ensure_refused(administrator.forward(&Forward::new(&gallery, "helio", ["vault"], "k"), &first), "same public key")
+}
+
+fn replaying(ground: &Ground) -> Result<(), Problem> {
+    ensure_refused(ground.run("gallery", "replay gallery --to archive"), REFUSAL)?;
+    ensure_refused(ground.run("gallery", "replay gallery --to review --from camera"), REFUSAL)?;
+    says(ground, "gallery", "replay gallery --state received --to review", "2 images")?;
+    says(ground, "review", "peek review", "gallery (origin camera)")?;
+    let said = says(ground, "camera", "where a", "not shown to your key")?;
+    ensure(!said.contains("review"), || said.clone())
+}
+
+fn deleting(ground: &Ground) -> Result<(), Problem> {
+    for words in ["erase a --yes", "register gallery --retain-for off --yes", "drop gallery 9 --only retained --yes"] {
+        ensure_refused(ground.run("worker", words), "--no-manage")?;
+    }
+    says(ground, "worker", "drop gallery 9 --yes", "1 image")?;
+    ensure_refused(ground.run("gallery", "cluster set --retain-for off"), "administrator")?;
+    ensure_refused(ground.run("camera", "erase a --yes"), "no inbox of your key")?;
+    ensure_refused(ground.run("review", "erase b --yes"), "behind other images")?;
+    says(ground, "review", "erase a --yes", "erased from 1 place")?;
+    says(ground, "gallery", "erase b --yes", "erased from 1 place")?;
+    for (name, count) in [("gallery", "1 of 1"), ("review", "1 of 1"), ("archive", "2 of 2")] {
+        says(ground, "admin", &format!("find {name} --out {name}"), count)?;
+    }
+    says(ground, "admin", "erase a --yes", "erased from 2 places")?;
+    ensure_refused(ground.run("admin", "where a"), "cannot tell")
+}

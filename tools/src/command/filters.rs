@@ -1,0 +1,171 @@
+//! The flags by which `helio find` and `helio replay` choose images.
+
+use std::ops::RangeInclusive;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, ValueEnum};
+use client::{Client, ClientError, Fate, Query};
+use proto::limits::PATH_BYTES_MAX;
+use proto::name::{check_inner_name, check_name};
+use serde::Serialize;
+
+use crate::exit::{Cause, Failure};
+use crate::{details, history, when};
+
+/// As they were typed. A replay is recognised by their JSON, so a further field must be skipped there when it is not given.
+#[derive(Args, Debug, Serialize)]
+#[command(next_help_heading = "Filters (an image must fit all)")]
+pub struct Filters {
+    /// Accepted at this time or later: 2026-12-26, '2026-12-26 08:00', 08:00, yesterday, monday, '2h ago'. Times are in this
+    /// machine's zone, unless they end with one: Z, +01:00, Europe/Berlin.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    since: Option<String>,
+    /// Accepted before this time. A day means its start.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    until: Option<String>,
+    /// Its file was modified at this time or later.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    modified_since: Option<String>,
+    /// Its file was modified before this time.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    modified_until: Option<String>,
+    /// Sent or replayed under this name.
+    #[arg(long, value_name = "NAME", value_parser = parse_sender)]
+    sender: Option<String>,
+    /// First sent under this name, whoever has replayed it since.
+    #[arg(long, value_name = "NAME")]
+    origin: Option<String>,
+    /// A part of its path, or a pattern with * for the whole path or file name. Case does not count.
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    path: Option<String>,
+    /// It has this label; may be given several times.
+    #[arg(long = "label", value_name = "KEY=VALUE")]
+    labels: Vec<String>,
+    /// It is in one of these states.
+    #[arg(long, value_name = "STATE,...", value_delimiter = ',')]
+    state: Vec<State>,
+    /// It has this place in the inbox, or one of these: 17, 100-200.
+    #[arg(long, value_name = "PLACES", value_parser = parse_places)]
+    place: Option<RangeInclusive<u64>>,
+}
+
+#[derive(ValueEnum, Clone, Copy, Debug, Serialize)]
+enum State {
+    Waiting,
+    Leased,
+    Failed,
+    #[value(alias = "retained")]
+    Received,
+}
+
+impl Filters {
+    /// What they mean now, for this inbox.
+    pub fn query(&self, name: &str) -> Result<Query, Failure> {
+        check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
+        let mut query = Query::of(name);
+        (query.since_ms, query.until_ms) = range("--", self.since.as_deref(), self.until.as_deref())?;
+        (query.modified_since_ms, query.modified_until_ms) =
+            range("--modified-", self.modified_since.as_deref(), self.modified_until.as_deref())?;
+        query.sender = self.sender.clone().unwrap_or_default();
+        query.path = self.path.clone().unwrap_or_default();
+        if query.path.len() > PATH_BYTES_MAX {
+            return Err(Failure::new(Cause::Usage, format!("--path: a path has at most {PATH_BYTES_MAX} bytes")));
+        }
+        query.details = details::of_labels(&self.labels)?;
+        if let Some(origin) = &self.origin {
+            let invalid = |error| Failure::new(Cause::Usage, format!("--origin {origin}: {error}"));
+            query.details = query.details.with_origin(origin).map_err(invalid)?;
+        }
+        for state in &self.state {
+            query.fates |= Fate::bit(match state {
+                State::Waiting => Fate::Waiting,
+                State::Leased => Fate::Leased,
+                State::Failed => Fate::Failed,
+                State::Received => Fate::Received,
+            });
+        }
+        if let Some(places) = &self.place {
+            query.first = *places.start();
+            query.last = Some(*places.end());
+        }
+        Ok(query)
+    }
+}
+
+/// Echoes the times of a query, and says what it cannot find.
+pub fn explain(client: &mut Client, query: &Query) -> Result<(), Failure> {
+    let name = &query.name;
+    let ranges =
+        [("accepted", query.since_ms, query.until_ms), ("modified", query.modified_since_ms, query.modified_until_ms)];
+    for (what, since_ms, until_ms) in ranges {
+        let ends = [("since", since_ms), ("before", until_ms)].into_iter();
+        let ends: Vec<String> = ends.filter_map(|(word, ms)| Some(format!("{word} {}", when::show(ms?)))).collect();
+        if !ends.is_empty() {
+            note!("{name}: images {what} {}.", ends.join(" and "));
+        }
+    }
+    if query.fates == 0 || query.fates & Fate::Received.bit() != 0 {
+        explain_reach(client, query)?;
+    }
+    let needs_details = !query.path.is_empty()
+        || query.details.labels().next().is_some()
+        || query.modified_since_ms.or(query.modified_until_ms).is_some();
+    if needs_details && client.seals(std::slice::from_ref(name))?.iter().any(|seal| !seal.is_empty()) {
+        note!(
+            "{name}: sealing hides paths, labels and file times. Find sealed images with --since, --until and --sender."
+        );
+    }
+    Ok(())
+}
+
+/// How far back the history reaches.
+fn explain_reach(client: &mut Client, query: &Query) -> Result<(), Failure> {
+    let name = &query.name;
+    let Some(inbox) = history::of_inbox(client, name)? else { return Ok(()) };
+    if let Some(oldest) = client.find_first(&history::retained_by(&inbox), 1)?.pop() {
+        let has_range = query.since_ms.or(query.until_ms).is_some();
+        if has_range && query.since_ms < Some(oldest.accepted_ms as i64) {
+            note!(
+                "{name}: the range begins before the oldest retained image, which was accepted {}.",
+                when::show(oldest.accepted_ms)
+            );
+        }
+        return Ok(());
+    }
+    let is_off = match inbox.retention {
+        Some(retention) => retention.is_off(),
+        None => client.histories()?.default_ms == 0,
+    };
+    let remedy = is_off.then(|| format!(" `helio register {name} --retain-for 7d` turns history on."));
+    note!("{name}: no received image is retained.{}", remedy.unwrap_or_default());
+    Ok(())
+}
+
+fn range(prefix: &str, since: Option<&str>, until: Option<&str>) -> Result<(Option<i64>, Option<i64>), Failure> {
+    let read = |flag: &str, text: &str| {
+        let ms = when::now().and_then(|now| when::parse(text, &now));
+        ms.map_err(|error| Failure::new(Cause::Usage, format!("{prefix}{flag} '{text}': {error}")))
+    };
+    let since_ms = since.map(|text| read("since", text)).transpose()?;
+    let until_ms = until.map(|text| read("until", text)).transpose()?;
+    if let Some((since_ms, until_ms)) = since_ms.zip(until_ms).filter(|(since_ms, until_ms)| since_ms >= until_ms) {
+        let [since, until] = [since_ms, until_ms].map(when::show);
+        let text = format!(
+            "{prefix}until ({until}) must be later than {prefix}since ({since}); for a whole day, end with the next one"
+        );
+        return Err(Failure::new(Cause::Usage, text));
+    }
+    Ok((since_ms, until_ms))
+}
+
+fn parse_sender(text: &str) -> Result<String, String> {
+    check_inner_name(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
+}
+
+fn parse_places(text: &str) -> Result<RangeInclusive<u64>, &'static str> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (first.parse(), last.parse()) {
+        (Ok(first), Ok(last)) if (1..=last).contains(&first) => Ok(first..=last),
+        _ => Err("expected a place or an ascending range, as 17 or 100-200"),
+    }
+}

@@ -1,0 +1,138 @@
+//! Saves images that were found as files of one folder. It makes no subfolder, follows no link, and replaces nothing.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read, Seek, Write};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use client::file_name::safe_name;
+use client::{Client, ClientError, Description, Details, FoundImage};
+use proto::error::Refusal;
+use seal::{Inside, Keys, OpenError};
+
+use crate::connect;
+use crate::exit::{Cause, Failure};
+use crate::new_file::NewFile;
+use crate::secret_file::{file_failure, is_taken, make_folder};
+
+/// Names that are tried for one image.
+const NAMES_MAX: u32 = 1000;
+
+pub struct Saver<'a> {
+    folder: &'a Path,
+    keys: Option<Keys>,
+    keeps_sealed: bool,
+}
+
+impl<'a> Saver<'a> {
+    /// The file with the private keys need not exist.
+    pub fn new(folder: &'a Path, key_file: Option<&Path>, keeps_sealed: bool) -> Result<Saver<'a>, Failure> {
+        if folder == Path::new("-") {
+            return Err(Failure::new(Cause::Usage, "--out needs a directory, not standard output"));
+        }
+        let keys = key_file.filter(|path| path.exists()).map(connect::seal_keys).transpose()?;
+        make_folder(folder).map_err(file_failure(folder))?;
+        Ok(Saver { folder, keys, keeps_sealed })
+    }
+
+    /// Returns its durable file. A sealed image gets the description that is inside. `Cause::Damaged` and `Cause::Sealed` concern
+    /// only this image.
+    pub fn save(&self, client: &mut Client, image: &mut FoundImage) -> Result<PathBuf, Failure> {
+        let mut draft = self.download(client, image)?;
+        match self.unseal(draft.file(), image) {
+            Err(failure) if failure.cause == Cause::Sealed && self.keeps_sealed => {}
+            picture => draft = picture?.unwrap_or(draft),
+        }
+        self.publish(draft, image).map_err(file_failure(self.folder))
+    }
+
+    fn download(&self, client: &mut Client, image: &FoundImage) -> Result<NewFile, Failure> {
+        let gone = || {
+            Failure::new(
+                Cause::Damaged,
+                if image.is_erased { "it was erased" } else { "the cluster no longer has its bytes" },
+            )
+        };
+        if image.is_damaged {
+            return Err(gone());
+        }
+        let unwritten = |error| ClientError::File { path: self.folder.to_owned(), error };
+        let mut draft = NewFile::in_folder(self.folder).map_err(unwritten)?;
+        match client.read_found(image, |piece| draft.file().write_all(&piece).map_err(unwritten)) {
+            Ok(()) => Ok(draft),
+            Err(ClientError::Refused { refusal: Refusal::NotWaiting | Refusal::Damaged, .. }) => Err(gone()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// The picture in a sealed image; `None` if it is not sealed.
+    fn unseal(&self, sealed: &mut File, image: &mut FoundImage) -> Result<Option<NewFile>, Failure> {
+        let mut start = [0; seal::MAGIC.len()];
+        let is_sealed = sealed.read_exact_at(&mut start, 0).is_ok() && start == seal::MAGIC;
+        // Without keys, a file that was encrypted by hand is a file like any other.
+        if !is_sealed || self.keys.is_none() && image.description.name() != seal::OUTER_NAME {
+            return Ok(None);
+        }
+        let unopened = |why: &str| {
+            Failure::new(Cause::Sealed, format!("{why}: name its key with --seal-key, or add --keep-sealed"))
+        };
+        let keys = self.keys.as_ref().ok_or_else(|| unopened("it is sealed"))?;
+        let mut picture =
+            sealed.rewind().and_then(|()| NewFile::in_folder(self.folder)).map_err(file_failure(self.folder))?;
+        match seal::open_with(keys, BufReader::new(sealed), picture.file()) {
+            Ok(inside) => image.description = opened(&image.description, inside),
+            Err(OpenError::Io(error)) => return Err(file_failure(self.folder)(error)),
+            Err(error) => return Err(unopened(&error.to_string())),
+        }
+        Ok(Some(picture))
+    }
+
+    fn publish(&self, mut draft: NewFile, image: &FoundImage) -> io::Result<PathBuf> {
+        if let Some(time) = image.description.details().modified() {
+            // Some shares refuse that, and the picture matters more.
+            let _ = draft.file().set_modified(time);
+        }
+        let name = safe_name(image.description.name());
+        for number in 1..=NAMES_MAX {
+            let mark = if number == 1 { String::new() } else { format!("~{number}") };
+            let path = self.folder.join(format!("{:012}{mark}-{name}", image.place().0));
+            if !is_taken(&path) {
+                return draft.publish(&path).map(|()| path);
+            }
+            if is_durable_copy(&path, draft.file()).unwrap_or(false) {
+                return Ok(path);
+            }
+        }
+        Err(io::Error::other(format!("it has {NAMES_MAX} other files for {name}: name another directory")))
+    }
+}
+
+/// No node could check what is inside, so whatever breaks a rule is left out.
+fn opened(outer: &Description, inside: Option<Inside>) -> Description {
+    let name = inside.as_ref().map_or(outer.name().trim_end_matches(".age"), |inside| &inside.name);
+    let inner = inside.as_ref().and_then(|inside| Details::from_fields(&inside.fields).ok());
+    let details = inner.unwrap_or_else(|| outer.details().clone()).renamed(name);
+    let details =
+        outer.details().origin().and_then(|origin| details.clone().with_origin(origin).ok()).unwrap_or(details);
+    Description::new(name, details).unwrap_or_else(|_| Description::named(&safe_name(name)))
+}
+
+/// Whether a regular file has the same bytes. If so, it is synced.
+fn is_durable_copy(path: &Path, draft: &mut File) -> io::Result<bool> {
+    let found = path.symlink_metadata()?;
+    if !found.is_file() || found.len() != draft.metadata()?.len() {
+        return Ok(false);
+    }
+    draft.rewind()?;
+    let mut other = BufReader::new(File::open(path)?);
+    let mut own = Vec::new();
+    while !other.fill_buf()?.is_empty() {
+        own.resize(other.buffer().len(), 0);
+        draft.read_exact(&mut own)?;
+        if own != other.buffer() {
+            return Ok(false);
+        }
+        other.consume(own.len());
+    }
+    other.get_ref().sync_all().map(|()| true)
+}

@@ -1,0 +1,324 @@
+//! `helio replay`: sends images of an inbox again, without moving their bytes.
+
+mod journal;
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use client::{Client, ClientError, Fate, Forward, Query, Replay};
+use indicatif::{ProgressBar, ProgressFinish};
+use proto::checksum::session_key;
+use proto::error::Refusal;
+use proto::history::FORWARD_RECEIVERS_MAX;
+use proto::ids::{InboxSeq, LogIndex};
+use proto::inboxes::InboxStatus;
+use proto::name::{check_name, check_receiver};
+use proto::pools::PLACES_MAX;
+use serde_json::json;
+
+use self::journal::{Journal, Places, Plan};
+use super::filters::{self, Filters};
+use crate::connect::{self, Nodes, Watch};
+use crate::exit::{Cause, Failure};
+use crate::history::Search;
+use crate::moment::now_ms;
+use crate::table::{counted, grouped};
+use crate::when;
+
+/// The pause before a full receiver is tried again.
+const FULL_PAUSE: Duration = Duration::from_millis(100);
+/// Between two lines of progress, where no bar is shown.
+const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Sends what `helio find` finds with the same filters, in order. Each becomes a new image with the same bytes, path, time and \
+labels, and with its first sender as its origin. Images that arrive after the start are not replayed.
+
+If the command is killed or fails, run it again with the same filters and receivers: it continues, and sends nothing twice. Its \
+journal is in ~/.local/state/heliograph/replays. Once it has finished, the same command is a new replay.
+
+A full receiver is waited for, until it has taken nothing for --timeout. Images that left the history before their turn are \
+listed, and the exit code is 16.
+
+Examples:
+  helio replay detect --since yesterday --until today --to detect --dry-run
+  helio replay detect --since 2026-12-26T08:00 --until 2026-12-26T12:00 --to detect
+  helio replay gallery --place 17 --to review")]
+pub struct ReplayArguments {
+    /// The receiver that has the images.
+    pub name: String,
+    /// Who gets them; it may be the same receiver.
+    #[arg(long, required = true, value_delimiter = ',', value_name = "NAME,...")]
+    pub to: Vec<String>,
+    /// Send under this name; the filter is --sender [default: that of your key, else `helio`]
+    #[arg(long, value_name = "NAME")]
+    pub from: Option<String>,
+    /// Only say what a new replay would send.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Makes it safe to repeat this command after it has finished, or on another machine, for days.
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    pub idempotency_key: Option<String>,
+    /// Give up an unfinished run of this command, and search anew.
+    #[arg(long)]
+    pub restart: bool,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub filters: Filters,
+}
+
+/// Plans or continues the replay, and carries it out.
+pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
+    let mut query = arguments.filters.query(&arguments.name)?;
+    let mut replayer = Replayer::connect(arguments)?;
+    query.inbox = replayer.source.inbox;
+    if arguments.dry_run {
+        return replayer.rehearse(query);
+    }
+    let homeless = || Failure::new(Cause::File, "you have no home folder for the journal: set XDG_STATE_HOME");
+    let folder = connect::own_folder("XDG_STATE_HOME", ".local/state").ok_or_else(homeless)?.join("replays");
+    let mut journal = Journal::lock(&folder, &replayer.identity())?;
+    let unfinished = if arguments.restart { None } else { journal.load()? };
+    let plan = match unfinished {
+        Some(plan) => {
+            note!(
+                "Continuing the replay of {}, with the images that it found then. --restart gives it up.",
+                when::show(plan.began_ms)
+            );
+            plan
+        }
+        None => {
+            let plan = replayer.plan(query)?;
+            journal.begin(&plan)?;
+            plan
+        }
+    };
+    let images = plan.places.iter().count() as u64;
+    let mut replay = replayer.rest_of(&plan, &journal)?;
+    if let Err(failure) = replayer.send(&mut replay, &mut journal, images) {
+        let left = counted(replay.left().len() as u64, "image");
+        return Err(Failure::new(failure.cause, format!("{failure}; {left} left: the same command continues")));
+    }
+    let outcome = replayer.report(images, replay.forwarded(), journal.missing());
+    journal.remove().and(outcome)
+}
+
+struct Replayer<'a> {
+    arguments: &'a ReplayArguments,
+    client: Client,
+    watch: Watch,
+    source: InboxStatus,
+    sender: String,
+    receivers: Vec<String>, // sorted, each once
+}
+
+impl Replayer<'_> {
+    fn connect(arguments: &ReplayArguments) -> Result<Replayer<'_>, Failure> {
+        let own = connect::options(&arguments.nodes)?.key.and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
+        let sender = arguments.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
+        check_name(&sender).map_err(|reason| ClientError::NameInvalid { name: sender.clone(), reason })?;
+        let receivers = Vec::from_iter(BTreeSet::from_iter(arguments.to.clone()));
+        if receivers.len() > FORWARD_RECEIVERS_MAX {
+            return Err(Failure::new(
+                Cause::Usage,
+                format!("--to: a replay has at most {FORWARD_RECEIVERS_MAX} receivers; run several"),
+            ));
+        }
+        let (watch, mut client) = connect::watched(&arguments.nodes)?;
+        let source = client.inbox(&arguments.name)?;
+        check_receivers(&mut client, &source.name, &receivers)?;
+        Ok(Replayer { arguments, client, watch, source, sender, receivers })
+    }
+
+    /// Equal for the same command in the same cluster, whenever it runs.
+    fn identity(&self) -> String {
+        let ReplayArguments { filters, idempotency_key, .. } = self.arguments;
+        let command =
+            json!([self.client.cluster().to_string(), self.source.inbox.0, self.receivers, filters, idempotency_key]);
+        format!("{:032x}", session_key(&self.sender, &command.to_string()))
+    }
+
+    fn forward(&self, key: &str) -> Forward {
+        Forward::new(&self.source, &self.sender, &self.receivers, key)
+    }
+
+    fn rehearse(&mut self, query: Query) -> Result<(), Failure> {
+        let (places, bytes) = self.select(query)?;
+        let images = places.iter().count() as u64;
+        let name = &self.source.name;
+        if self.arguments.json {
+            say!(
+                "{}",
+                json!({ "name": name, "to": self.receivers, "dry_run": true, "images": images, "bytes": bytes })
+            );
+        } else {
+            say!(
+                "{name}: {} ({}) would be replayed to {}",
+                counted(images, "image"),
+                counted(bytes, "byte"),
+                self.receivers.join(", ")
+            );
+        }
+        Ok(())
+    }
+
+    fn plan(&mut self, mut query: Query) -> Result<Plan, Failure> {
+        // The user's key alone would share its progress with other filters, and skip their images.
+        let key = if self.arguments.idempotency_key.is_some() { self.identity() } else { random_key()? };
+        // A session's id is the record that opened it. So the end stays the same if this key is used again.
+        let session = self.client.forward(&self.forward(&key), &[])?.session.0;
+        query.before = Some(LogIndex(session));
+        let (places, _) = self.select(query)?;
+        Ok(Plan { cluster: self.client.cluster().to_string(), key, session, began_ms: now_ms(), places })
+    }
+
+    /// The places and the bytes of the images that fit. Warns of those that a receiver may get twice.
+    fn select(&mut self, query: Query) -> Result<(Places, u64), Failure> {
+        filters::explain(&mut self.client, &query)?;
+        let mut search = Search::new(query);
+        let mut places = Places::default();
+        let mut bytes = 0;
+        let mut unreceived = 0;
+        let mut forwards = 0;
+        while let Some(image) = search.next(&mut self.client)? {
+            if !image.is_erased {
+                places.push(image.place().0);
+                bytes += image.fingerprint.length;
+                unreceived += u64::from(image.receivers.iter().any(|at| at.fate != Fate::Received));
+                forwards += u64::from(image.original != image.image);
+            }
+        }
+        let name = &self.source.name;
+        if unreceived > 0 && self.receivers.contains(name) {
+            note!(
+                "{name}: this includes {} not received yet; --state received leaves those out.",
+                counted(unreceived, "image")
+            );
+        }
+        if forwards > 0 {
+            note!(
+                "{name}: this includes {} from earlier replays or forwards; --sender or --until leaves those out.",
+                counted(forwards, "image")
+            );
+        }
+        Ok((places, bytes))
+    }
+
+    /// What neither the journal nor the cluster knows to be over.
+    fn rest_of(&mut self, plan: &Plan, journal: &Journal) -> Result<Replay, Failure> {
+        let forward = self.forward(&plan.key);
+        let known = self.client.forward(&forward, &[])?;
+        let left: Vec<InboxSeq> =
+            plan.places.iter().filter(|place| *place > known.upto.0 && journal.is_left(*place)).map(InboxSeq).collect();
+        if known.session.0 != plan.session && known.upto.0 == 0 && !left.is_empty() {
+            let step = counted(left.len().min(PLACES_MAX) as u64, "image");
+            note!(
+                "The cluster has forgotten this replay. If it was killed during a step, up to {step} may arrive twice."
+            );
+        }
+        Ok(Replay::of(forward, left))
+    }
+
+    fn send(&mut self, replay: &mut Replay, journal: &mut Journal, images: u64) -> Result<(), Failure> {
+        let patience = Duration::from_secs(self.arguments.nodes.timeout.max(1));
+        let bar = ProgressBar::new(images).with_finish(ProgressFinish::AndClear);
+        let mut moved_at = Instant::now();
+        let mut told_at = Instant::now();
+        let mut has_waited = false;
+        while let left @ 1.. = replay.left().len() {
+            bar.set_position(images - left as u64);
+            if bar.is_hidden() && told_at.elapsed() >= PROGRESS_PAUSE {
+                note!("{} of {}", grouped(bar.position()), counted(images, "image"));
+                told_at = Instant::now();
+            }
+            let missing = replay.missing().len();
+            let stall = match self.client.continue_replay(replay) {
+                Ok(()) if replay.left().len() < left => {
+                    journal.note(replay.left(), &replay.missing()[missing..])?;
+                    self.watch.on_news();
+                    moved_at = Instant::now();
+                    continue;
+                }
+                Ok(()) => Failure::new(Cause::NoRoom, "the receivers take no image"),
+                Err(error) => error.into(),
+            };
+            if stall.cause != Cause::NoRoom || moved_at.elapsed() >= patience {
+                return Err(stall);
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                bar.suspend(|| note!("Waiting: {stall}"));
+            }
+            thread::sleep(FULL_PAUSE);
+        }
+        Ok(())
+    }
+
+    /// Of so many planned images, this run has sent `sent`.
+    fn report(&self, images: u64, sent: u64, missing: &BTreeSet<u64>) -> Result<(), Failure> {
+        let name = &self.source.name;
+        let replayed = images - missing.len() as u64;
+        let earlier = replayed - sent;
+        if self.arguments.json {
+            let line = json!({ "name": name, "to": self.receivers, "dry_run": false, "images": images, "replayed": replayed,
+                "earlier": earlier, "missing": missing });
+            say!("{line}");
+        } else {
+            let part = (earlier > 0).then(|| format!(", {} of them by an earlier run", grouped(earlier)));
+            say!(
+                "{name}: {} replayed to {}{}",
+                counted(replayed, "image"),
+                self.receivers.join(", "),
+                part.unwrap_or_default()
+            );
+            let mut runs = Places::default();
+            missing.iter().for_each(|place| runs.push(*place));
+            for (first, last) in runs.0 {
+                say!(
+                    "missing: {}",
+                    if first == last { format!("place {first}") } else { format!("places {first}-{last}") }
+                );
+            }
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let count = counted(missing.len() as u64, "image");
+        Err(Failure::new(
+            Cause::Damaged,
+            format!("{count} not replayed: deleted or lost meanwhile. The replay is finished, so do not repeat it"),
+        ))
+    }
+}
+
+/// The cluster checks this for each image. But a dry run should show it, and a mistake should leave no journal.
+fn check_receivers(client: &mut Client, source: &str, receivers: &[String]) -> Result<(), Failure> {
+    let seal = client.seals(&[source.to_owned()])?;
+    for name in receivers {
+        check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
+        match client.inbox(name) {
+            Ok(_) | Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => {} // The key may only send there.
+            Err(error) => return Err(error.into()),
+        }
+        if client.seals(std::slice::from_ref(name))? != seal {
+            let text = format!(
+                "'{source}' and '{name}' do not have the same public key: save the images with `helio find`, and send them anew"
+            );
+            return Err(Failure::new(Cause::Refused, text));
+        }
+    }
+    Ok(())
+}
+
+fn random_key() -> Result<String, Failure> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(|error| Failure::new(Cause::Failed, format!("no random numbers: {error}")))?;
+    Ok(format!("{:032x}", u128::from_le_bytes(bytes)))
+}

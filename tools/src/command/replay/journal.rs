@@ -1,0 +1,190 @@
+//! What an unfinished replay keeps on this machine, so that the same command continues it.
+//!
+//! ```text
+//! {"cluster":"..","key":"..","session":9,"began_ms":1,"places":[[1,500],[502,900]]}   the plan
+//! {"upto":256,"missing":[300]}                                                        one line after each step
+//! ```
+//! Each line is durable before the next request. So a torn last line can be cut off: the cluster answers that step again. The cluster
+//! alone prevents duplicates, by the key. Only the journal knows which images were meant, and which were missing.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use proto::ids::InboxSeq;
+use serde::{Deserialize, Serialize};
+
+use crate::exit::{Cause, Failure};
+use crate::secret_file::{make_folder, sync_name};
+
+/// Ascending places, as the first and the last one of each run.
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub struct Places(pub Vec<(u64, u64)>);
+
+impl Places {
+    pub fn push(&mut self, place: u64) {
+        match self.0.last_mut() {
+            Some((_, last)) if *last + 1 == place => *last = place,
+            _ => self.0.push((place, place)),
+        }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = u64> {
+        self.0.iter().flat_map(|&(first, last)| first..=last)
+    }
+}
+
+/// What is fixed at the start.
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub struct Plan {
+    pub cluster: String,
+    pub key: String,
+    /// If the key leads to another session, the cluster has forgotten the progress.
+    pub session: u64,
+    pub began_ms: u64,
+    pub places: Places,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+struct Progress {
+    upto: u64, // No place up to here is left.
+    missing: BTreeSet<u64>,
+}
+
+/// One process has it at a time.
+#[derive(Debug)]
+pub struct Journal {
+    path: PathBuf,
+    file: File,
+    progress: Progress,
+}
+
+impl Journal {
+    /// Opens or creates it.
+    pub fn lock(folder: &Path, name: &str) -> Result<Journal, Failure> {
+        let path = folder.join(name);
+        let open = |()| File::options().read(true).append(true).create(true).mode(0o600).open(&path);
+        let file = make_folder(folder).and_then(open).map_err(unusable(&path))?;
+        match file.try_lock() {
+            // Without a name, it is the journal of a command that has just finished.
+            Ok(()) if file.metadata().map_err(unusable(&path))?.nlink() > 0 => {
+                Ok(Journal { path, file, progress: Progress::default() })
+            }
+            Ok(()) | Err(TryLockError::WouldBlock) => {
+                Err(Failure::new(Cause::Refused, "another process is running this replay: let it finish"))
+            }
+            Err(TryLockError::Error(error)) => Err(unusable(&path)(error)),
+        }
+    }
+
+    /// Reads the plan and the progress, if a replay has begun.
+    pub fn load(&mut self) -> Result<Option<Plan>, Failure> {
+        let mut bytes = Vec::new();
+        self.file.read_to_end(&mut bytes).map_err(unusable(&self.path))?;
+        bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1));
+        let damaged = |error: serde_json::Error| {
+            let text = format!(
+                "the journal {} is damaged ({error}): --restart begins anew, and may repeat images",
+                self.path.display()
+            );
+            Failure::new(Cause::File, text)
+        };
+        let mut lines = bytes.split_inclusive(|byte| *byte == b'\n');
+        let plan = lines.next().map(serde_json::from_slice).transpose().map_err(damaged)?;
+        for line in lines {
+            let step: Progress = serde_json::from_slice(line).map_err(damaged)?;
+            self.progress.upto = step.upto;
+            self.progress.missing.extend(step.missing);
+        }
+        // The process that wrote it may have been killed before it synced.
+        let cut = self.file.set_len(bytes.len() as u64).and_then(|()| self.file.sync_data());
+        cut.and_then(|()| sync_name(&self.path)).map_err(unusable(&self.path))?;
+        Ok(plan)
+    }
+
+    /// Replaces whatever it held.
+    pub fn begin(&mut self, plan: &Plan) -> Result<(), Failure> {
+        self.file.set_len(0).and_then(|()| sync_name(&self.path)).map_err(unusable(&self.path))?;
+        self.append(plan)
+    }
+
+    /// After a step: the places that are left, and those that it found missing.
+    pub fn note(&mut self, left: &[InboxSeq], missing: &[InboxSeq]) -> Result<(), Failure> {
+        let step = Progress {
+            upto: left.first().map_or(u64::MAX, |next| next.0 - 1),
+            missing: missing.iter().map(|place| place.0).collect(),
+        };
+        self.append(&step)?;
+        self.progress.upto = step.upto;
+        self.progress.missing.extend(step.missing);
+        Ok(())
+    }
+
+    pub fn is_left(&self, place: u64) -> bool {
+        place > self.progress.upto && !self.progress.missing.contains(&place)
+    }
+
+    pub fn missing(&self) -> &BTreeSet<u64> {
+        &self.progress.missing
+    }
+
+    /// From now on the same command is a new replay.
+    pub fn remove(self) -> Result<(), Failure> {
+        fs::remove_file(&self.path).and_then(|()| sync_name(&self.path)).map_err(unusable(&self.path))
+    }
+
+    fn append(&mut self, line: &impl Serialize) -> Result<(), Failure> {
+        let line = serde_json::to_string(line).expect("it has only texts and numbers") + "\n";
+        self.file.write_all(line.as_bytes()).and_then(|()| self.file.sync_data()).map_err(unusable(&self.path))
+    }
+}
+
+impl Drop for Journal {
+    fn drop(&mut self) {
+        if self.file.metadata().is_ok_and(|found| found.len() == 0) {
+            let _ = fs::remove_file(&self.path); // An empty one that stays does no harm.
+        }
+    }
+}
+
+fn unusable(path: &Path) -> impl FnOnce(io::Error) -> Failure {
+    move |error| {
+        Failure::new(
+            Cause::File,
+            format!("cannot keep the journal {}: {error}; XDG_STATE_HOME says where it is", path.display()),
+        )
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn journal_that_is_cut_anywhere_keeps_its_whole_lines() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("journal");
+        let lock = || Journal::lock(folder.path(), "journal").unwrap();
+        let mut journal = lock();
+        journal.begin(&Plan { places: Places(vec![(1, 4)]), ..Plan::default() }).unwrap();
+        journal.note(&[InboxSeq(2), InboxSeq(4)], &[InboxSeq(3)]).unwrap();
+        let whole = fs::read_to_string(&path).unwrap();
+        for length in 0..=whole.len() {
+            // Each has its own file: the child of another test may hold a lock for a moment.
+            let name = length.to_string();
+            fs::write(folder.path().join(&name), &whole[..length]).unwrap();
+            let mut journal = Journal::lock(folder.path(), &name).unwrap();
+            let places = journal.load().unwrap().unwrap_or_default().places;
+            let left: Vec<u64> = places.iter().filter(|place| journal.is_left(*place)).collect();
+            let lines = whole[..length].matches('\n').count();
+            assert_eq!(left, [&[][..], &[1, 2, 3, 4], &[2, 4]][lines]);
+            assert_eq!(fs::read_to_string(&journal.path).unwrap().lines().count(), lines);
+        }
+        journal.remove().unwrap();
+        fs::write(&path, whole.replace("upto", "u")).unwrap();
+        assert!(lock().load().unwrap_err().text.contains("--restart"));
+    }
+}

@@ -1,0 +1,184 @@
+//! `helio where`: asks the running cluster what has become of an image.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use client::file_name::printable;
+use client::{Client, Fate, FoundImage, Query, Whereabouts};
+use proto::finding::RELATED_MAX;
+use proto::ids::{ImageId, LogIndex};
+use proto::links::is_remote;
+use serde_json::{Value, json};
+
+use super::reference::{Reference, ReferenceArguments, at_records};
+use crate::connect::{self, Nodes};
+use crate::exit::Failure;
+use crate::history::{self, Search};
+use crate::table::counted;
+use crate::{details, when};
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Says for each receiver whether the image waits, is leased, has failed or was received, and since when. Its results and its \
+replayed copies follow. A key sees the images that it has sent or may receive.
+
+The cluster knows an image while some inbox has or retains it. Otherwise the exit code is 15, which does not mean that it never \
+arrived.
+
+Examples:
+  helio where s109.1
+  helio where DCIM/100/cat.png
+  helio where 2041          by its log index
+  helio where gallery 17")]
+pub struct WhereArguments {
+    #[command(flatten)]
+    pub image: ReferenceArguments,
+    /// Of the images with that path, show only the newest so many.
+    #[arg(long, default_value_t = 20, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub limit: u16,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print one JSON object for each image.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Looks the image up, and prints it with those that are related.
+pub fn run(arguments: &WhereArguments) -> Result<(), Failure> {
+    let reference = arguments.image.read();
+    let limit = usize::from(arguments.limit);
+    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let mut images = reference.look_up(&mut client, limit + 1)?;
+    match reference {
+        Reference::Path(path) if images.is_empty() => images = of_local_file(&mut client, path, limit + 1)?,
+        Reference::Id(image) if images.is_empty() => note_results(&mut client, image)?,
+        _ => {}
+    }
+    if images.is_empty() {
+        return Err(reference.unknown());
+    }
+    if images.len() > limit {
+        note!("More images have this path; --limit shows older ones.");
+    }
+    images.truncate(limit);
+    if !arguments.json {
+        // Results and forwards have the same path, and are printed below their image.
+        let below: BTreeSet<LogIndex> =
+            images.iter().flat_map(|image| image.results.iter().chain(&image.forwards)).copied().collect();
+        images
+            .retain(|image| !below.contains(&image.record) || !image.results.is_empty() || !image.forwards.is_empty());
+    }
+    images.iter().rev().try_for_each(|image| show(&mut client, image, arguments.json))
+}
+
+/// A sender's file has a longer path than its image, and a receiver's has the place in front of its name.
+fn of_local_file(client: &mut Client, path: &str, count: usize) -> Result<Vec<FoundImage>, Failure> {
+    let file = path.rsplit('/').next().unwrap_or(path);
+    let received = file.split_once('-').filter(|(digits, _)| digits.len() == 12);
+    let received = received.and_then(|(digits, name)| Some((digits.parse::<u64>().ok()?, name)));
+    let fits = |image: &FoundImage| {
+        path.ends_with(&format!("/{}", image.description.shown()))
+            || received.is_some_and(|(place, name)| {
+                image.description.name() == name && image.receivers.iter().any(|at| at.place.0 == place)
+            })
+    };
+    let mut query = Query::everywhere();
+    query.path = received.map_or(file, |(_, name)| name).to_owned();
+    query.is_backwards = true;
+    let mut images = Vec::new();
+    if query.path.is_empty() || query.path == path || query.check().is_err() {
+        return Ok(images);
+    }
+    let mut search = Search::new(query);
+    while images.len() < count
+        && let Some(image) = search.next(client)?
+    {
+        images.extend(Some(image).filter(fits));
+    }
+    if !images.is_empty() {
+        note!("No image has this whole path. These fit its end; compare their senders and times.");
+    }
+    Ok(images)
+}
+
+/// A result may outlive its input, whose id it has as a label.
+fn note_results(client: &mut Client, input: ImageId) -> Result<(), Failure> {
+    let mut query = Query::everywhere();
+    query.details = details::of_labels(&[format!("input={input}")])?;
+    for result in client.find_first(&query, RELATED_MAX)? {
+        note!("Image {} from {} names {input} as its input.", result.image, result.sender);
+    }
+    Ok(())
+}
+
+fn show(client: &mut Client, image: &FoundImage, is_json: bool) -> Result<(), Failure> {
+    let related: [(&str, &[LogIndex]); 3] =
+        [("input", image.input.as_slice()), ("result", &image.results), ("forward", &image.forwards)];
+    if is_json {
+        let mut line = json_of(image);
+        for (kind, records) in related {
+            line[format!("{kind}s")] = at_records(client, records)?.iter().map(json_of).collect();
+        }
+        say!("{line}");
+        return Ok(());
+    }
+    print("", "image", image);
+    for (kind, records) in related {
+        let others = at_records(client, records)?;
+        others.iter().for_each(|other| print("  ", kind, other));
+        if others.len() < records.len() {
+            say!("  {}: gone, or not shown to your key", counted((records.len() - others.len()) as u64, kind));
+        }
+        if records.len() == RELATED_MAX {
+            say!("  only the first {RELATED_MAX} {kind}s are listed");
+        }
+    }
+    Ok(())
+}
+
+fn print(indent: &str, kind: &str, image: &FoundImage) {
+    let copy = (image.original != image.image).then(|| format!(", a forward of {}", image.original));
+    say!(
+        "{indent}{kind} {}: {}, {} from {}, accepted {}{}",
+        image.image,
+        printable(image.description.shown()),
+        counted(image.fingerprint.length, "byte"),
+        details::sender(&image.sender, image.description.details()),
+        when::show(image.accepted_ms),
+        copy.unwrap_or_default()
+    );
+    if image.is_damaged {
+        say!("{indent}  {}: no node has its bytes any more", if image.is_erased { "erased" } else { "lost" });
+    }
+    for at in &image.receivers {
+        say!("{indent}  {}", printable(&text_of(at)));
+    }
+}
+
+fn text_of(at: &Whereabouts) -> String {
+    let fate = match at.fate {
+        Fate::Waiting if is_remote(&at.name) => "waiting for the link".to_owned(),
+        Fate::Gone if is_remote(&at.name) => "no longer in this cluster's outbox; ask the other cluster".to_owned(),
+        Fate::Gone => "received or deleted, and not retained".to_owned(),
+        Fate::Deleted => "deleted before it was received".to_owned(),
+        fate if at.since_ms == 0 => fate.to_string(),
+        fate @ (Fate::Waiting | Fate::Leased) => format!("{fate} since {}", when::show(at.since_ms)),
+        fate => format!("{fate} {}", when::show(at.since_ms)),
+    };
+    let parts = [
+        Some(fate),
+        (at.place.0 > 0).then(|| format!("place {}", at.place)),
+        (at.attempts > 0).then(|| counted(at.attempts.into(), "attempt")),
+        (!at.worker.is_empty()).then(|| format!("worker {}", at.worker)),
+        (!at.reason.is_empty())
+            .then(|| format!("last reason: {}", Vec::from_iter(at.reason.split_whitespace()).join(" "))),
+    ];
+    format!("{}: {}", at.name, Vec::from_iter(parts.into_iter().flatten()).join(", "))
+}
+
+fn json_of(image: &FoundImage) -> Value {
+    history::image_added_to(
+        json!({ "receivers": Value::from_iter(image.receivers.iter().map(history::json_of_fate)) }),
+        image,
+    )
+}
