@@ -114,6 +114,13 @@ def pools(alone: Machine) -> None:
     alone.run("helio unregister detect review cellar --yes")
 
 
+def history(alone: Machine) -> None:
+    said = follow_block(alone, "--retain-bytes")
+    assert "detect: received" in said and "erased from 2 places" in said, said
+    alone.run("cmp cat.png found/*1-cat.png; helio unregister detect")
+    follow(alone, "helio cluster set --retain-for off", "--yes")
+
+
 def folders(alone: Machine) -> None:
     alone.run("helio register gallery; for n in 100 101; do mkdir -p card/DCIM/$n; cp cat.png card/DCIM/$n; done")
     follow_block(alone, "-r card")
@@ -288,6 +295,7 @@ def main(base: str, package: str, work: str) -> None:
         chapter(single_node, own)
         chapter(folders, own)
         chapter(pools, own)
+        chapter(history, own)
         chapter(watching, own)
         chapter(http_and_seals, own)
         own.run("systemctl stop heliograph; sed -i /^gallery/d .config/heliograph/known-receivers")
