@@ -274,6 +274,7 @@ fn events<'a>(trace: &'a Value, kind: &str) -> Vec<&'a Value> {
 #[test]
 fn an_image_is_traced_from_its_session_to_its_end() {
     let mut cluster = cluster();
+    cluster.stop_retaining().unwrap();
     register(&cluster, &["gallery", "archive"]);
     let mut ledger = Ledger::new();
     let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();

@@ -1,6 +1,7 @@
 //! `helio salvage` gets the pictures out of what is left of real nodes.
 
 mod damages;
+mod history;
 pub mod site;
 
 use std::fs;

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use client::{Client, KeySource, Options, Routing};
 use proto::client::{NodeStatus, RoleKind};
 use proto::ids::NodeId;
+use proto::versions::Version;
 use tempfile::TempDir;
 
 use crate::address::{free_ports, own_address};
@@ -506,6 +507,20 @@ impl Cluster {
                 leaders.push(status.leader);
             }
             cluster.agreed(&leaders)
+        })
+    }
+
+    /// Turns off the default history of a new cluster, so that receiving frees space. One with a node of a release has none.
+    pub fn stop_retaining(&mut self) -> Result<(), Problem> {
+        self.wait_for("history is turned off", READY_PATIENCE, |cluster| {
+            for number in cluster.running() {
+                if cluster.status(number)?.version < Version::HISTORY {
+                    return Ok(());
+                }
+            }
+            // It is refused until the version is enabled.
+            let client = Client::new(cluster.options(Routing::Any, READY_PATIENCE));
+            client.and_then(|mut client| client.retain_by_default(Duration::ZERO)).map_err(problem("the request"))
         })
     }
 

@@ -8,6 +8,7 @@ pub mod entry;
 pub mod fake_log;
 mod filter;
 mod follow;
+pub mod history;
 mod live_segment;
 pub mod names;
 mod print;

@@ -4,20 +4,24 @@
 //! directory, files           what is there; reading past errors
 //! chunks, log, snapshots     what is intact in those files, by the parsers of `logic` and `disk`
 //! replay, estimate, history  what the records of one directory mean, before and after a gap
+//! rows, forwards, erasures   what damaged snapshots and single records add to that
 //! remains                    the pictures of all directories
 //! folder, report             where they go, unless `migrate::transfer` sends them
 //! ```
 
 mod chunks;
 mod directory;
+mod erasures;
 mod estimate;
 mod files;
 mod folder;
+mod forwards;
 mod history;
 mod log;
 mod remains;
 mod replay;
 mod report;
+mod rows;
 mod snapshots;
 
 use std::path::{Path, PathBuf};
@@ -30,18 +34,20 @@ use proto::limits::NAME_BYTES_MAX;
 use self::directory::Directory;
 use self::folder::Folder;
 use self::history::Standing;
-use self::remains::{Inbox, Remains, UNKNOWN, label_of, title_of};
+use self::remains::{Inbox, Remains, UNKNOWN, Wanted, label_of, title_of};
 use self::report::Report;
 use super::migrate::arguments::Destination;
 use super::migrate::sending::{self, check_outside};
 use super::migrate::transfer::{OldImage, OldInbox, Outcome, Source};
 use crate::exit::{Cause, Failure};
+use crate::table::counted;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Stop the nodes, and name every data directory, drive and folder before-rejoin-N that is left, however damaged. The command only \
 reads them. With --out it writes each waiting picture to FOLDER/INBOX/PATH. Without, it sends them to a new cluster, in order; \
-if that has keys, use an administrator's. Pictures whose record is lost go to the inbox `unknown`. If it is interrupted, run it again.
+if that has keys, use an administrator's. Pictures whose record is lost go to the inbox `unknown`. Those that it knows to be erased are \
+always left out. If it is interrupted, run it again.
 
 It saves all that it can, and then ends with code 16 if some pictures have no intact copy, or 12 if some may be unknown.
 
@@ -59,6 +65,9 @@ pub struct SalvageArguments {
     /// Read and check every picture, and write or send nothing.
     #[arg(long)]
     dry_run: bool,
+    /// Also save received pictures that their inbox retains. In a new cluster they wait again.
+    #[arg(long)]
+    retained: bool,
     /// Also save pictures that count as received, deleted or refused, if their bytes are still there.
     #[arg(long)]
     all: bool,
@@ -76,7 +85,7 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
     if let Some(out) = &arguments.out {
         check_outside(out, "--out", &paths)?;
     }
-    let remains = Remains::read(&directories, arguments.all)?;
+    let remains = Remains::read(&directories, Wanted { retained: arguments.retained, all: arguments.all })?;
     let report = Report::new(&remains, arguments.json);
     let source = || Source {
         cluster: remains.cluster,
@@ -84,7 +93,7 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
         inboxes: remains.inboxes.iter().map(old_inbox).collect(),
         has_sealed: true,
         bytes_of: Box::new(|number, position| {
-            let bytes = remains.chunks.verify(&remains.inboxes[number].pictures[position].image.object);
+            let bytes = remains.chunks.verify(&remains.inboxes[number].pictures[position].image.bytes());
             Ok(bytes.map(|bytes| Arc::new(bytes) as Arc<dyn ImageSource>))
         }),
         on_image: Box::new(|number, position, outcome| _ = report.on_picture(number, position, outcome, None)),
@@ -101,6 +110,15 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
     };
     if !arguments.all && remains.inboxes.iter().all(|inbox| inbox.pictures.is_empty()) {
         note!("No picture waits here. --all also saves those that count as received or deleted.");
+    }
+    if !arguments.all && !arguments.retained && remains.retained_left_out > 0 {
+        note!(
+            "Left out: {} in history. --retained saves those, too.",
+            counted(remains.retained_left_out, "received picture")
+        );
+    }
+    if remains.has_erased {
+        note!("Erased pictures are left out.");
     }
     let verdict = report.finish(if arguments.dry_run { "intact" } else { "saved" });
     sending::check_finished("the salvage", &failures).and(verdict)
@@ -134,7 +152,7 @@ fn write(remains: &Remains, directories: &[Directory], out: &Path, report: &Repo
         for (position, Standing { image, .. }) in pictures.iter().enumerate() {
             let mut file = folder.find(&receiver.name, image);
             if file.is_none()
-                && let Some(bytes) = remains.chunks.verify(&image.object)
+                && let Some(bytes) = remains.chunks.verify(&image.bytes())
             {
                 file = folder.save(&receiver.name, image, &bytes)?;
             }
@@ -164,6 +182,7 @@ fn old_image(Standing { image, .. }: &Standing) -> OldImage {
     let sender = image.sender.as_deref().unwrap_or(UNKNOWN).replace('@', ".").chars().take(NAME_BYTES_MAX).collect();
     // This leaves out the ETag, by which the new cluster would refuse a second upload of a file as a retry.
     let details = Details::from_fields(&image.description.details().to_fields());
+    let details = details.and_then(|details| image.origin().into_iter().try_fold(details, Details::with_origin));
     let description = details.and_then(|details| Description::new(image.description.name(), details));
     OldImage {
         label: label_of(image),

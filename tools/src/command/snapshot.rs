@@ -17,7 +17,7 @@ use crate::table::grouped;
 
 #[derive(Subcommand, Debug)]
 pub enum SnapshotCommand {
-    /// Show index, term, clients, sessions and undelivered images, and whether the snapshot is intact
+    /// Show index, term, clients, sessions, undelivered and retained images, and whether the snapshot is intact
     Inspect(SnapshotArguments),
 }
 
@@ -82,6 +82,7 @@ struct Facts {
     clients: u64,
     sessions: u64,
     undelivered: u64,
+    retained: u64,
     members: usize,
     enabled: Version,
     versions: Vec<(NodeId, Version)>,
@@ -121,6 +122,7 @@ fn facts(bytes: &[u8], pages: &PageFolder) -> Result<Facts, String> {
         clients,
         sessions,
         undelivered,
+        retained: state.retained_images(),
         members,
         enabled,
         versions,
@@ -134,13 +136,14 @@ fn print(looks: &[Look]) -> io::Result<()> {
         match found {
             Ok(facts) => writeln!(
                 out,
-                "  whole; after record {} of term {}, cluster {}\n  {} clients, {} sessions, {} undelivered images, {} members\n  the cluster uses version {}; {}",
+                "  whole; after record {} of term {}, cluster {}\n  {} clients, {} sessions, {} undelivered images, {} retained, {} members\n  the cluster uses version {}; {}",
                 facts.index,
                 facts.term,
                 facts.cluster,
                 grouped(facts.clients),
                 grouped(facts.sessions),
                 grouped(facts.undelivered),
+                grouped(facts.retained),
                 facts.members,
                 facts.enabled,
                 facts
@@ -163,7 +166,7 @@ fn print_json(looks: &[Look]) -> io::Result<()> {
             let more = json!({
                 "index": facts.index, "term": facts.term, "cluster": facts.cluster, "clients": facts.clients,
                 "sessions": facts.sessions, "undelivered": facts.undelivered, "members": facts.members,
-                "enabled_version": facts.enabled.0,
+                "retained": facts.retained, "enabled_version": facts.enabled.0,
                 "versions": Value::from_iter(facts.versions.iter().map(|(node, version)| json!({ "node": node.0, "version": version.0 }))),
             });
             value.as_object_mut().expect("made above").extend(more.as_object().expect("made above").clone());

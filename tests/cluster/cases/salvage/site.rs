@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::{Client, Description, Details, MemorySource, Routing, Sender};
+use client::{Client, Description, Details, Forward, FoundImage, MemorySource, Query, Routing, Sender};
 use cluster::random::Random;
 use cluster::{Cluster, Setup};
 use serde_json::Value;
@@ -74,6 +74,28 @@ impl Site {
 
     pub fn sender(&self) -> Sender {
         Sender::connect(self.cluster.options(Routing::Any, PATIENCE), "camera").unwrap()
+    }
+
+    pub fn client(&self) -> Client {
+        Client::new(self.cluster.options(Routing::Any, PATIENCE)).unwrap()
+    }
+
+    pub fn find(&self, name: &str, path: &str) -> FoundImage {
+        let mut query = Query::of(name);
+        query.path = path.to_owned();
+        self.client().find_first(&query, 1).unwrap().remove(0)
+    }
+
+    pub fn forward(&mut self, name: &str, path: &str, receiver: &str) {
+        let mut client = self.client();
+        let forward = Forward::new(&client.inbox(name).unwrap(), "operator", [receiver], path);
+        assert_eq!(client.forward(&forward, &[self.find(name, path).place()]).unwrap().missing, []);
+        self.waiting.insert((receiver.to_owned(), path.to_owned()));
+    }
+
+    pub fn erase(&mut self, name: &str, path: &str) {
+        self.client().erase(&self.find(name, path)).unwrap();
+        self.waiting.retain(|(_, other)| other != path);
     }
 
     /// Receives all that waits for a name, and compares it with what was sent.

@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use logic::group::log::{EntryKind, Found, SegmentHeader};
 use proto::capacity::Capacity;
 use proto::codec::decode_record;
+use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{InboxId, InboxSeq};
 use proto::links::LinkChange;
 use proto::members::{Seat, Settings};
@@ -14,7 +15,7 @@ use proto::terms::{SignIn, SignInStep};
 use proto::versions::{Report, Span};
 use serde_json::{Value, json};
 
-use super::changes;
+use super::{changes, history};
 use crate::command::cluster::settings::named;
 use crate::command::keys::{self, rights};
 use crate::details;
@@ -85,6 +86,10 @@ pub enum Kind {
     Capacity,
     /// The rules of an inbox changed, or images of a pool were leased, finished, given back or deleted.
     Inbox,
+    /// An image was sent again, without its bytes.
+    Forward,
+    /// A retention changed, retained images were deleted, or an image was erased.
+    History,
     /// The first entry of a term: no record.
     #[value(name = "term", alias = "empty")]
     Empty,
@@ -127,6 +132,11 @@ impl<'a> Entry<'a> {
                 RecordBody::Capacity(_) => Kind::Capacity,
                 RecordBody::Slow { .. } => Kind::Slow,
                 RecordBody::ChangeInbox(..) | RecordBody::Postpone(_) => Kind::Inbox,
+                RecordBody::Forward(_) => Kind::Forward,
+                RecordBody::ChangeHistory(HistoryChange { body: HistoryAction::DeleteWaiting { .. }, .. }) => {
+                    Kind::Dropped
+                }
+                RecordBody::ChangeHistory(_) => Kind::History,
                 RecordBody::Lost(_) => Kind::Lost,
                 RecordBody::Dropped { .. } => Kind::Dropped,
                 RecordBody::Refused { .. } => Kind::Refused,
@@ -233,6 +243,8 @@ impl<'a> Entry<'a> {
             }
             RecordBody::ChangeInbox(change, worker) => changes::text_of(change, worker.as_deref()),
             RecordBody::Postpone(postponement) => changes::text_of_postponement(postponement),
+            RecordBody::Forward(forward) => history::text_of_forward(forward),
+            RecordBody::ChangeHistory(change) => history::text_of(change),
             RecordBody::Acked { upto } => format!("acked {}", list(upto, acknowledged)),
             RecordBody::RingChange { node, incarnation, up, rejoin, .. } => {
                 let begins = if rejoin.is_some() { " begins with a new data directory" } else { "" };
@@ -339,6 +351,8 @@ impl<'a> Entry<'a> {
             ),
             RecordBody::ChangeInbox(change, worker) => changes::json_of(change, worker.as_deref()),
             RecordBody::Postpone(postponement) => changes::json_of_postponement(postponement),
+            RecordBody::Forward(forward) => history::json_of_forward(forward),
+            RecordBody::ChangeHistory(change) => history::json_of(change),
             RecordBody::Acked { upto } => json!({
                 "upto": upto.iter().map(|(inbox, seq)| json!({ "inbox": inbox.0, "seq": seq.0 })).collect::<Vec<_>>(),
             }),

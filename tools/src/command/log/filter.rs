@@ -4,10 +4,12 @@ use std::str::FromStr;
 
 use clap::Args;
 use logic::group::log::EntryKind;
+use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::ImageId;
 use proto::record::{Record, RecordBody};
 
 use super::entry::{Entry, Kind};
+use super::history::id_of;
 use super::names::Names;
 use crate::moment;
 
@@ -23,7 +25,7 @@ pub struct FilterArguments {
     /// Only these kinds, as they are printed.
     #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
     pub kind: Vec<Kind>,
-    /// Only the ready and refused records of this image: its id as `helio send` prints it, e.g. s4.1. `helio trace`
+    /// Only the records that accept, refuse or erase this image: its id as `helio send` prints it, e.g. s4.1. `helio trace`
     /// shows its whole history.
     #[arg(long, value_name = "SESSION.SEQUENCE")]
     pub image: Option<ImageId>,
@@ -133,6 +135,10 @@ impl Filter {
         let image = match entry.known().map(|record| &record.body) {
             Some(RecordBody::Ready(ready)) => Some(ready.image),
             Some(RecordBody::Refused { image, .. }) => Some(*image),
+            Some(RecordBody::Forward(forward)) => Some(id_of(forward)),
+            Some(RecordBody::ChangeHistory(HistoryChange { body: HistoryAction::Erase { original, .. }, .. })) => {
+                Some(*original)
+            }
             _ => None,
         };
         (self.kinds.is_empty() || entry.kind().is_some_and(|kind| self.kinds.contains(&kind)))
@@ -167,6 +173,9 @@ fn of_client(client: &str, names: &Names, record: Option<&Record>) -> OfClient {
         RecordBody::ChangeInbox(change, _) if change.name == client => return OfClient::Yes,
         RecordBody::Postpone(change) if change.name == client => return OfClient::Yes,
         RecordBody::OpenSession { sender, .. } if sender == client => return OfClient::Yes,
+        RecordBody::ChangeHistory(change) if change.name == client => return OfClient::Yes,
+        RecordBody::Forward(forward) if forward.receivers.iter().any(|name| name == client) => return OfClient::Yes,
+        RecordBody::Forward(forward) => (Some(forward.session), vec![forward.source.0]),
         RecordBody::Refused { image, .. } => (Some(image.session), Vec::new()),
         RecordBody::EndSession { session } => (Some(*session), Vec::new()),
         RecordBody::Ready(ready) => (Some(ready.image.session), ready.receivers.clone()),

@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use logic::group::state::State;
+use proto::history::HistoryAction;
 use proto::ids::{ImageId, InboxId, Sequence};
+use proto::links::is_outbox;
 use proto::pools::InboxAction;
 use proto::record::{Record, RecordBody};
 
@@ -38,6 +40,9 @@ struct Estimate<'a> {
     /// Up to each of these indices, how many entries may have taken a place unseen.
     unseen: BTreeMap<u64, u64>,
     gap_upto: u64,
+    /// Records of forwards so far, in all and by receiver. Any of them may have been ignored.
+    forwards: u64,
+    forwards_to: BTreeMap<String, u64>,
     /// Images since the last gap whose senders have not moved on.
     under_way: BTreeSet<ImageId>,
     /// Those that were under way at a gap. Their record may have been ignored, and repeated there.
@@ -52,11 +57,13 @@ pub fn run(history: &mut History, state: &State, log: &Log) {
         open: BTreeMap::new(),
         unseen: BTreeMap::new(),
         gap_upto: 0,
+        forwards: 0,
+        forwards_to: BTreeMap::new(),
         under_way: BTreeSet::new(),
         unplaced: BTreeSet::new(),
     };
     let mut last = state.applied().0;
-    for (key, standing) in &history.images {
+    for (key, standing) in history.images.iter().filter(|(_, standing)| standing.need == Need::Waiting) {
         estimate.open.extend(standing.place.map(|place| (*key, Open { index: last, place, place_max: place })));
     }
     for (&index, entry) in log.entries.range(last + 1..) {
@@ -90,10 +97,12 @@ impl Estimate<'_> {
         match &record.body {
             RecordBody::Ready(ready) => {
                 let image = history.image_of(index, record, ready);
+                history.add(&image, Need::Doubtful);
                 for &inbox in &ready.receivers {
                     self.count(inbox).last += 1;
                     let place = self.count(inbox).last;
-                    let place_max = place + self.unseen_upto(index) - self.unseen_upto(inbox.0.min(index));
+                    let unseen = self.unseen_upto(index) - self.unseen_upto(inbox.0.min(index));
+                    let place_max = place + unseen + self.forwards_max(history, inbox);
                     self.open.insert(image.key(inbox), Open { index, place, place_max });
                     history.images.insert(image.key(inbox), Standing::new(&image, Need::Doubtful));
                 }
@@ -102,6 +111,18 @@ impl Estimate<'_> {
                 if let Some((pool, _)) = ready.input {
                     self.count(pool).changed = index;
                 }
+            }
+            RecordBody::Forward(forward) => {
+                self.forwards += 1;
+                forward.receivers.iter().for_each(|name| *self.forwards_to.entry(name.clone()).or_default() += 1);
+                if forward.finishes {
+                    self.count(forward.source.0).changed = index;
+                }
+            }
+            RecordBody::ChangeHistory(change)
+                if matches!(change.body, HistoryAction::DeleteWaiting { .. } | HistoryAction::Erase { .. }) =>
+            {
+                self.count(change.inbox).changed = index;
             }
             RecordBody::EndSession { session } => {
                 self.move_on(ImageId { session: *session, sequence: Sequence(u64::MAX) })
@@ -132,12 +153,18 @@ impl Estimate<'_> {
         let proven = since[..since.partition_point(|(index, _)| *index < fork)].last();
         let (told_at, acked) = since.last().copied().unwrap_or((open.index, 0));
         if proven.is_some_and(|(_, place)| *place >= open.place_max) && !self.unplaced.contains(&key.object.image) {
-            Need::Finished
+            Need::Received
         } else if acked >= open.place || self.gap_upto > told_at || count.changed > open.index {
             Need::Doubtful
         } else {
             Need::Waiting
         }
+    }
+
+    /// How many places of an inbox forwards may have taken.
+    fn forwards_max(&self, history: &History, inbox: InboxId) -> u64 {
+        let named = history.receivers.get(&inbox).filter(|receiver| !is_outbox(&receiver.name));
+        named.map_or(self.forwards, |receiver| self.forwards_to.get(&receiver.name).copied().unwrap_or(0))
     }
 
     /// The images of a session before `next` are never sent again.

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use logic::group::state::content_of;
+use logic::group::state::{StoredImage, content_of};
 use proto::description::Description;
-use proto::ids::{InboxId, ObjectId, SessionId};
+use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, ObjectId, SessionId};
 use proto::pools::{InboxAction, Stage};
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Ring;
@@ -23,8 +23,13 @@ pub struct Key {
 /// Whether a receiver still needs an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
-    /// It was received, deleted or refused.
+    /// It was erased from this inbox.
+    Erased,
+    /// It was received. Lost records would tell whether it is still retained.
+    Received,
+    /// It was received, deleted or refused, and is not retained.
     Finished,
+    Retained,
     /// It may be any of these, or wait.
     Doubtful,
     Waiting,
@@ -35,6 +40,12 @@ pub enum Need {
 pub struct Image {
     pub object: ObjectId,
     pub index: u64,
+    /// The id under which its bytes are stored: another one, if it is a forward.
+    pub original: ImageId,
+    /// The record with its description.
+    pub described: u64,
+    /// The sender of the original, if it is a forward.
+    pub first_sender: Option<Arc<str>>,
     pub sender: Option<Arc<str>>,
     pub description: Description,
     pub receivers: Vec<InboxId>,
@@ -70,25 +81,62 @@ pub struct History {
     pub decided: BTreeSet<ObjectId>,
     /// Objects that lost their last holder. Their receivers acknowledged only a notice.
     pub damaged: BTreeSet<ObjectId>,
+    /// Objects that were erased from the whole cluster.
+    pub erased: BTreeSet<ObjectId>,
+    /// Forwards that could not be followed: their record, id and source.
+    pub unfollowed: Vec<(u64, ImageId, (InboxId, InboxSeq))>,
     /// No record up to this index is missing.
     pub exact_upto: u64,
     pub ring: Ring,
+    records: BTreeMap<(u64, Fingerprint), Arc<Image>>,
 }
 
 impl Image {
-    pub fn of_item(item: &UndeliveredItem) -> Arc<Image> {
-        Arc::new(Image {
+    pub fn of_item(item: &UndeliveredItem) -> Image {
+        Image {
             object: ObjectId { image: item.image, fingerprint: item.fingerprint },
             index: item.index.0,
+            original: item.image,
+            described: item.index.0,
+            first_sender: None,
             sender: Some(item.sender.clone()).filter(|sender| !sender.is_empty()),
             description: item.description.clone(),
             receivers: item.receivers.clone(),
             accepted_ms: Some(u64::from(item.accepted_s) * 1000),
-        })
+        }
+    }
+
+    /// Makes it a forward of `source`.
+    pub fn sharing(self, source: &Image) -> Image {
+        let is_owner = source.original == source.object.image;
+        Image {
+            object: ObjectId { image: self.object.image, ..source.object },
+            original: source.original,
+            described: source.described,
+            first_sender: if is_owner { source.sender.clone() } else { source.first_sender.clone() },
+            description: source.description.clone(),
+            ..self
+        }
+    }
+
+    /// What the slots of its chunks name.
+    pub fn bytes(&self) -> ObjectId {
+        ObjectId { image: self.original, ..self.object }
+    }
+
+    /// See `Details::origin`.
+    pub fn origin(&self) -> Option<&str> {
+        self.description.details().origin().or(self.first_sender.as_deref())
     }
 
     pub fn key(&self, inbox: InboxId) -> Key {
         Key { object: self.object, content: content_of(&self.description, std::iter::empty(), None), inbox }
+    }
+}
+
+impl Need {
+    pub fn may_be_retained(self) -> bool {
+        matches!(self, Need::Received | Need::Retained)
     }
 }
 
@@ -104,6 +152,9 @@ impl History {
         Arc::new(Image {
             object: ObjectId { image: ready.image, fingerprint: ready.fingerprint },
             index,
+            original: ready.image,
+            described: index,
+            first_sender: None,
             sender: self.senders.get(&ready.image.session).map(|sender| format!("{origin}{sender}").into()),
             description: ready.description.clone(),
             receivers: ready.receivers.clone(),
@@ -111,8 +162,23 @@ impl History {
         })
     }
 
+    /// The image of a row. Notes whether it is erased. An owner must be added before its forwards.
+    pub fn learn_row(&mut self, row: &StoredImage) -> Arc<Image> {
+        let mut image = Image { described: row.described.0, ..Image::of_item(&row.item) };
+        if let Some(known) = self.records.get(&(row.owner.0, row.item.fingerprint)) {
+            if row.owner != row.item.index {
+                image = image.sharing(known);
+            } else if known.object == image.object && image.description == Description::default() {
+                image.description = known.description.clone();
+            }
+        }
+        self.erased.extend(row.is_erased.then(|| image.bytes()));
+        Arc::new(image)
+    }
+
     /// Notes an image for all its receivers. Doubt replaces nothing that is known.
     pub fn add(&mut self, image: &Arc<Image>, need: Need) {
+        self.records.entry((image.index, image.object.fingerprint)).or_insert_with(|| image.clone());
         for key in image.receivers.iter().map(|inbox| image.key(*inbox)) {
             if need != Need::Doubtful || !self.images.contains_key(&key) {
                 self.images.insert(key, Standing::new(image, need));
@@ -120,10 +186,8 @@ impl History {
         }
     }
 
-    /// Takes the names and the damaged images in a piece of a snapshot.
+    /// Takes the names in a piece of a snapshot.
     pub fn learn_piece(&mut self, piece: &Piece) {
-        let damaged = piece.undelivered.iter().filter(|item| item.holders.is_empty());
-        self.damaged.extend(damaged.map(|item| ObjectId { image: item.image, fingerprint: item.fingerprint }));
         self.senders.extend(piece.sessions.iter().map(|item| (item.session, item.sender.clone())));
         for item in &piece.inboxes {
             let extra = item.extra.unwrap_or_default();

@@ -3,6 +3,7 @@
 //! A picture is left out only on evidence: a record of these very bytes is finished, or the snapshot of each node that has them is
 //! done with their id. Another node's snapshot proves nothing, since it may be of another history.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use super::directory::{self, Directory};
 use super::history::{History, Image, Key, Need, Receiver, Standing};
 use super::log::{self, Log};
 use super::replay::replay;
-use super::snapshots;
+use super::{erasures, snapshots};
 use crate::exit::Failure;
 use crate::table::grouped;
 
@@ -30,6 +31,18 @@ pub struct Remains {
     /// Why accepted images may be unknown.
     pub gap: Option<String>,
     pub chunks: Chunks,
+    /// Pictures that are left out although they are, or may be, retained.
+    pub retained_left_out: u64,
+    /// Whether pictures are left out because they were erased.
+    pub has_erased: bool,
+}
+
+/// Which pictures are listed beside those that may wait.
+#[derive(Clone, Copy)]
+pub struct Wanted {
+    pub retained: bool,
+    /// All that are intact.
+    pub all: bool,
 }
 
 pub struct Inbox {
@@ -39,8 +52,8 @@ pub struct Inbox {
 }
 
 impl Remains {
-    /// With `wants_all`, finished pictures are listed, too, if they are intact.
-    pub fn read(directories: &[Directory], wants_all: bool) -> Result<Remains, Failure> {
+    /// Erased pictures are never listed.
+    pub fn read(directories: &[Directory], wanted: Wanted) -> Result<Remains, Failure> {
         let cluster = directory::cluster_of(directories)?;
         let chunks = Chunks::find(directories);
         let objects = chunks.held.iter().flatten().copied().collect();
@@ -49,21 +62,39 @@ impl Remains {
         let mut histories = Vec::new();
         for (directory, log) in directories.iter().zip(&mut logs) {
             let (base, later) = snapshots::read(directory, log, cluster);
-            histories.push(replay(&base, &later, log, &objects));
+            let mut history = replay(&base, &later, log, &objects);
+            let is_own = |other: &Directory| other.path == directory.path || directory.has_drive(&other.path);
+            let own = directories.iter().zip(&chunks.held).filter(|(other, _)| is_own(other));
+            erasures::note(&mut history, log, own.flat_map(|(_, held)| held).copied());
+            histories.push(history);
         }
         let snapshots = directories.iter().flat_map(|directory| &directory.snapshots).map(|part| part.number);
         let last = logs.iter().map(Log::last).chain(snapshots).max().unwrap_or(0);
         let gap = gap(directories, &logs, &histories, last);
 
-        let mut pictures = recorded(&histories, last);
+        let mut pictures = recorded(&histories, last, gap.is_some());
         let unknown = Receiver { name: UNKNOWN.to_owned(), ..Receiver::default() };
         pictures.extend(unrecorded(directories, &histories, &chunks).map(|picture| (unknown.clone(), picture)));
         let mut inboxes = registered(&histories);
-        for (receiver, picture) in pictures {
-            let is_intact = || chunks.verify(&picture.image.object).is_some();
+        let erased = erased(&histories);
+        let mut retained_left_out = 0;
+        let mut has_erased = false;
+        for (receiver, mut picture) in pictures {
+            if erased.contains(&picture.image.bytes()) {
+                picture.need = Need::Erased;
+            }
+            has_erased |= picture.need == Need::Erased;
+            // Its receiver may have got only a notice.
             let was_damaged = histories.iter().any(|history| history.damaged.contains(&picture.image.object));
+            if was_damaged && picture.need == Need::Received {
+                picture.need = Need::Finished;
+            }
+            let is_intact = || chunks.verify(&picture.image.bytes()).is_some();
             let is_listed = match picture.need {
-                Need::Finished => (wants_all || was_damaged) && is_intact(),
+                Need::Erased => false,
+                Need::Finished => (wanted.all || was_damaged) && is_intact(),
+                Need::Retained if wanted.retained => true,
+                Need::Retained | Need::Received => (wanted.retained || wanted.all) && is_intact(),
                 // If every record is known, the rest of an image that never had a place is no loss.
                 Need::Doubtful => gap.is_some() || picture.place.is_some() || is_intact(),
                 Need::Waiting => true,
@@ -71,12 +102,14 @@ impl Remains {
             if is_listed {
                 let inbox = inboxes.entry(receiver.name.clone()).or_insert(Inbox { receiver, pictures: Vec::new() });
                 inbox.pictures.push(picture);
+            } else if picture.need.may_be_retained() {
+                retained_left_out += 1;
             }
         }
         for inbox in inboxes.values_mut() {
             inbox.pictures.sort_by_key(|picture| picture.image.index);
         }
-        Ok(Remains { cluster, inboxes: inboxes.into_values().collect(), gap, chunks })
+        Ok(Remains { cluster, inboxes: inboxes.into_values().collect(), gap, chunks, retained_left_out, has_erased })
     }
 }
 
@@ -112,29 +145,78 @@ fn registered(histories: &[History]) -> BTreeMap<String, Inbox> {
     inboxes
 }
 
-/// Every image with a record, for each of its receivers. The history that knows it for longest decides.
-fn recorded(histories: &[History], last: u64) -> Vec<(Receiver, Standing)> {
-    let mut known: BTreeMap<Key, Vec<(&History, &Standing)>> = BTreeMap::new();
-    for history in histories {
-        for (key, standing) in &history.images {
-            known.entry(*key).or_default().push((history, standing));
+/// The bytes of all erased images. The row of an erased forward no longer names them, but an older one may.
+fn erased(histories: &[History]) -> BTreeSet<ObjectId> {
+    let mut erased: BTreeSet<ObjectId> = histories.iter().flat_map(|history| &history.erased).copied().collect();
+    for image in images_of(histories) {
+        if erased.contains(&image.object) {
+            erased.insert(image.bytes());
         }
     }
+    erased
+}
+
+fn images_of(histories: &[History]) -> impl Iterator<Item = &Arc<Image>> {
+    histories.iter().flat_map(|history| history.images.values()).map(|standing| &standing.image)
+}
+
+/// What each history says about each image. One that has lost its description gets it from another, or it would be saved twice.
+fn views_of(histories: &[History]) -> BTreeMap<Key, Vec<(&History, Standing)>> {
+    let is_nameless = |image: &Image| image.description == Description::default();
+    let named = images_of(histories).filter(|image| !is_nameless(image));
+    let names =
+        LazyCell::new(|| BTreeMap::from_iter(named.map(|image| ((image.described, image.object.fingerprint), image))));
+    let mut known: BTreeMap<Key, Vec<_>> = BTreeMap::new();
+    for history in histories {
+        for (key, standing) in &history.images {
+            let mut view = standing.clone();
+            if is_nameless(&view.image)
+                && let Some(named) = names.get(&(view.image.described, key.object.fingerprint))
+            {
+                Arc::make_mut(&mut view.image).description = named.description.clone();
+            }
+            known.entry(view.image.key(key.inbox)).or_default().push((history, view));
+        }
+    }
+    known
+}
+
+/// The sources of the forwards that no history could follow: each place, and `None` for the unknown places of its inbox.
+fn unfollowed(histories: &[History]) -> BTreeSet<(InboxId, Option<u64>)> {
+    let exact_upto = histories.iter().map(|history| history.exact_upto).max().unwrap_or(0);
+    let known = LazyCell::new(|| BTreeSet::from_iter(images_of(histories).map(|image| image.object.image)));
+    let all = histories.iter().flat_map(|history| &history.unfollowed);
+    let left = all.filter(|(index, image, _)| *index > exact_upto && !known.contains(image));
+    left.flat_map(|&(.., (inbox, place))| [(inbox, Some(place.0)), (inbox, None)]).collect()
+}
+
+/// Every image with a record, for each of its receivers. The history that knows it for longest decides.
+fn recorded(histories: &[History], last: u64, has_gap: bool) -> Vec<(Receiver, Standing)> {
+    let unfollowed = unfollowed(histories);
     let mut pictures = Vec::new();
-    for (key, mut views) in known {
+    for (key, mut views) in views_of(histories) {
         views.sort_by_key(|(_, view)| (view.need != Need::Doubtful, view.upto, view.place.is_some(), view.need));
         views.reverse();
         let mut picture = views[0].1.clone();
-        if picture.need == Need::Waiting && picture.upto < last {
-            picture.need = Need::Doubtful;
-        }
+        let is_erased = views.iter().any(|(_, view)| view.need == Need::Erased);
+        let may_be_source = unfollowed.contains(&(key.inbox, picture.place));
+        picture.need = match picture.need {
+            // It stands in for its forward, which may wait in another inbox.
+            need if may_be_source && (is_erased || need.may_be_retained()) => Need::Doubtful,
+            // So may a forward whose record is lost.
+            _ if is_erased && has_gap => Need::Finished,
+            _ if is_erased => Need::Erased,
+            Need::Waiting if picture.upto < last => Need::Doubtful,
+            Need::Retained if picture.upto < last => Need::Received,
+            need => need,
+        };
         if let Some((_, named)) = views.iter().find(|(_, view)| view.image.sender.is_some()) {
             picture.image = named.image.clone();
         }
         // Only a history that has this image can say what its ids mean.
         let receiver_of = |inbox: &InboxId| views.iter().find_map(|(history, _)| history.receivers.get(inbox));
         let unknown = || Receiver { name: format!("{UNKNOWN}-{}", key.inbox.0), ..Receiver::default() };
-        let receivers = match receiver_of(&key.inbox) {
+        let receivers = match receiver_of(&key.inbox).filter(|_| !is_erased) {
             None => vec![unknown()],
             // Its images wait in an outbox.
             Some(remote) if is_remote(&remote.name) => Vec::new(),
@@ -171,7 +253,12 @@ fn unrecorded(directories: &[Directory], histories: &[History], chunks: &Chunks)
         }
     }
     needs.into_iter().map(|(object, need)| {
-        let image = Image { object, description: Description::named(&id_of(&object)), ..Image::default() };
+        let image = Image {
+            object,
+            original: object.image,
+            description: Description::named(&id_of(&object)),
+            ..Image::default()
+        };
         Standing::new(&Arc::new(image), need)
     })
 }

@@ -1,16 +1,16 @@
 //! Makes the history of one directory. A node's own state machine applies the records up to the first gap; `estimate` takes the rest.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use logic::group::state::{Outcome, State};
-use proto::ids::{InboxSeq, LogIndex, ObjectId};
+use logic::group::state::{Outcome, State, StoredImage};
+use proto::ids::{LogIndex, ObjectId};
 use proto::record::{Record, RecordBody};
 use proto::snapshot::Piece;
 
-use super::estimate;
-use super::history::{History, Image, Need, Standing};
+use super::history::{History, Need, Standing};
 use super::log::Log;
 use super::snapshots::Later;
+use super::{estimate, forwards, rows};
 
 /// `objects` are all that any directory has chunks of. Sets the log's fork if it shows one.
 pub fn replay(base: &State, later: &Later, log: &mut Log, objects: &BTreeSet<ObjectId>) -> History {
@@ -25,23 +25,20 @@ pub fn replay(base: &State, later: &Later, log: &mut Log, objects: &BTreeSet<Obj
     note_waiting(&mut history, &mut state);
     later.pieces.iter().for_each(|piece| history.learn_piece(piece));
     estimate::run(&mut history, &state, log);
-    for item in &later.undelivered {
-        history.add(&Image::of_item(item), Need::Doubtful);
-    }
+    rows::add(&mut history, later, objects);
     for (index, record) in log.loose.iter().filter_map(|(index, entry)| Some((*index, entry.record()?))) {
         if !log.entries.contains_key(&index) && index >= first {
             note_record(&mut history, index, &record, Need::Doubtful);
         }
     }
+    forwards::follow(&mut history, &state, log);
     history
 }
 
 /// Notes every accepted image as finished. Returns false if a record must be of another history.
 fn apply_exactly(history: &mut History, state: &mut State, log: &Log) -> bool {
-    for piece in pieces_of(state) {
-        history.learn_piece(&piece);
-        piece.undelivered.iter().for_each(|item| history.add(&Image::of_item(item), Need::Finished));
-    }
+    pieces_of(state).for_each(|piece| history.learn_piece(&piece));
+    state.stored_images().for_each(|row| note_row(history, state, &row));
     for (&index, entry) in log.entries.range(..log.fork.unwrap_or(u64::MAX)) {
         let next = state.applied().0 + 1;
         match entry.record() {
@@ -56,11 +53,14 @@ fn apply_exactly(history: &mut History, state: &mut State, log: &Log) -> bool {
             Some(record) => {
                 let counts = state.apply(LogIndex(index), &record) != Outcome::Ignored;
                 note_record(history, index, &record, if counts { Need::Finished } else { Need::Doubtful });
-                if let RecordBody::Lost(lost) = &record.body {
-                    let damaged = lost.records.iter().filter(|index| state.holders_of(**index) == Some(&[]));
-                    let images = damaged.filter_map(|index| state.image_at(*index));
-                    history.damaged.extend(images.map(|(image, fingerprint)| ObjectId { image, fingerprint }));
-                }
+                let changed = match &record.body {
+                    RecordBody::Lost(lost) => &lost.records[..],
+                    RecordBody::Forward(_) => &[LogIndex(index)],
+                    _ => &[],
+                };
+                let rows =
+                    changed.iter().flat_map(|&at| state.stored_image(at).into_iter().chain(state.stored_forwards(at)));
+                rows.for_each(|row| note_row(history, state, &row));
                 if counts && let RecordBody::Refused { image, fingerprint, .. } = record.body {
                     history.decided.insert(ObjectId { image, fingerprint });
                 }
@@ -73,6 +73,14 @@ fn apply_exactly(history: &mut History, state: &mut State, log: &Log) -> bool {
 fn acknowledges_too_much(state: &State, record: &Record) -> bool {
     let RecordBody::Acked { upto } = &record.body else { return false };
     upto.iter().any(|(inbox, place)| state.last_of(*inbox).is_some_and(|last| *place > last))
+}
+
+fn note_row(history: &mut History, state: &State, row: &StoredImage) {
+    let image = history.learn_row(row);
+    history.add(&image, Need::Finished);
+    if !row.waiting.is_empty() && state.holders_of(row.owner) == Some(&[]) {
+        history.damaged.insert(image.object);
+    }
 }
 
 fn note_record(history: &mut History, index: u64, record: &Record, need: Need) {
@@ -93,22 +101,16 @@ fn note_waiting(history: &mut History, state: &mut State) {
             standing.need = Need::Finished;
         }
     }
-    let mut images = BTreeMap::new();
-    for piece in pieces_of(state) {
-        history.learn_piece(&piece);
-        images.extend(piece.undelivered.iter().map(|item| (item.index, Image::of_item(item))));
-    }
-    for &inbox in history.receivers.keys() {
-        if state.last_of(inbox).is_none() {
-            history.unregistered.insert(inbox);
-        }
-        for entry in state.reader().entries_after(inbox, InboxSeq(0), usize::MAX) {
-            let image = images[&entry.index].clone();
-            let stage = state.work_at((inbox, entry.seq)).map(|work| work.stage);
-            history.images.insert(
-                image.key(inbox),
-                Standing { image, need: Need::Waiting, upto, place: Some(entry.seq.0), stage },
-            );
+    pieces_of(state).for_each(|piece| history.learn_piece(&piece));
+    history.unregistered.extend(history.receivers.keys().filter(|inbox| state.last_of(**inbox).is_none()));
+    for row in state.stored_images() {
+        let image = history.learn_row(&row);
+        for (places, need) in [(row.waiting, Need::Waiting), (row.retained, Need::Retained)] {
+            for (inbox, place) in places {
+                let stage = state.work_at((inbox, place)).map(|work| work.stage);
+                let standing = Standing { image: image.clone(), need, upto, place: Some(place.0), stage };
+                history.images.insert(image.key(inbox), standing);
+            }
         }
     }
 }

@@ -32,6 +32,7 @@ struct Count {
     saved: u64,
     bytes: u64,
     doubtful: u64, // of the saved ones
+    retained: u64, // the same
     lost: u64,
     lost_doubtful: u64,
 }
@@ -51,11 +52,12 @@ impl<'a> Report<'a> {
         let is_doubtful = picture.need != Need::Waiting;
         let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
         let count = &mut tally.inboxes[number];
-        let remark = match (outcome, is_doubtful) {
-            (Outcome::Lost, false) => Some((&mut count.lost, "lost")),
-            (Outcome::Lost, true) => Some((&mut count.lost_doubtful, "lost, unless it was received")),
-            (_, true) => Some((&mut count.doubtful, "may have been received")),
-            (_, false) => None,
+        let remark = match (outcome, picture.need) {
+            (Outcome::Lost, Need::Waiting) => Some((&mut count.lost, "lost")),
+            (Outcome::Lost, Need::Retained) => Some((&mut count.lost_doubtful, "lost after it was received")),
+            (Outcome::Lost, _) => Some((&mut count.lost_doubtful, "lost, unless it was received")),
+            (_, Need::Waiting | Need::Retained | Need::Received) => None,
+            _ => Some((&mut count.doubtful, "may have been received")),
         };
         if let Some((counter, text)) = remark {
             *counter += 1;
@@ -65,6 +67,7 @@ impl<'a> Report<'a> {
         }
         if outcome != Outcome::Lost {
             count.saved += 1;
+            count.retained += u64::from(picture.need.may_be_retained());
             count.bytes += image.object.fingerprint.length;
         }
         let outcome = match outcome {
@@ -78,8 +81,10 @@ impl<'a> Report<'a> {
             "sender": image.sender.as_deref(), "name": image.description.name(), "bytes": image.object.fingerprint.length,
             "accepted_ms": image.accepted_ms, "old_place": picture.place, "stage": picture.stage.map(|stage| stage.to_string()),
             "maybe_received": is_doubtful, "outcome": outcome, "file": file,
+            "retained": picture.need.may_be_retained(), "original": image.original.to_string(),
         });
-        let line = details::added_to(line, "path", image.description.details());
+        let mut line = details::added_to(line, "path", image.description.details());
+        line["origin"] = json!(image.origin());
         if self.is_json {
             say!("{line}");
         } else if tally.told_at.elapsed() >= TELL_EVERY {
@@ -94,9 +99,9 @@ impl<'a> Report<'a> {
     /// Prints the table. Succeeds only if nothing can be missing. `done` says what became of intact pictures.
     pub fn finish(self, done: &str) -> Result<(), Failure> {
         let counts = self.tally.into_inner().unwrap_or_else(PoisonError::into_inner).inboxes;
-        let mut table = Table::new(&["name", done, "bytes", "maybe received", "lost", "lost or received"]);
+        let mut table = Table::new(&["name", done, "bytes", "maybe received", "lost", "lost or received", "retained"]);
         for (inbox, count) in self.remains.inboxes.iter().zip(&counts) {
-            let numbers = [count.saved, count.bytes, count.doubtful, count.lost, count.lost_doubtful];
+            let numbers = [count.saved, count.bytes, count.doubtful, count.lost, count.lost_doubtful, count.retained];
             table.row([inbox.receiver.name.clone()].into_iter().chain(numbers.map(grouped)).collect());
         }
         if !self.is_json {

@@ -6,13 +6,13 @@ use disk::PageFolder;
 use logic::group::log::SnapshotMark;
 use logic::group::snapshot::layout::{HEADER_BYTES, header_of_pages, piece_at, seed_of};
 use logic::group::snapshot::{LayoutError, SnapshotHeader, describe, load};
-use logic::group::state::{State, images_in};
+use logic::group::state::{State, StoredImage, images_in};
 use logic::seam::io::SnapshotFile;
 use logic::seam::start::PageSource;
 use proto::codec::decode_piece;
 use proto::ids::{ClusterId, LogIndex, Term};
 use proto::limits::SECTOR_BYTES;
-use proto::snapshot::{Piece, UndeliveredItem};
+use proto::snapshot::Piece;
 
 use super::directory::Directory;
 use super::files;
@@ -28,7 +28,7 @@ const SAMPLE_BYTES: usize = 256 << 10;
 /// What is left of the snapshots after the newest whole one.
 pub struct Later {
     pub pieces: Vec<Piece>,
-    pub undelivered: Vec<UndeliveredItem>,
+    pub rows: Vec<StoredImage>,
 }
 
 /// The state is empty if no snapshot is whole. One past a fork may stem from the other history, so it only counts as pieces.
@@ -43,7 +43,10 @@ pub fn read(directory: &Directory, log: &Log, cluster: ClusterId) -> (State, Lat
             Ok((mark, loaded)) if log.fork.is_none_or(|fork| mark.index.0 < fork) => {
                 state = loaded;
                 if let Err(error) = describe(&mut state, LogIndex(0)..=mark.index, &pages) {
-                    note!("warning: {}: {error}; some images have lost their names", part.path.display());
+                    note!(
+                        "warning: {}: {error}; some images lose their names, unless another directory has them",
+                        part.path.display()
+                    );
                 }
                 break;
             }
@@ -60,10 +63,8 @@ pub fn read(directory: &Directory, log: &Log, cluster: ClusterId) -> (State, Lat
         }
         _ => Vec::new(),
     });
-    let mut undelivered = images_in(later, &pieces);
-    undelivered.retain(|item| item.index > state.applied());
-    undelivered.extend(pieces.iter().flat_map(|piece| piece.undelivered.clone()));
-    (state, Later { pieces, undelivered })
+    let rows = images_in(later, &pieces);
+    (state, Later { pieces, rows })
 }
 
 fn restore_header(bytes: &mut [u8], index: LogIndex, log: &Log, cluster: ClusterId) -> Option<SnapshotHeader> {

@@ -4,11 +4,13 @@
 //! is missing, the records are applied to the replicated state itself, which knows the places. After a gap, a snapshot
 //! gives the state again. Everything else comes from each record alone, so it is known without places, too.
 
+mod history;
 mod pools;
 
 use logic::group::state::{Outcome, Remembered, State};
 use proto::description::Description;
 use proto::error::Refusal;
+use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex, NodeId};
 use proto::pools::Work;
 use proto::record::{Copies, Ready, Record, RecordBody};
@@ -63,7 +65,7 @@ pub enum What {
         receiver: Receiver,
         upto: InboxSeq,
     },
-    /// Deleted without being received.
+    /// Deleted, or received over HTTP.
     Dropped {
         receiver: Receiver,
         upto: InboxSeq,
@@ -88,9 +90,43 @@ pub enum What {
     Deleted {
         receiver: Receiver,
     },
+    /// No receiver waits for it any more.
     Freed {
         ready: u64,
         holders: Vec<Holder>,
+        /// History or forwards may still need the bytes. `Removed` ends that.
+        is_kept: bool,
+    },
+    Removed {
+        ready: u64,
+        holders: Vec<Holder>,
+    },
+    Retained {
+        receiver: Receiver,
+    },
+    /// It has left the history of this receiver.
+    Trimmed {
+        receiver: Receiver,
+    },
+    /// From one inbox, or from all.
+    Erased {
+        receiver: Option<Receiver>,
+    },
+    /// It is a forward.
+    Forward {
+        original: ImageId,
+        receivers: Vec<Receiver>,
+    },
+    /// The record of a forward that did not count, or of which that is not known.
+    ForwardProposed {
+        source: Receiver,
+        receivers: Vec<String>,
+        is_ignored: bool,
+    },
+    /// Another image shares its bytes.
+    Forwarded {
+        image: ImageId,
+        receivers: Vec<Receiver>,
     },
     /// A holder lost its copy. The image is damaged if no other is left.
     Lost {
@@ -129,16 +165,21 @@ pub struct Waiting {
 /// Description and fingerprint of an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Portrait {
-    /// A snapshot has it only while the image waits for a receiver.
+    /// A snapshot has it only while the cluster has the image.
     pub description: Option<Description>,
     pub fingerprint: Fingerprint,
 }
 
-/// A ready record and the receivers that have not acknowledged it.
+/// A record whose image the cluster still has.
+#[derive(Default)]
 struct Open {
     index: u64,
     holders: Vec<Holder>,
-    waiting: Vec<Receiver>,
+    receivers: Vec<Receiver>,
+    waiting: Vec<Receiver>, // of them
+    retained: Vec<Receiver>,
+    original: ImageId,    // whose bytes it has
+    is_over: bool,        // with a `Freed` event, or before a snapshot
     hinted: Vec<InboxId>, // with a `PerhapsAcked` event
 }
 
@@ -149,6 +190,7 @@ pub struct Life {
     // None: an earlier entry is missing and no snapshot covers it, so places are not known.
     state: Option<State>,
     last: u64,
+    has_history: bool, // when the state was last known
     open: Vec<Open>,
     pub events: Vec<Event>,
     /// From the first ready record that was not refused, or from a snapshot.
@@ -165,6 +207,7 @@ impl Life {
             names: Names::default(),
             state: Some(State::default()),
             last: 0,
+            has_history: false,
             open: Vec::new(),
             events: Vec::new(),
             portrait: None,
@@ -223,6 +266,12 @@ impl Life {
                 };
                 self.on_acked(&at, &[(*inbox, upto)], true);
             }
+            RecordBody::ChangeHistory(HistoryChange { inbox, body: HistoryAction::DeleteWaiting { upto }, .. }) => {
+                let acked = self.state.as_ref().and_then(|state| state.acked_of(*inbox));
+                self.on_acked(&at, &[(*inbox, acked.unwrap_or(*upto))], true);
+            }
+            RecordBody::ChangeHistory(change) => self.on_history(&at, change, outcome),
+            RecordBody::Forward(forward) => self.on_forward(&at, forward),
             RecordBody::Lost(lost) => self.on_lost(&at, lost, outcome),
             RecordBody::Copied(copied) => self.on_copied(&at, copied, outcome),
             RecordBody::ExpireSessions { .. } if was_open == Some(true) && self.is_session_open() == Some(false) => {
@@ -230,6 +279,7 @@ impl Life {
             }
             _ => {}
         }
+        self.settle(&at);
     }
 
     /// Takes a snapshot of the state after the entry `at`.
@@ -239,35 +289,31 @@ impl Life {
             self.notes.push(format!("{gone}: a snapshot covers them"));
         }
         self.last = at.index;
-        let Remembered { sender, is_finished, fingerprint, description, waiting, decided } =
-            state.remembered(self.image);
+        let Remembered { sender, is_finished, fingerprint, description, rows, decided } = state.remembered(self.image);
         if self.sender.is_none() {
             self.sender = sender.map(|sender| sender.to_string());
         }
         if let (None, Some(fingerprint)) = (&self.portrait, fingerprint) {
             self.portrait = Some(Portrait { description, fingerprint });
         }
-        let receiver = |inbox, seq| Receiver { inbox, name: state.name_of(inbox).map(str::to_owned), seq };
-        let waiting: Vec<Waiting> = waiting
-            .into_iter()
-            .map(|waiting| Waiting {
-                ready: waiting.index.0,
-                receivers: waiting.receivers.iter().map(|&(inbox, seq)| receiver(inbox, Some(seq))).collect(),
-                holders: waiting.holders,
+        self.state = Some(state);
+        self.open = rows.iter().map(|row| self.open_of(row)).collect();
+        let waits = rows.iter().filter(|row| !row.waiting.is_empty() && !row.is_erased);
+        let holders =
+            |owner| self.state.as_ref().and_then(|state| state.holders_of(owner)).unwrap_or_default().to_vec();
+        let waiting: Vec<Waiting> = waits
+            .map(|row| Waiting {
+                ready: row.item.index.0,
+                receivers: self.receivers_at(&row.waiting),
+                holders: holders(row.owner),
             })
             .collect();
         let decided = decided.map(|(index, refusal)| (index.0, refusal));
-        let open = waiting.iter().cloned().map(|Waiting { ready, receivers, holders }| Open {
-            index: ready,
-            holders,
-            waiting: receivers,
-            hinted: Vec::new(),
-        });
-        self.open = open.collect();
-        self.state = Some(state);
         if is_finished || !waiting.is_empty() || decided.is_some() {
             self.tell(&at, What::Snapshot { waiting, decided, is_finished });
         }
+        rows.iter().for_each(|row| self.tell_row(&at, row));
+        self.settle(&at);
     }
 
     /// Whether a snapshot of the state after this entry says more than the entries so far.
@@ -315,9 +361,12 @@ impl Life {
     }
 
     fn receiver(&self, inbox: InboxId, index: u64) -> Receiver {
-        let seq = self.state.as_ref().and_then(|state| state.place_of(inbox, LogIndex(index)));
-        let name = self.names.of_inbox(inbox).or_else(|| self.state.as_ref()?.name_of(inbox)).map(str::to_owned);
-        Receiver { inbox, name, seq }
+        let seq = self.state.as_ref().and_then(|state| state.find_place(inbox, LogIndex(index)));
+        Receiver { inbox, name: self.name_of(inbox), seq }
+    }
+
+    fn name_of(&self, inbox: InboxId) -> Option<String> {
+        self.names.of_inbox(inbox).or_else(|| self.state.as_ref()?.name_of(inbox)).map(str::to_owned)
     }
 
     fn on_ready(&mut self, at: &At, ready: &Ready, outcome: Option<Outcome>) {
@@ -340,9 +389,12 @@ impl Life {
         let holders = ready.holders.clone();
         self.open.push(Open {
             index: at.index,
+            original: ready.image,
             holders: holders.clone(),
-            waiting: receivers.clone(),
-            hinted: Vec::new(),
+            receivers: receivers.clone(),
+            // A receiver in another cluster has no place: its outbox waits for it.
+            waiting: receivers.iter().filter(|receiver| receiver.seq.is_some() || self.is_blind()).cloned().collect(),
+            ..Open::default()
         });
         self.tell(at, What::Ready { receivers, holders });
     }
@@ -396,11 +448,7 @@ impl Life {
                     }
                 }
             }
-            if open.waiting.is_empty() {
-                told.push(What::Freed { ready: open.index, holders: open.holders.clone() });
-            }
         }
-        self.open.retain(|open| !open.waiting.is_empty());
         told.into_iter().for_each(|what| self.tell(at, what));
     }
 }

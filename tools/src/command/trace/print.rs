@@ -213,13 +213,33 @@ pub fn told(what: &What) -> String {
         What::Deleted { receiver } => format!("deleted from {} without being received", name(receiver)),
         What::Acked { receiver, upto } => format!("acked by {}, up to place {upto}", name(receiver)),
         What::Dropped { receiver, upto } => {
-            format!("dropped for {}, up to place {upto}: deleted without being received", name(receiver))
+            format!("dropped for {}, up to place {upto}: deleted, or received over HTTP", name(receiver))
         }
         What::PerhapsAcked { receiver, upto } => format!(
             "first acked after it by {}, up to place {upto}: it is not known whether that covers the image",
             name(receiver)
         ),
-        What::Freed { ready, holders: on } => {
+        What::Retained { receiver } => format!("retained by {}", placed(receiver)),
+        What::Trimmed { receiver } => format!("no longer retained by {}", name(receiver)),
+        What::Erased { receiver: Some(receiver) } => format!("erased from {}", name(receiver)),
+        What::Erased { receiver: None } => "erased everywhere; its holders may free".to_owned(),
+        What::Forward { original, receivers } => {
+            format!("a forward for {}; trace {original} for its bytes", list(receivers, placed))
+        }
+        What::ForwardProposed { source, receivers, is_ignored } => {
+            let effect = if *is_ignored { "changed nothing" } else { "its effect is not known" };
+            format!("proposed as a forward from {} for {}: {effect}", placed(source), receivers.join(", "))
+        }
+        What::Forwarded { image, receivers } => format!("forwarded as {image} for {}", list(receivers, placed)),
+        What::Removed { ready, holders: on } if on.is_empty() => format!("removed: nothing needs record {ready}"),
+        What::Removed { ready, holders: on } => {
+            format!("removed: nothing needs record {ready}; {} may free", holders(on))
+        }
+        What::Freed { ready, is_kept: true, .. } => {
+            format!("nobody waits for record {ready}; it stays while history or forwards need it")
+        }
+        What::Freed { ready, holders: on, .. } if on.is_empty() => format!("nobody waits for record {ready}"),
+        What::Freed { ready, holders: on, .. } => {
             format!("freed: all receivers of record {ready} have it; {} may free", holders(on))
         }
         What::Lost { ready, holder, left } if left.is_empty() => {
@@ -312,7 +332,22 @@ fn event_json(Event { at, what }: &Event) -> Value {
         What::PerhapsAcked { receiver, upto } => {
             ("perhaps-acked", json!({ "receiver": receiver_json(receiver), "upto": upto.0 }))
         }
-        What::Freed { ready, holders } => ("freed", json!({ "ready": ready, "holders": holders_json(holders) })),
+        What::Freed { ready, holders, is_kept } => {
+            ("freed", json!({ "ready": ready, "holders": holders_json(holders), "kept": is_kept }))
+        }
+        What::Removed { ready, holders } => ("removed", json!({ "ready": ready, "holders": holders_json(holders) })),
+        What::Retained { receiver } => ("retained", json!({ "receiver": receiver_json(receiver) })),
+        What::Trimmed { receiver } => ("trimmed", json!({ "receiver": receiver_json(receiver) })),
+        What::Erased { receiver } => ("erased", json!({ "receiver": receiver.as_ref().map(receiver_json) })),
+        What::Forward { original, receivers } => {
+            ("forward", json!({ "original": original.to_string(), "receivers": receivers_json(receivers) }))
+        }
+        What::ForwardProposed { source, receivers, is_ignored } => {
+            ("forward-proposed", json!({ "source": receiver_json(source), "to": receivers, "ignored": is_ignored }))
+        }
+        What::Forwarded { image, receivers } => {
+            ("forwarded", json!({ "image": image.to_string(), "receivers": receivers_json(receivers) }))
+        }
         What::Lost { ready, holder, left } => (
             "lost",
             json!({ "ready": ready, "holders": holders_json(&[*holder]), "left": holders_json(left),

@@ -133,8 +133,8 @@ impl Witness {
         let pages = PageFolder::list(&self.view.snapshots_dir()).map_err(|error| error.to_string())?;
         let (mark, mut state) =
             load(bytes, self.cluster.unwrap_or(header.cluster), &pages).map_err(|error| error.to_string())?;
-        for waiting in state.remembered(image).waiting {
-            describe(&mut state, waiting.described..=waiting.described, &pages).map_err(|error| error.to_string())?;
+        for row in state.remembered(image).rows {
+            describe(&mut state, row.described..=row.described, &pages).map_err(|error| error.to_string())?;
         }
         Ok((mark, state))
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::description::Description;
-use proto::ids::LogIndex;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::pages::{HoldersItem, PartiesItem};
 use proto::snapshot::{PIECE_ITEMS_MAX, Piece, UndeliveredItem};
 
@@ -88,23 +88,76 @@ pub(crate) fn texts_of(page: &[u8]) -> Option<Texts> {
     Texts::decode(page.strip_prefix(&[DESCRIPTIONS])?)
 }
 
-/// The images that pages tell of without their root. Some may have been received since. What `pieces` do not tell is empty.
-pub fn images_in(pages: impl Iterator<Item = Vec<u8>>, pieces: &[Piece]) -> Vec<UndeliveredItem> {
+/// The row of an image that waits, is retained, or has the bytes of a forward.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredImage {
+    /// A forward has no holders, and the description of its owner.
+    pub item: UndeliveredItem,
+    /// The record with its description.
+    pub described: LogIndex,
+    /// The one with its bytes.
+    pub owner: LogIndex,
+    /// Its bytes were erased.
+    pub is_erased: bool,
+    /// Some receivers retain it, and none waits for it.
+    pub is_only_retained: bool,
+    /// The places at which it waits.
+    pub waiting: Vec<(InboxId, InboxSeq)>,
+    /// Those at which it is retained.
+    pub retained: Vec<(InboxId, InboxSeq)>,
+}
+
+impl StoredImage {
+    /// Without its places.
+    pub(super) fn new(index: LogIndex, ready: &ReadyState, description: Option<Description>) -> StoredImage {
+        StoredImage {
+            item: undelivered_item(index, ready, description),
+            described: ready.described,
+            owner: ready.owner,
+            is_erased: ready.is_erased,
+            is_only_retained: ready.left == 0 && ready.kept > 0,
+            waiting: Vec::new(),
+            retained: Vec::new(),
+        }
+    }
+}
+
+/// The images that pages tell of without their root, ascending. Some may have left their places since. What `pieces` do not tell is
+/// empty. Of two pages with one row, the later one counts.
+pub fn images_in(pages: impl Iterator<Item = Vec<u8>>, pieces: &[Piece]) -> Vec<StoredImage> {
     let mut rows = Table::<1, COLUMNS>::default();
+    let mut waiting = Table::<2, 3>::default(); // record, inbox, place
+    let mut retained = Table::<2, 3>::default();
     let mut descriptions = BTreeMap::new();
     for page in pages {
         descriptions.extend(texts_of(&page).iter().flat_map(Texts::all));
-        let found = page.strip_prefix(&[IMAGES]).and_then(|bytes| Table::<1, COLUMNS>::default().push_page(bytes));
-        found.into_iter().flat_map(|(_, rows)| rows).for_each(|row| _ = rows.insert(row));
+        rows_in::<1, COLUMNS>(IMAGES, &page).for_each(|row| _ = rows.insert(row));
+        rows_in::<2, 3>(PLACES, &page).for_each(|[inbox, place, record]| _ = waiting.insert([record, inbox, place]));
+        for [inbox, place, record, ..] in rows_in::<2, 5>(RETAINED, &page) {
+            waiting.remove([record, inbox]);
+            retained.insert([record, inbox, place]);
+        }
     }
     let items = pieces.iter().flat_map(|piece| &piece.parties);
     let mut parties: BTreeMap<u64, Parties> =
         items.map(|item| (item.number, (item.sender.clone(), item.receivers[..].into()))).collect();
     let item = |row: image_rows::ImageRow| {
         let ready = image_rows::decode(row, parties.entry(row[PARTIES]).or_default(), Arc::default());
-        undelivered_item(LogIndex(row[0]), &ready, descriptions.get(&ready.described).cloned())
+        let places = |table: &Table<2, 3>| {
+            table
+                .range([row[0], 0], [row[0], u64::MAX])
+                .map(|[_, inbox, place]| (InboxId(inbox), InboxSeq(place)))
+                .collect()
+        };
+        let stored = StoredImage::new(LogIndex(row[0]), &ready, descriptions.get(&ready.described).cloned());
+        StoredImage { waiting: places(&waiting), retained: places(&retained), ..stored }
     };
     rows.from([0]).map(item).collect()
+}
+
+fn rows_in<const K: usize, const N: usize>(kind: u8, page: &[u8]) -> impl Iterator<Item = [u64; N]> {
+    let found = page.strip_prefix(&[kind]).and_then(|bytes| Table::<K, N>::default().push_page(bytes));
+    found.into_iter().flat_map(|(_, rows)| rows)
 }
 
 pub(super) fn undelivered_item(

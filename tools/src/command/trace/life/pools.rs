@@ -4,6 +4,7 @@ use proto::pools::{InboxAction, InboxChange, Work};
 use proto::record::{Record, RecordBody};
 
 use super::{At, Life, Receiver, What};
+use crate::command::log::history::id_of;
 
 /// For each receiver that waits: what workers have done with the image.
 pub(super) type Standings = Vec<(Receiver, Option<Work>)>;
@@ -14,6 +15,7 @@ impl Life {
         let may_change = match record.map(|record| &record.body) {
             Some(RecordBody::ChangeInbox(..)) => true,
             Some(RecordBody::Ready(ready)) => ready.input.is_some(),
+            Some(RecordBody::Forward(forward)) => forward.finishes,
             _ => false,
         };
         let waiting = self.open.iter().filter(|_| may_change).flat_map(|open| &open.waiting);
@@ -40,6 +42,7 @@ impl Life {
         self.open.iter_mut().for_each(|open| open.waiting.retain(|waiting| *waiting != receiver));
         let what = match record {
             RecordBody::Ready(ready) => What::Done { receiver, result: Some(ready.image) },
+            RecordBody::Forward(forward) => What::Done { receiver, result: Some(id_of(forward)) },
             RecordBody::ChangeInbox(
                 InboxChange {
                     body: InboxAction::Tidy { .. } | InboxAction::Discard { is_received: false, .. }, ..
@@ -49,8 +52,5 @@ impl Life {
             _ => What::Done { receiver, result: None },
         };
         self.tell(at, what);
-        for open in self.open.extract_if(.., |open| open.waiting.is_empty()).collect::<Vec<_>>() {
-            self.tell(at, What::Freed { ready: open.index, holders: open.holders });
-        }
     }
 }

@@ -1,0 +1,182 @@
+//! Retained, forwarded and erased images in the files of stopped nodes.
+
+use std::fs;
+
+use client::{Inbox, Routing};
+use logic::group::log::Reader;
+use proto::ids::InboxSeq;
+use serde_json::{Value, json};
+
+use super::site::{Pictures, Saved, Site, flip, lines, overwrite, shell, text};
+use crate::setup::PATIENCE;
+
+fn pictures(receiver: &str, numbers: &[u8]) -> Pictures {
+    numbers.iter().map(|number| (receiver.to_owned(), format!("old/{number}.png"))).collect()
+}
+
+/// Of `old`, 0 has only a forward, 1 is retained and forwarded, 2 is retained, and 3 is erased with its forward. 4 is erased from
+/// `gallery` only. `new/1.png` is erased, and keeps its place. Returns the ids of the five, and of the forward of 1.
+fn with_history(site: &mut Site) -> Vec<String> {
+    site.send("old", &["gallery"], &[1000; 5]);
+    site.receive("gallery");
+    site.send("new", &["album"], &[1000; 2]);
+    let mut found = Vec::from_iter((0..5).map(|number| site.find("gallery", &format!("old/{number}.png"))));
+    for (path, receiver) in
+        [("old/0.png", "album"), ("old/1.png", "detect"), ("old/3.png", "album"), ("old/4.png", "album")]
+    {
+        site.forward("gallery", path, receiver);
+    }
+    let mut client = site.client();
+    let gallery = client.inbox("gallery").unwrap();
+    client.delete_retained(&gallery, InboxSeq(1)).unwrap();
+    assert!(client.erase_in(&gallery, &found[4]).unwrap());
+    site.erase("gallery", "old/3.png");
+    site.erase("album", "new/1.png");
+    found.push(site.find("detect", "old/1.png"));
+    found.iter().map(|found| found.image.to_string()).collect()
+}
+
+fn has_bytes(saved: &Saved, path: &str) -> bool {
+    saved.all.iter().any(|(_, other)| other == path)
+}
+
+/// The events of an image, without those of its session.
+fn story(site: &Site, image: &str) -> String {
+    let told: Value =
+        serde_json::from_str(&site.helio(&["trace", image, "--data", "node1", "--json"]).ok().stdout).unwrap();
+    let kinds = told["events"].as_array().unwrap().iter().map(|event| event["event"].as_str().unwrap());
+    Vec::from_iter(
+        kinds.filter(|kind| !["session", "session-ended", "snapshot", "ignored", "forward-proposed"].contains(kind)),
+    )
+    .join(" ")
+}
+
+fn check_intact(site: &Site) {
+    let saved = site.salvage(&site.directories(), &[]);
+    assert!(saved.all == site.waiting && saved.certain == site.waiting, "{saved:?}");
+    assert!(saved.ran.ok().stderr.contains("2 received pictures"));
+    let saved = site.salvage(&site.directories(), &["--retained"]);
+    assert_eq!(saved.all, &site.waiting | &pictures("gallery", &[1, 2]));
+    for line in lines(&saved.ran.ok().stdout) {
+        assert_eq!(line["retained"], line["receiver"] == "gallery", "{line}");
+        assert_eq!(line["origin"] == "camera", line["sender"] == "operator", "{line}");
+    }
+}
+
+#[test]
+fn forwards_are_saved_retained_images_on_request_and_erased_ones_never() {
+    let mut site = Site::new(1);
+    let ids = with_history(&mut site);
+    site.stop();
+    check_intact(&site);
+    let saved = site.salvage(&site.directories(), &["--all"]);
+    assert_eq!(saved.all, &site.waiting | &pictures("gallery", &[0, 1, 2]));
+    let new = Site::bare(1);
+    new.helio(&["salvage", text(&site.path("node1")), "--all", "--progress", "progress"]).ok();
+    assert_eq!(["gallery", "album", "detect"].map(|name| new.client().inbox(name).unwrap().images), [3, 3, 1]);
+    assert_eq!(new.find("detect", "old/1.png").description.details().origin(), Some("camera"));
+    assert!(new.client().peek("detect", InboxSeq(1), 0).unwrap() == site.sent["old/1.png"]);
+
+    site.start(&[1]);
+    (0..3).for_each(|_| site.fill_log());
+    site.stop();
+    assert!(!site.path("node1/log/0000000000000001.seg").exists(), "only snapshots are left");
+    check_intact(&site);
+    assert!(!has_bytes(&site.salvage(&site.directories(), &["--all"]), "new/1.png"));
+    assert_eq!([0, 1, 5].map(|at| story(&site, &ids[at])), ["forwarded", "forwarded retained", "forward"]);
+    assert!(site.helio(&["snapshot", "inspect", "node1"]).ok().stdout.contains(" 2 retained"));
+
+    shell(&site.path("node1/snapshots"), "rm *.snap");
+    let out = lines(&site.helio(&["salvage", "node1", "--dry-run", "--json"]).stdout);
+    let count = |path| out.iter().filter(|line| line["path"] == path && line["outcome"] == "intact").count();
+    assert_eq!(["old/1.png", "old/2.png", "new/0.png", "new/1.png"].map(count), [1, 0, 1, 0], "{out:#?}");
+}
+
+#[test]
+fn lost_record_neither_hides_a_forward_nor_brings_back_an_erased_image() {
+    let mut site = Site::new(1);
+    with_history(&mut site);
+    // Forwards take places, so that the next acknowledgement could seem to cover `last`.
+    site.send("more", &["detect"], &[1000; 3]);
+    (0..3).for_each(|number| site.forward("detect", &format!("more/{number}.png"), "gallery"));
+    site.send("last", &["gallery"], &[9000]);
+    let mut inbox = Inbox::open(site.cluster.options(Routing::Any, PATIENCE), "gallery").unwrap();
+    (0..3).for_each(|_| _ = inbox.receive(PATIENCE).unwrap());
+    inbox.acknowledge(InboxSeq(8)).and_then(|()| inbox.flush(PATIENCE)).unwrap();
+    drop(inbox);
+    site.stop();
+    let path = site.path("node1/log/0000000000000001.seg");
+    let bytes = fs::read(&path).unwrap();
+    for found in Reader::new(&bytes).unwrap().resync(0) {
+        let record = format!("{:?}", proto::codec::decode_record(found.payload));
+        if !["Register", "Ready", "Forward", "ChangeHistory"].iter().any(|kind| record.contains(kind)) {
+            continue;
+        }
+        let at = found.offset as usize;
+        overwrite(&path, at, &[!bytes[at]]);
+        let flags: &[&str] = if record.contains("Forward") { &["--all"] } else { &[] };
+        let saved = site.salvage(&site.directories(), flags);
+        assert!(site.waiting.iter().all(|(_, path)| has_bytes(&saved, path)), "{record}: {saved:?}");
+        assert!(saved.certain.iter().all(|(_, path)| path != "old/2.png"), "{record}: {saved:?}");
+        let is_erased = |path| saved.ran.stdout.contains(path) || has_bytes(&saved, path);
+        assert!(record.contains("Erase") || !is_erased("old/3.png") && !is_erased("new/1.png"), "{record}: {saved:?}");
+        overwrite(&path, at, &[bytes[at]]);
+    }
+}
+
+#[test]
+fn erasing_counts_for_a_stale_directory_but_not_for_other_bytes_under_that_id() {
+    let mut site = Site::new(1);
+    site.stop();
+    shell(&site.path(""), "cp -r node1 backup");
+    site.start(&[1]);
+    site.send("first", &["gallery"], &[1000]);
+    site.stop();
+    shell(&site.path(""), "mkdir other; mv node1/core-0 other; rm -r node1; mv backup node1");
+    site.start(&[1]);
+    site.send("second", &["gallery"], &[1000]);
+    site.stop();
+    shell(&site.path(""), "cp -r node1 stale");
+    site.start(&[1]);
+    site.erase("gallery", "second/0.png");
+    site.stop();
+    let saved = site.salvage(&["node1", "other", "stale"].map(|name| site.path(name)), &["--all"]);
+    assert_eq!(Vec::from_iter(saved.all), [("unknown".to_owned(), "first/0.png".to_owned())]);
+}
+
+#[test]
+fn name_that_one_directory_has_lost_does_not_double_its_picture() {
+    let mut site = Site::new(1);
+    with_history(&mut site);
+    (0..3).for_each(|_| site.fill_log());
+    site.stop();
+    shell(&site.path(""), "cp -r node1 twin");
+    assert!(flip(&site.path("twin/snapshots"), b"old/0.png", 0) > 1);
+    let saved = site.salvage(&[site.path("node1"), site.path("twin")], &[]);
+    assert!(saved.all == site.waiting && saved.ran.code == 0, "{saved:?}");
+}
+
+#[test]
+fn log_and_trace_show_history() {
+    let mut site = Site::new(1);
+    let ids = with_history(&mut site);
+    site.receive("detect");
+    let mut client = site.client();
+    let album = client.inbox("album").unwrap();
+    client.delete_waiting(&album, InboxSeq(3)).unwrap();
+    site.stop();
+    let ends = [" forwarded trimmed removed", " forwarded", "", " forwarded erased", " forwarded erased"];
+    for (image, end) in ids.iter().zip(ends) {
+        assert_eq!(story(&site, image), format!("ready acked retained freed{end}"));
+    }
+    assert_eq!(story(&site, &ids[5]), "forward leased done retained freed");
+    let last = |filter: &[&str]| {
+        let entries = lines(&site.helio(&[&["log", "dump", "node1", "--json"], filter].concat()).ok().stdout);
+        entries.last().unwrap()["record"]["body"].clone()
+    };
+    assert_eq!(last(&["--image", &ids[5]])["to"], json!(["detect"]));
+    assert_eq!(last(&["--kind", "forward", "--client", "detect"])["image"], ids[5]);
+    assert_eq!(last(&["--image", &ids[3]])["action"], "erase");
+    assert_eq!(last(&["--kind", "history", "--client", "gallery"])["image"], ids[4]);
+    assert_eq!(last(&["--kind", "dropped"])["upto"], 3);
+}

@@ -1,0 +1,70 @@
+//! Forwards and changes of history, as the inspector shows them. Which images they concern is not in the records: `helio trace` knows.
+
+use proto::history::{Forward, HistoryAction, HistoryChange, Retention};
+use proto::ids::{ImageId, Sequence};
+use serde_json::{Value, json};
+
+/// The id that a forward gets if it counts.
+pub fn id_of(forward: &Forward) -> ImageId {
+    ImageId { session: forward.session, sequence: Sequence(forward.source.1.0) }
+}
+
+pub fn text_of_forward(forward: &Forward) -> String {
+    let Forward { source: (inbox, place), receivers, finishes, .. } = forward;
+    let finishes = if *finishes { ", as its result" } else { "" };
+    format!("forward {} of place {place} in {inbox} for {receivers:?}{finishes}", id_of(forward))
+}
+
+pub fn json_of_forward(forward: &Forward) -> Value {
+    let Forward { source: (inbox, place), previous, receivers, finishes, .. } = forward;
+    json!({
+        "image": id_of(forward).to_string(), "source": { "inbox": inbox.0, "place": place.0 }, "previous": previous.0,
+        "to": receivers, "finishes": finishes,
+    })
+}
+
+pub fn text_of(change: &HistoryChange) -> String {
+    let what = match change.body {
+        HistoryAction::Retain { retention: None } => "retains as the cluster does by default".to_owned(),
+        HistoryAction::Retain { retention: Some(retention) } => format!("retains {}", text_of_retention(retention)),
+        HistoryAction::RetainByDefault { for_ms } => {
+            format!("retains {} by default", text_of_retention(Retention::new(Some(for_ms), None)))
+        }
+        HistoryAction::DeleteWaiting { upto } => format!("waiting images up to place {upto} are deleted"),
+        HistoryAction::DeleteRetained { upto } => format!("retained images up to place {upto} are deleted"),
+        HistoryAction::Erase { record, original } => format!("record {record} is erased, with the bytes of {original}"),
+        HistoryAction::Trim { bytes: 0 } => "history is trimmed to its limits".to_owned(),
+        HistoryAction::Trim { bytes } => format!("history is trimmed, and gives up {bytes} bytes"),
+    };
+    if change.name.is_empty() { format!("cluster: {what}") } else { format!("inbox {:?}: {what}", change.name) }
+}
+
+pub fn json_of(change: &HistoryChange) -> Value {
+    let mut body = match change.body {
+        HistoryAction::Retain { retention } => {
+            let limits = retention.map(|retention| json!({ "for_ms": retention.for_ms, "bytes": retention.bytes }));
+            json!({ "action": "retain", "retention": limits })
+        }
+        HistoryAction::RetainByDefault { for_ms } => json!({ "action": "retain-by-default", "for_ms": for_ms }),
+        // Its kind is `dropped`, whose records have these fields.
+        HistoryAction::DeleteWaiting { upto } => {
+            json!({ "action": "delete-waiting", "upto": upto.0, "unregister": false })
+        }
+        HistoryAction::DeleteRetained { upto } => json!({ "action": "delete-retained", "upto": upto.0 }),
+        HistoryAction::Erase { record, original } => {
+            json!({ "action": "erase", "record": record.0, "image": original.to_string() })
+        }
+        HistoryAction::Trim { bytes } => json!({ "action": "trim", "bytes": bytes }),
+    };
+    body["name"] = json!(change.name);
+    body["inbox"] = json!(change.inbox.0);
+    body
+}
+
+fn text_of_retention(retention: Retention) -> String {
+    if retention.is_off() {
+        return "nothing".to_owned();
+    }
+    let bytes = retention.bytes.map(|bytes| format!("up to {bytes} bytes ")).unwrap_or_default();
+    bytes + &retention.for_ms.map_or("for ever".to_owned(), |for_ms| format!("for {for_ms} ms"))
+}

@@ -1,0 +1,49 @@
+//! What the log of one directory says is erased, also before its snapshot and past its gaps.
+//!
+//! A record names an id, which another history may have used for other bytes. So only this directory says which bytes are meant, and
+//! records past a fork do not count.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::history::{HistoryAction, HistoryChange};
+use proto::ids::ObjectId;
+use proto::record::RecordBody;
+
+use super::history::{History, Need};
+use super::log::Log;
+
+/// `held` are the objects of which the directory or its drives have chunks.
+pub fn note(history: &mut History, log: &Log, held: impl Iterator<Item = ObjectId>) {
+    let mut everywhere = BTreeMap::new(); // each with the index of its last record
+    let mut in_one_inbox = BTreeMap::new();
+    for (&index, entry) in log.entries.range(..log.fork.unwrap_or(u64::MAX)) {
+        if let Some(RecordBody::ChangeHistory(change)) = entry.record().map(|record| record.body)
+            && let HistoryChange { name, inbox, body: HistoryAction::Erase { record, original } } = change
+        {
+            if name.is_empty() {
+                everywhere.insert(original, index);
+            } else {
+                in_one_inbox.insert((inbox, record.0, original), index);
+            }
+        }
+    }
+    let mut recorded = BTreeSet::new();
+    for (key, standing) in &mut history.images {
+        let image = &standing.image;
+        // If an image has kept its place, the record was refused, or its row has the mark.
+        let counts = |index: &u64| *index > image.index && (*index > history.exact_upto || standing.place.is_none());
+        if let Some(index) = everywhere.get(&image.original) {
+            recorded.insert(image.original);
+            history.erased.extend(counts(index).then(|| image.bytes()));
+        }
+        // An ordered inbox refuses to erase an image that waits behind others.
+        let is_pool = history.receivers.get(&key.inbox).is_some_and(|receiver| receiver.is_pool);
+        let is_possible = is_pool || standing.need < Need::Doubtful;
+        if is_possible && in_one_inbox.get(&(key.inbox, image.index, image.original)).is_some_and(counts) {
+            standing.need = Need::Erased;
+        }
+    }
+    history
+        .erased
+        .extend(held.filter(|object| everywhere.contains_key(&object.image) && !recorded.contains(&object.image)));
+}

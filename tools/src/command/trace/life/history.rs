@@ -1,0 +1,138 @@
+//! How long the image stays after it was received, who shares its bytes, and whether it is erased.
+
+use logic::group::state::{Outcome, StoredImage};
+use proto::history::{Forward, HistoryAction, HistoryChange};
+use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex};
+use proto::versions::Version;
+
+use super::{At, Life, Open, Portrait, Receiver, What};
+use crate::command::log::history::id_of;
+
+impl Life {
+    pub(super) fn on_forward(&mut self, at: &At, forward: &Forward) {
+        let index = LogIndex(at.index);
+        let is_own = id_of(forward) == self.image;
+        match self.state.as_ref().and_then(|state| state.stored_image(index)) {
+            Some(row) if is_own => {
+                let description = Some(row.item.description.clone()).filter(|known| !known.name().is_empty());
+                self.portrait = Some(Portrait { description, fingerprint: row.item.fingerprint });
+                self.sender.get_or_insert_with(|| row.item.sender.to_string());
+                self.open.push(self.open_of(&row));
+                self.tell_row(at, &row);
+            }
+            Some(row) if self.original_of(&row) == self.image || self.has_place(forward.source) => {
+                self.tell(at, self.forwarded(&row));
+            }
+            None if is_own => {
+                let source = self.receivers_at(&[forward.source]).remove(0);
+                let receivers = forward.receivers.clone();
+                self.tell(at, What::ForwardProposed { source, receivers, is_ignored: !self.is_blind() });
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn on_history(&mut self, at: &At, change: &HistoryChange, outcome: Option<Outcome>) {
+        let HistoryAction::Erase { record, original } = change.body else { return };
+        if matches!(outcome, Some(Outcome::Inbox(Err(_), _))) {
+            return;
+        }
+        if change.name.is_empty() {
+            if original == self.image || self.open.iter().any(|open| open.original == original) {
+                self.on_erased(at);
+            }
+        } else if let Some(open) = self.open.iter_mut().find(|open| open.index == record.0) {
+            let is_there = |receiver: &mut Receiver| receiver.inbox == change.inbox;
+            let receiver = open.waiting.extract_if(.., is_there).chain(open.retained.extract_if(.., is_there)).next();
+            if receiver.is_some() {
+                self.tell(at, What::Erased { receiver });
+            }
+        }
+    }
+
+    /// Tells what has entered and left history, and when nobody waits or needs the bytes any more.
+    pub(super) fn settle(&mut self, at: &At) {
+        let state = self.state.as_ref();
+        self.has_history = state.map_or(self.has_history, |state| state.enabled() >= Version::HISTORY);
+        let mut told = Vec::new();
+        self.open.retain_mut(|open| {
+            if let Some(state) = state {
+                let is_retained = |at: &Receiver| at.seq.is_some_and(|place| state.is_retained(at.inbox, place));
+                told.extend(
+                    open.retained.extract_if(.., |at| !is_retained(at)).map(|receiver| What::Trimmed { receiver }),
+                );
+                for receiver in &open.receivers {
+                    if is_retained(receiver) && !open.retained.contains(receiver) {
+                        open.retained.push(receiver.clone());
+                        told.push(What::Retained { receiver: receiver.clone() });
+                    }
+                }
+            }
+            if !open.waiting.is_empty() {
+                return true;
+            }
+            let ready = open.index;
+            let is_kept = state.map_or(self.has_history, |state| state.holders_of(LogIndex(ready)).is_some());
+            if !std::mem::replace(&mut open.is_over, true) {
+                told.push(What::Freed { ready, holders: open.holders.clone(), is_kept });
+            } else if !is_kept {
+                told.push(What::Removed { ready, holders: open.holders.clone() });
+            }
+            is_kept
+        });
+        told.into_iter().for_each(|what| self.tell(at, what));
+    }
+
+    /// Tells what a row of the image says beside its places.
+    pub(super) fn tell_row(&mut self, at: &At, row: &StoredImage) {
+        if row.is_erased {
+            return self.on_erased(at);
+        }
+        if row.owner != row.item.index {
+            self.tell(at, What::Forward { original: self.original_of(row), receivers: self.receivers_of(row) });
+        }
+        let forwards = self.state.iter().flat_map(|state| state.stored_forwards(row.item.index));
+        let told: Vec<What> = forwards.map(|forward| self.forwarded(&forward)).collect();
+        told.into_iter().for_each(|what| self.tell(at, what));
+    }
+
+    pub(super) fn open_of(&self, row: &StoredImage) -> Open {
+        Open {
+            index: row.item.index.0,
+            original: self.original_of(row),
+            holders: row.item.holders.clone(),
+            receivers: self.receivers_of(row),
+            waiting: self.receivers_at(&row.waiting),
+            is_over: row.waiting.is_empty(),
+            ..Open::default()
+        }
+    }
+
+    pub(super) fn receivers_at(&self, places: &[(InboxId, InboxSeq)]) -> Vec<Receiver> {
+        places.iter().map(|&(inbox, place)| Receiver { inbox, name: self.name_of(inbox), seq: Some(place) }).collect()
+    }
+
+    fn on_erased(&mut self, at: &At) {
+        self.open.clear();
+        let erased = What::Erased { receiver: None };
+        if self.events.iter().all(|event| event.what != erased) {
+            self.tell(at, erased);
+        }
+    }
+
+    fn has_place(&self, (inbox, place): (InboxId, InboxSeq)) -> bool {
+        self.open.iter().flat_map(|open| &open.receivers).any(|at| at.inbox == inbox && at.seq == Some(place))
+    }
+
+    fn forwarded(&self, row: &StoredImage) -> What {
+        What::Forwarded { image: row.item.image, receivers: self.receivers_of(row) }
+    }
+
+    fn receivers_of(&self, row: &StoredImage) -> Vec<Receiver> {
+        row.item.receivers.iter().map(|&inbox| self.receiver(inbox, row.item.index.0)).collect()
+    }
+
+    fn original_of(&self, row: &StoredImage) -> ImageId {
+        self.state.as_ref().and_then(|state| state.image_at(row.owner)).map_or(row.item.image, |(image, _)| image)
+    }
+}
