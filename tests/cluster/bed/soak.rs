@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use cluster::{Problem, problem};
 use proto::ids::NodeId;
+use proto::versions::Version;
 
 use self::flows::Plan;
 use self::meter::{Meter, Route};
@@ -56,6 +57,12 @@ pub fn soak(bed: &Bed) -> Result<String, Problem> {
     east.start_all()?;
     west.link_to(&east)?;
     east.link_to(&west)?;
+    // History would grow throughout, and hide a leak.
+    for nodes in [&west, &east] {
+        if nodes.status(1)?.version >= Version::HISTORY {
+            nodes.administrator().run(&["cluster", "set", "--retain-for", "off"])?;
+        }
+    }
 
     let meter = Meter::new();
     let shelves = Shelves::fill(&mut west, &site, &meter)?;

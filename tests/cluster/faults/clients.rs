@@ -189,6 +189,7 @@ pub fn killed_clients(case: &mut Case) -> Result<(), Problem> {
     let mut setup = case.setup(3, Vec::new());
     setup.settings.push(UPLOAD_IDLE.to_owned());
     let mut cluster = case.start(setup)?;
+    cluster.stop_retaining()?;
     register(&cluster, &["gallery".to_owned()])?;
     let (sent, out) = (case.path("sent"), case.path("received"));
     for folder in [&sent, &out] {

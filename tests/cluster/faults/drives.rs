@@ -188,6 +188,7 @@ pub fn read_errors(case: &mut Case) -> Result<(), Problem> {
 
     site.mount(false)?;
     site.start(&[])?;
+    site.cluster.stop_retaining()?;
     site.cluster.wait_for("received images are freed", PATIENCE, |cluster| {
         match cluster.status(1)?.drives[1].image_bytes {
             0 => Ok(()),

@@ -25,6 +25,7 @@ mod partitions;
 mod pools;
 mod power;
 mod receivers;
+mod replay;
 mod report;
 mod rot;
 mod verdict;
@@ -104,13 +105,14 @@ enum PartName {
     Rot,
     Members,
     Pools,
+    Replay,
     WatchedFolder,
     WatchedDrives,
 }
 
 type Run = fn(&mut Case) -> Result<(), Problem>;
 
-const PARTS: [(PartName, &str, Run); 20] = [
+const PARTS: [(PartName, &str, Run); 21] = [
     (PartName::Kills, "kills", kills::kills),
     (PartName::Pauses, "pauses", kills::pauses),
     (PartName::Partitions, "partitions", partitions::partitions),
@@ -129,6 +131,7 @@ const PARTS: [(PartName, &str, Run); 20] = [
     (PartName::Rot, "rot", rot::rot),
     (PartName::Members, "members", members::members),
     (PartName::Pools, "pools", pools::pools),
+    (PartName::Replay, "replay", replay::replay),
     (PartName::WatchedFolder, "watched-folder", watched::folder),
     (PartName::WatchedDrives, "watched-drives", watched::drives),
 ];

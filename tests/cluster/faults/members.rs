@@ -178,7 +178,7 @@ fn settle(shelf: &mut Ledger, flying: &mut Flying) -> Result<(), Problem> {
 }
 
 /// A node and its disk are gone, and the operator says so.
-fn destroy(case: &mut Case, cluster: &mut Cluster, victim: u64) -> Result<(), Problem> {
+pub fn destroy(case: &mut Case, cluster: &mut Cluster, victim: u64) -> Result<(), Problem> {
     cluster.kill(victim)?;
     fs::remove_dir_all(cluster.data_path(victim)).map_err(problem("cannot remove a data directory"))?;
     case.count("a node lost with its disk");

@@ -5,6 +5,7 @@
 
 mod drives;
 mod files;
+mod history;
 mod mounts;
 mod nodes;
 mod remedies;
@@ -27,7 +28,10 @@ const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
 /// A name, the bytes of the filesystem, and what runs on it.
 type Test = (&'static str, u64, fn(&Path));
 
-const TESTS: [Test; 8] = [
+const TESTS: [Test; 11] = [
+    ("ten_volumes_pass_through_default_history_without_a_refusal", history::FILESYSTEM_BYTES, history::passing),
+    ("default_history_gives_way_to_a_backlog", history::FILESYSTEM_BYTES, history::yielding),
+    ("retention_set_by_hand_is_kept_and_new_images_are_refused", history::FILESYSTEM_BYTES, history::kept),
     ("dropping_images_or_enlarging_the_filesystem_makes_room", remedies::FILESYSTEM_BYTES, remedies::make_room),
     ("nothing_is_received_into_a_folder_whose_mount_has_changed", mounts::FILESYSTEM_BYTES, mounts::changed),
     ("bare_mount_point_is_refused_until_the_user_accepts_it", mounts::FILESYSTEM_BYTES, mounts::bare),

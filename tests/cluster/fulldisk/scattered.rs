@@ -15,6 +15,7 @@ pub fn run(folder: &Path) {
     setup.nodes = 1;
     setup.parent = Some(folder.to_owned());
     let mut cluster = Cluster::start(setup).unwrap();
+    cluster.stop_retaining().unwrap();
     register(&cluster, &["fast", "slow"]);
     let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
     let mut ledger = Ledger::new();
