@@ -116,6 +116,10 @@ def start_helio(servers: Servers, program: Path) -> None:
         servers.spawn(program, "node", f"--id={at + 1}", f"--data={servers.folder}/node{at}", *members, *flags)
     servers.wait_for_ports()
     servers.wait_until(lambda: servers.succeeds(program, "status", "--nodes", servers.addresses()))
+    # The peers keep nothing that was received either. A release has no history, and no such flag.
+    no_history = ["cluster", "set", "--retain-for", "off"]
+    if servers.succeeds(program, *no_history, "--help"):
+        servers.wait_until(lambda: servers.succeeds(program, *no_history, "--nodes", servers.addresses()))
     if servers.system == "s3":
         servers.wait_until(lambda: servers.succeeds(program, "register", "images", "--pool", "--nodes", servers.addresses()))
         servers.ports = [door]

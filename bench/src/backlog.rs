@@ -3,7 +3,6 @@
 
 mod starts;
 
-use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use ::node::units;
 use clap::Args;
-use client::{Client, Image, Inbox, MemorySource, Options, PendingImage, ProbeLoad, ProbePlan, Routing, Sender};
+use client::{Client, Inbox, Options, ProbeLoad, ProbePlan, Routing};
 use cluster::Cluster;
 use hdrhistogram::Histogram;
 use proto::client::{NodeStatus, Target};
-use proto::description::{Description, Details, DetailsError};
 
+use crate::filling::{Filling, Progress};
 use crate::load::Snapshot;
 use crate::node;
 use crate::numbers::{at_us, histogram, median, record, round, table};
@@ -108,7 +107,7 @@ fn start(arguments: &BacklogArguments, names: &[String]) -> Result<Cluster, Stri
     if arguments.helio.is_some() {
         setup.program = node::helio(arguments.helio.as_deref())?;
     }
-    let cluster = Cluster::start(setup).map_err(text)?;
+    let cluster = node::start(setup)?;
     let mut client = Client::new(options(&cluster)).map_err(text)?;
     names.iter().try_for_each(|name| client.register(name).map(drop)).map_err(text)?;
     Ok(cluster)
@@ -181,85 +180,9 @@ fn processes(cluster: &mut Cluster) -> Vec<u32> {
     processes
 }
 
-/// Prints the progress towards `all` on the terminal until it is dropped.
-struct Progress {
-    is_over: Arc<AtomicBool>,
-    thread: Option<thread::JoinHandle<()>>,
-}
-
-impl Progress {
-    fn of(what: &'static str, all: u64, count: &Arc<AtomicU64>) -> Progress {
-        let (is_over, count) = (Arc::new(AtomicBool::new(false)), count.clone());
-        let told = is_over.clone();
-        let thread = thread::spawn(move || {
-            let started = Instant::now();
-            while !told.load(Ordering::Relaxed) {
-                thread::park_timeout(Duration::from_secs(5));
-                let done = count.load(Ordering::Relaxed);
-                let rate = done as f64 / started.elapsed().as_secs_f64();
-                eprintln!("{what}: {done} of {all}, {rate:.0}/s");
-            }
-        });
-        Progress { is_over, thread: Some(thread) }
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            thread.thread().unpark();
-            let _ = thread.join();
-        }
-    }
-}
-
-/// Sends so many images and waits until they are accepted. Returns their rate, and the p99 of their wait in milliseconds.
 fn fill(cluster: &Cluster, arguments: &BacklogArguments, names: &[String], all: u64) -> Result<(f64, f64), String> {
-    let count = Arc::new(AtomicU64::new(0));
-    let _progress = Progress::of("accepted", all, &count);
-    let started = Instant::now();
-    let senders = arguments.senders.max(1);
-    let options = options(cluster);
-    let work = |number: u64| -> Result<Histogram<u64>, String> {
-        let images = all / senders + u64::from(number < all % senders);
-        let sender = Sender::connect(options.clone(), &format!("sender-{number}")).map_err(text)?;
-        let mut pending: VecDeque<(PendingImage, Instant)> = VecDeque::new();
-        let mut waits = histogram();
-        for image in 0..images {
-            // Equal checksums would pack better than real ones.
-            let mut bytes = vec![number as u8; arguments.size.max(1)];
-            bytes.iter_mut().zip(image.to_le_bytes()).for_each(|(byte, other)| *byte ^= other);
-            let description = description_of(number, image, arguments.details).map_err(text)?;
-            let name = &names[((number + image) % names.len() as u64) as usize];
-            let sent = Image::new(Arc::new(MemorySource(bytes.into()))).to([name]).description(description);
-            pending.push_back((sender.start(sent).map_err(text)?, Instant::now()));
-            let left = if image + 1 < images { WINDOW - 1 } else { 0 };
-            for (pending, began) in pending.drain(..pending.len().saturating_sub(left)) {
-                pending.wait().map_err(text)?;
-                record(&mut waits, began.elapsed());
-                count.fetch_add(1, Ordering::Relaxed);
-            }
-        }
-        Ok(waits)
-    };
-    let mut waits = histogram();
-    thread::scope(|scope| {
-        let threads: Vec<_> = (0..senders).map(|number| scope.spawn(move || work(number))).collect();
-        threads
-            .into_iter()
-            .try_for_each(|thread| waits.add(thread.join().map_err(|_| "a sender panicked")??).map_err(text))
-    })?;
-    Ok((all as f64 / started.elapsed().as_secs_f64(), at_us(&waits, 99.0) / 1000.0))
-}
-
-fn description_of(sender: u64, image: u64, has_details: bool) -> Result<Description, DetailsError> {
-    if !has_details {
-        return Ok(Description::named(&format!("{image:08}.jpg")));
-    }
-    let details = Details::default().with_path(&format!("line-{sender}/2026-12-27/{image:08}.jpg"))?;
-    let details = details.with_label("line", &sender.to_string())?.with_label("serial", &format!("{image:010}"))?;
-    Description::new("", details.with_label("verdict", "ok")?)
+    let BacklogArguments { size, senders, details, .. } = *arguments;
+    Filling { size, senders, has_details: details, window: WINDOW }.send(&options(cluster), names, all)
 }
 
 /// Receives and acknowledges everything.

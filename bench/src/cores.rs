@@ -78,7 +78,7 @@ pub fn run(arguments: &CoresArguments) -> Result<(), String> {
             let mut setup = node::setup(&arguments.dir, 1)?;
             setup.nodes = 1;
             setup.settings.extend(series.settings.iter().cloned());
-            let cluster = Cluster::start(setup).map_err(|problem| problem.to_string())?;
+            let cluster = node::start(setup)?;
             let load_cpus = if series.settings.is_empty() { &allowed[..] } else { &[load_cpu] };
             // On a thread of its own, since the next node would inherit the CPUs of this one.
             let load = || {

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::{Client, Options, Routing};
-use cluster::Cluster;
 use cluster::ledger::bytes_of;
 use serde_json::json;
 
@@ -65,7 +64,7 @@ struct Source {
 /// Measures and prints.
 pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
     let helio = node::helio(arguments.helio.as_deref())?;
-    let cluster = Cluster::start(node::setup(&arguments.dir, 1)?).map_err(|problem| problem.to_string())?;
+    let cluster = node::start(node::setup(&arguments.dir, 1)?)?;
     let ground =
         Ground { helio, folder: cluster.folder().to_owned(), options: cluster.options(Routing::Home, PATIENCE) };
     let mut client = Client::new(ground.options.clone()).map_err(|error| error.to_string())?;

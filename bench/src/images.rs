@@ -23,7 +23,6 @@ use crate::numbers::{PERCENTILES, at_us, percentiles_json, round, table};
 use crate::stream::{self, Outcome, Plan};
 use crate::{loopback, model, node, pool};
 
-const PATIENCE: Duration = Duration::from_secs(20);
 /// Durable writes of each baseline.
 const FLOOR_COUNT: usize = 300;
 /// How long the baseline measures round trips.
@@ -59,6 +58,9 @@ pub struct ImagesArguments {
     /// Encrypt all connections of the started nodes, with the keys that `helio keys init --nodes 3 --dir DIR` made.
     #[arg(long, value_name = "DIR", conflicts_with = "nodes")]
     keys: Option<PathBuf>,
+    /// Leave the default history of the started nodes on. They may then fill three tenths of the disk.
+    #[arg(long, conflicts_with = "nodes")]
+    history: bool,
     /// Encrypt each image for its receiver, who opens it.
     #[arg(long)]
     sealed: bool,
@@ -123,6 +125,13 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     let contents = Arc::new(pictures(arguments)?);
     let mean = contents.iter().map(|content| content.len()).sum::<usize>() / contents.len();
     let (mut cluster, options) = subject(arguments)?;
+    if arguments.history {
+        eprintln!("default history: on");
+    } else if cluster.is_none() {
+        let histories =
+            Client::new(options.clone()).and_then(|mut client| client.histories()).map_err(failed("--nodes"))?;
+        eprintln!("default history: {}", if histories.default_ms > 0 { "on" } else { "off" });
+    }
     if arguments.pool {
         return pool::compare(&options, &contents, (arguments.workers, arguments.seconds), arguments.json);
     }
@@ -200,22 +209,17 @@ fn subject(arguments: &ImagesArguments) -> Result<(Option<Cluster>, Options), St
     if !arguments.nodes.is_empty() {
         return Ok((None, Options::new(arguments.nodes.iter().cloned())));
     }
-    let cluster = start_with(&arguments.dir, arguments.cores, arguments.keys.clone())?;
+    let mut setup = node::setup(&arguments.dir, arguments.cores)?;
+    setup.keys = arguments.keys.as_ref().map(std::path::absolute).transpose().map_err(failed("--keys"))?;
+    let cluster =
+        if arguments.history { Cluster::start(setup).map_err(|problem| problem.0)? } else { node::start(setup)? };
     let options = cluster.options(client::Routing::Home, Duration::from_secs(60));
     Ok((Some(cluster), options))
 }
 
 /// Three nodes on loopback, ready.
 pub fn start(dir: &Path, cores: u16) -> Result<Cluster, String> {
-    start_with(dir, cores, None)
-}
-
-fn start_with(dir: &Path, cores: u16, keys: Option<PathBuf>) -> Result<Cluster, String> {
-    let mut setup = node::setup(dir, cores)?;
-    setup.keys = keys.map(std::path::absolute).transpose().map_err(failed("--keys"))?;
-    let mut cluster = Cluster::start(setup).map_err(|problem| problem.to_string())?;
-    cluster.wait_ready(PATIENCE).map_err(|problem| problem.to_string())?;
-    Ok(cluster)
+    node::start(node::setup(dir, cores)?)
 }
 
 fn baseline(dir: &Path, image_bytes: usize) -> Result<Costs, String> {

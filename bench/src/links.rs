@@ -126,7 +126,7 @@ fn prepare(arguments: &LinksArguments) -> Result<Cluster, String> {
 
 fn start(mut cluster: Cluster) -> Result<Cluster, String> {
     let ready = cluster.start_all().and_then(|()| cluster.wait_ready(PATIENCE));
-    ready.map(|_| cluster).map_err(|problem| problem.to_string())
+    ready.map(|_| cluster).map_err(|problem| problem.to_string()).and_then(node::without_history)
 }
 
 fn register(options: &Options, names: &[String]) -> Result<(), String> {

@@ -8,7 +8,9 @@ mod crowd;
 mod disk;
 mod failover;
 mod failure;
+mod filling;
 mod folders;
+mod history;
 mod http;
 mod images;
 mod links;
@@ -52,6 +54,7 @@ Examples:
   bench crowd                                 images a second of 500 senders and 500 receivers, beside one sender
   bench backlog --images 1000000              how a million undelivered images affect commits, recovery and starts
   bench backlog --images 2000000 --receive    what is left on disk after all images were received
+  bench history                               searching, replaying and sending with 3 million retained images
   bench state --images 10000000 --clients 1000000
   bench nodes --count 100                     nodes join and are killed under load; what each costs
   bench placement                             10 million clients on 1,000 nodes
@@ -92,6 +95,8 @@ enum Command {
     Crowd(crowd::CrowdArguments),
     /// Measure what a large number of undelivered images costs: commits, a node that was down, starts
     Backlog(backlog::BacklogArguments),
+    /// Measure searching, replaying and sending with a large history
+    History(history::HistoryArguments),
     /// Measure the memory that a node needs for each client and each undelivered image
     State(state::StateArguments),
     /// Measure how evenly clients are spread over a large cluster, and what a change of its nodes costs
@@ -118,6 +123,7 @@ fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Disk(arguments) => disk::run(&arguments),
         Command::Backlog(arguments) => backlog::run(&arguments),
+        Command::History(arguments) => history::run(&arguments),
         Command::State(arguments) => state::run(&arguments),
         Command::Placement(arguments) => placement::run(&arguments),
         Command::Nodes(arguments) => nodes::run(&arguments),

@@ -2,11 +2,12 @@
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 use std::thread;
 
 use ::node::{NodeConfig, StopHandle};
 use clap::Args;
-use cluster::Setup;
+use cluster::{Cluster, Setup};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 use crate::failure::failed;
@@ -29,6 +30,19 @@ pub fn setup(dir: &Path, cores: u16) -> Result<Setup, String> {
     setup.settings = vec![format!("cores = {cores}")];
     (setup.parent, setup.log) = (Some(dir.to_owned()), "warn".to_owned());
     Ok(setup)
+}
+
+/// Starts a cluster that retains nothing.
+pub fn start(setup: Setup) -> Result<Cluster, String> {
+    Cluster::start(setup).map_err(|problem| problem.0).and_then(without_history)
+}
+
+/// Turns off the default history, which would take a tenth of the disk for each node, and says so.
+pub fn without_history(mut cluster: Cluster) -> Result<Cluster, String> {
+    static SAID: Once = Once::new();
+    cluster.stop_retaining().map_err(|problem| problem.0)?;
+    SAID.call_once(|| eprintln!("default history: off"));
+    Ok(cluster)
 }
 
 /// Runs until it is stopped. With `--exit-with-parent` it also ends when standard input closes.

@@ -44,7 +44,7 @@ pub fn run(arguments: &NodesArguments) -> Result<(), String> {
     setup.spare = arguments.count - FOUNDERS;
     // Small segments, so that new nodes need a snapshot.
     setup.settings.extend(["segment_bytes = 1048576".to_owned(), "cache_bytes = 4194304".to_owned()]);
-    Cluster::start(setup).and_then(|mut cluster| measure(&mut cluster, arguments)).map_err(|problem| problem.0)
+    measure(&mut node::start(setup)?, arguments).map_err(|problem| problem.0)
 }
 
 fn measure(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<(), Problem> {

@@ -63,7 +63,7 @@ struct Sending {
 /// Measures and prints.
 pub fn run(arguments: &WatchArguments) -> Result<(), String> {
     let helio = node::helio(arguments.helio.as_deref())?;
-    let cluster = Cluster::start(node::setup(&arguments.dir, 1)?).map_err(|problem| problem.to_string())?;
+    let cluster = node::start(node::setup(&arguments.dir, 1)?)?;
     let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(failed("client"))?;
     client.register(RECEIVER).map_err(failed(RECEIVER))?;
     let mut ground = Ground { helio, cluster, client };

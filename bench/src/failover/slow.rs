@@ -130,7 +130,7 @@ fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, Strin
         volumes.push(volume);
         setup.places.push(place);
     }
-    let mut cluster = Cluster::start(setup).map_err(text)?;
+    let mut cluster = node::start(setup)?;
     let (options, receivers) = (cluster.options(Routing::Home, PATIENCE), register(&cluster)?);
     let healthy = flow(arguments, &options, &receivers, WARM_UP)?;
 

@@ -57,7 +57,7 @@ impl Ground {
         setup.keys = keys.as_ref().map(|keys| keys.path().to_owned());
         // The nodes inherit huge pages. The gateway runs without them, as `helio gateway` does.
         disable_transparent_huge_pages(false).map_err(failed("huge pages"))?;
-        let cluster = Cluster::start(setup).map_err(|problem| problem.to_string())?;
+        let cluster = node::start(setup)?;
         disable_transparent_huge_pages(true).map_err(failed("huge pages"))?;
         let options = cluster.options(Routing::Home, PATIENCE);
         Client::new(options.clone()).and_then(|mut client| client.register(RECEIVER)).map_err(failed("register"))?;
