@@ -1,6 +1,8 @@
 //! Decodes pictures, and makes small copies of them.
 
+mod samples;
 mod tiffs;
+mod tones;
 
 use std::io::Cursor;
 
@@ -8,6 +10,7 @@ use image::codecs::jpeg::JpegEncoder;
 use image::metadata::Orientation;
 use image::{DynamicImage, ImageDecoder, ImageError, ImageFormat, ImageReader, Limits, Rgb, RgbImage};
 
+use self::samples::{BACKGROUND, blend, shallow};
 use self::tiffs::Tiff;
 
 /// Bytes of a file that is decoded.
@@ -17,15 +20,13 @@ const PIXELS_MAX: u64 = 128_000_000;
 /// Their bytes.
 const DECODED_BYTES_MAX: u64 = 512 << 20;
 const QUALITY: u8 = 80;
-/// The grey behind transparent pixels. Both black and white drawings show on it.
-const BACKGROUND: u32 = 200;
 
 /// Why a file gives no picture.
 #[derive(Debug, thiserror::Error)]
 pub enum PictureError {
     #[error("it is sealed, so only its receiver can see it")]
     Sealed,
-    #[error("it is no JPEG, PNG, GIF, WebP, BMP or TIFF")]
+    #[error("it is no JPEG, PNG, GIF, WebP, BMP, TIFF, PGM or PPM")]
     Unknown,
     #[error("it has more than {} MiB", FILE_BYTES_MAX >> 20)]
     Long,
@@ -44,7 +45,7 @@ pub fn format_of(head: &[u8]) -> Result<ImageFormat, PictureError> {
     if head.starts_with(seal::MAGIC) {
         return Err(PictureError::Sealed);
     }
-    // BigTIFF, which `image` decodes but does not recognise.
+    // BigTIFF, which `image` does not recognise.
     if head.starts_with(b"II+\0") || head.starts_with(b"MM\0+") {
         return Ok(ImageFormat::Tiff);
     }
@@ -54,7 +55,6 @@ pub fn format_of(head: &[u8]) -> Result<ImageFormat, PictureError> {
 /// The picture in a file, upright, and at most `side` pixels wide and high.
 pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, PictureError> {
     let (mut picture, orientation) = whole(file)?;
-    picture.as_mut_luma16().into_iter().for_each(|greys| fill_bits(greys));
     if picture.width().max(picture.height()) > side {
         picture = picture.thumbnail(side, side);
     }
@@ -63,16 +63,18 @@ pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, PictureError> {
 }
 
 fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), PictureError> {
-    let (format, mut limits) = (format_of(file)?, Limits::no_limits());
+    let format = format_of(file)?;
     if file.len() as u64 > FILE_BYTES_MAX {
         return Err(PictureError::Long);
     }
-    if let Some(mut tiff) = Tiff::open(file, DECODED_BYTES_MAX as usize) {
-        check_size(tiff.dimensions()?, 0)?;
+    if format == ImageFormat::Tiff {
+        let mut tiff = Tiff::open(file)?;
+        check_size(tiff.dimensions(), tiff.decoded_bytes())?;
         let orientation = tiff.orientation();
         return Ok((tiff.read()?, orientation));
     }
     let mut reader = ImageReader::with_format(Cursor::new(file), format);
+    let mut limits = Limits::no_limits();
     limits.max_alloc = Some(2 * DECODED_BYTES_MAX);
     reader.limits(limits);
     let mut decoder = reader.into_decoder()?;
@@ -82,7 +84,7 @@ fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), PictureErro
         return Err(PictureError::Cut);
     }
     let orientation = decoder.orientation().ok();
-    Ok((DynamicImage::from_decoder(decoder)?, orientation))
+    Ok((shallow(DynamicImage::from_decoder(decoder)?), orientation))
 }
 
 fn check_size((width, height): (u32, u32), bytes: u64) -> Result<(), PictureError> {
@@ -90,11 +92,18 @@ fn check_size((width, height): (u32, u32), bytes: u64) -> Result<(), PictureErro
     if fits { Ok(()) } else { Err(PictureError::Large(width, height)) }
 }
 
-/// The picture as a file.
-pub fn to_jpeg(picture: &RgbImage) -> Result<Vec<u8>, PictureError> {
-    let mut file = Vec::new();
-    JpegEncoder::new_with_quality(&mut file, QUALITY).encode_image(picture)?;
-    Ok(file)
+/// The picture as a file. It is shrunk until that has at most `bytes_max`.
+pub fn to_jpeg(mut picture: RgbImage, bytes_max: u64) -> Result<Vec<u8>, PictureError> {
+    loop {
+        let mut file = Vec::new();
+        JpegEncoder::new_with_quality(&mut file, QUALITY).encode_image(&picture)?;
+        let scale = (bytes_max as f64 / file.len() as f64).sqrt();
+        let side = (f64::from(picture.width().max(picture.height())) * scale * 0.9) as u32;
+        if scale >= 1.0 || side == 0 {
+            return Ok(file);
+        }
+        picture = DynamicImage::from(picture).thumbnail(side, side).into_rgb8();
+    }
 }
 
 /// Whether the marker "end of image" follows the first scan of a JPEG. One before it belongs to a preview.
@@ -112,17 +121,14 @@ fn has_end(file: &[u8]) -> bool {
     }
 }
 
-/// Cameras of 10, 12 or 14 bits store them in 16, which would look black.
-fn fill_bits(greys: &mut [u16]) {
-    let unused = greys.iter().max().map_or(0, |brightest| brightest.leading_zeros().min(6) & !1);
-    greys.iter_mut().for_each(|grey| *grey <<= unused);
-}
-
 fn opaque(picture: DynamicImage) -> RgbImage {
+    if !picture.color().has_alpha() {
+        return picture.into_rgb8();
+    }
     let picture = picture.into_rgba8();
     RgbImage::from_fn(picture.width(), picture.height(), |x, y| {
-        let [red, green, blue, alpha] = picture.get_pixel(x, y).0.map(u32::from);
-        Rgb([red, green, blue].map(|colour| ((colour * alpha + BACKGROUND * (255 - alpha)) / 255) as u8))
+        let [colour @ .., alpha] = picture.get_pixel(x, y).0;
+        Rgb(colour.map(|part| blend(part, BACKGROUND, alpha)))
     })
 }
 
@@ -148,8 +154,8 @@ mod tests {
     fn every_format_is_shrunk_whole_and_none_that_is_cut() {
         let photograph = decode(PHOTOGRAPH, 120).unwrap();
         assert_eq!(photograph.dimensions(), (102, 120));
-        use ImageFormat::{Bmp, Gif, Jpeg, Png, Tiff, WebP};
-        for format in [Jpeg, Png, Gif, WebP, Bmp, Tiff] {
+        use ImageFormat::{Bmp, Gif, Jpeg, Png, Pnm, Tiff, WebP};
+        for format in [Jpeg, Png, Gif, WebP, Bmp, Tiff, Pnm] {
             let file = saved(photograph.clone(), format);
             assert_eq!(decode(&file, 60).unwrap().dimensions(), (51, 60), "{format:?}");
             assert_eq!(decode(&file, 400).unwrap().dimensions(), (102, 120), "{format:?} is not enlarged");
@@ -180,9 +186,9 @@ mod tests {
     #[test]
     fn transparent_deep_and_thin_pictures_are_shown() {
         let clear = decode(&saved(RgbaImage::new(2, 2), ImageFormat::Png), 400).unwrap();
-        assert_eq!(clear.get_pixel(0, 0).0, [BACKGROUND as u8; 3]);
+        assert_eq!(clear.get_pixel(0, 0).0, [BACKGROUND; 3]);
         let deep = saved(DynamicImage::new_luma16(9000, 1), ImageFormat::Tiff);
-        assert!(to_jpeg(&decode(&deep, 400).unwrap()).is_ok());
+        assert!(to_jpeg(decode(&deep, 400).unwrap(), u64::MAX).is_ok());
         for brightest in [1023_u16, 4095, 65535] {
             let greys = image::ImageBuffer::from_pixel(2, 2, image::Luma([brightest]));
             assert_eq!(decode(&saved(greys, ImageFormat::Tiff), 400).unwrap().get_pixel(0, 0).0, [255; 3]);
@@ -228,6 +234,70 @@ mod tests {
             assert!(is_close && shown.len() == expected.len(), "case {number}: {shown:?}");
             assert!((0..file.len() - 8).all(|length| decode(&file[..length], 400).is_err()), "case {number}, cut");
         }
+    }
+
+    /// A TIFF with these chunks, of which `places` names the tags for offsets and lengths.
+    fn tiff_from(chunks: &[Vec<u8>], places: [Tag; 2], tags: &[(Tag, u16)]) -> Vec<u8> {
+        let mut file = Cursor::new(Vec::new());
+        let mut encoder = TiffEncoder::new(&mut file).unwrap();
+        let mut page = encoder.image_directory().unwrap();
+        let offsets: Vec<u32> = chunks.iter().map(|chunk| page.write_data(&chunk[..]).unwrap() as u32).collect();
+        let lengths: Vec<u32> = chunks.iter().map(|chunk| chunk.len() as u32).collect();
+        page.write_tag(places[0], &offsets[..]).unwrap();
+        page.write_tag(places[1], &lengths[..]).unwrap();
+        tags.iter().for_each(|(tag, value)| page.write_tag(*tag, *value).unwrap());
+        page.finish().unwrap();
+        file.into_inner()
+    }
+
+    #[test]
+    fn planes_in_tiles_and_packed_samples_are_put_together() {
+        use Tag::{BitsPerSample, ImageLength, ImageWidth, PhotometricInterpretation};
+        let tiles: Vec<Vec<u8>> = (0..12).map(|tile| vec![tile; 256]).collect();
+        let size = [(ImageWidth, 20), (ImageLength, 20), (Tag::TileWidth, 16), (Tag::TileLength, 16)];
+        let planes = [
+            (BitsPerSample, 8),
+            (PhotometricInterpretation, 2),
+            (Tag::SamplesPerPixel, 3),
+            (Tag::PlanarConfiguration, 2),
+        ];
+        let file = tiff_from(&tiles, [Tag::TileOffsets, Tag::TileByteCounts], &[size, planes].concat());
+        let shown = decode(&file, 400).unwrap();
+        let corners = [(15, 15), (16, 0), (0, 16), (19, 19)].map(|(x, y)| shown.get_pixel(x, y).0);
+        assert_eq!(corners, [[0, 4, 8], [1, 5, 9], [2, 6, 10], [3, 7, 11]]);
+
+        let rows = vec![0x00, 0x03, 0x33, 0x66, 0x60, 0x99, 0x9c, 0xcc, 0xff, 0xf0];
+        let tags = [(ImageWidth, 3), (ImageLength, 2), (BitsPerSample, 12), (PhotometricInterpretation, 1)];
+        let shown = decode(&tiff_from(&[rows], [Tag::StripOffsets, Tag::StripByteCounts], &tags), 400).unwrap();
+        assert_eq!(shown.pixels().map(|pixel| pixel[0]).collect::<Vec<u8>>(), [0, 51, 102, 153, 204, 255]);
+    }
+
+    #[test]
+    fn deep_picture_with_a_hot_pixel_looks_the_same_in_every_format() {
+        for (offset, gain) in [(0, 4), (0, 16), (29_300, 6)] {
+            let samples: Vec<u16> = (0..256).map(|grey| offset + gain * grey).chain([u16::MAX]).collect();
+            let mut pgm = b"P5\n# camera 1\n257 1\n65535\n".to_vec();
+            pgm.extend(samples.iter().flat_map(|sample| sample.to_be_bytes()));
+            let greys = DynamicImage::ImageLuma16(image::ImageBuffer::from_raw(257, 1, samples).unwrap());
+            let files = [
+                pgm,
+                saved(greys.to_luma16(), ImageFormat::Png),
+                saved(greys.to_rgba16(), ImageFormat::Png),
+                saved(greys.to_rgb16(), ImageFormat::Tiff),
+                saved(greys.to_rgb32f(), ImageFormat::Tiff),
+            ];
+            let expected: Vec<u8> = (0..=255).chain([255]).flat_map(|grey| [grey; 3]).collect();
+            for (number, file) in files.iter().enumerate() {
+                assert_eq!(decode(file, 400).unwrap().into_raw(), expected, "file {number}, gain {gain}");
+            }
+        }
+    }
+
+    #[test]
+    fn copy_with_too_many_bytes_is_shrunk() {
+        let file = to_jpeg(decode(PHOTOGRAPH, 120).unwrap(), 2000).unwrap();
+        assert!(file.len() <= 2000);
+        assert!((30..120).contains(&decode(&file, 400).unwrap().height()));
     }
 
     #[test]

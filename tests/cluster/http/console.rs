@@ -47,11 +47,31 @@ fn thumbnail_is_made_by_a_process_whose_fate_the_gateway_survives() {
         get(&gateway, "3/thumbnail").fails(422, "too much memory or time");
         assert_eq!(get(&gateway, "1").body, CAT);
     }
+    // Each of these decoders dies only once. Only running out of processor time is held against the image.
+    for (signal, statuses) in [("KILL", [503, 200]), ("ABRT", [422, 200]), ("XCPU", [422, 422])] {
+        let script = format!(r#"ulimit -c 0; [ -e "$0" ] && exit; : >"$0"; kill -{signal} $$"#);
+        let gateway =
+            decoding_with(&cluster, "/bin/sh", &["-c", &script, cluster.folder().join(signal).to_str().unwrap()]);
+        assert_eq!([0; 2].map(|_| get(&gateway, "1/thumbnail").status), statuses, "{signal}");
+    }
     get(&decoding_with(&cluster, "/missing", &[]), "1/thumbnail").fails(503, "decoder");
     ask(&real, "POST /v1/inboxes/gallery/ack", &[], br#"{"upto": 1}"#);
     // Reading asks no leader, so this lets the node catch up first.
     ask(&real, "GET /v1/inboxes/gallery", &[], b"");
     get(&real, "1/thumbnail").fails(404, "no image waits");
+    assert_eq!(side("history/1/thumbnail?size=full"), (451, 300));
+
+    // Erasing also ends the thumbnails that are kept: of a retained image, and of one that keeps its place.
+    assert_eq!(ask(&real, "POST /v1/images?from=camera&to=gallery&name=b.png", &[], CAT).status, 201);
+    assert_eq!(side("4/thumbnail"), (320, 213));
+    let images = get(&real, "history").json()["images"].take();
+    for image in [&images[0], &images[3]] {
+        let erase = format!("DELETE /v1/images/{}?record={}", image["id"].as_str().unwrap(), image["record"]);
+        assert_eq!(ask(&real, &erase, &[], b"").status, 200);
+    }
+    get(&real, "history");
+    get(&real, "history/1/thumbnail").fails(404, "is retained");
+    get(&real, "4/thumbnail").fails(410, "erased");
 }
 
 #[test]

@@ -48,7 +48,7 @@ pub fn run(arguments: &ThumbnailArguments) -> Result<(), Failure> {
         input.take(FILE_BYTES_MAX).read_to_end(&mut file).map_err(failed)?;
     }
     let made: Result<Vec<u8>, PictureError> =
-        picture::decode(&file, arguments.side).and_then(|small| picture::to_jpeg(&small));
+        picture::decode(&file, arguments.side).and_then(|small| picture::to_jpeg(small, Decoder::OUTPUT_BYTES_MAX));
     match made {
         Ok(jpeg) => io::stdout().write_all(&jpeg).and_then(|()| io::stdout().flush()).map_err(failed),
         Err(error) => {
@@ -63,8 +63,9 @@ fn confine() -> io::Result<()> {
     for (resource, most) in
         [(Resource::Data, MEMORY_BYTES_MAX), (Resource::Cpu, PROCESSOR_SECONDS_MAX), (Resource::Core, 0)]
     {
-        let most = Some(rustix::process::getrlimit(resource).maximum.map_or(most, |given| given.min(most)));
-        setrlimit(resource, Rlimit { current: most, maximum: most })?;
+        // With a higher hard limit, time runs out by SIGXCPU, which the gateway can tell from a kill.
+        let maximum = rustix::process::getrlimit(resource).maximum.unwrap_or(u64::MAX).min(2 * most);
+        setrlimit(resource, Rlimit { current: Some(most.min(maximum)), maximum: Some(maximum) })?;
     }
     // If memory runs out, the kernel ends this process first. Both are wishes that a sandbox may refuse.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");

@@ -16,6 +16,8 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use headers::{CacheControl, ETag, HeaderMapExt, IfNoneMatch};
+use proto::ids::Fingerprint;
+use proto::inboxes::WaitingImage;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -29,15 +31,21 @@ use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Path, Problem, Query};
 use crate::shared::viewer::{Meant, Viewer};
 
+/// Part of the ETag. Raise it when pictures come out differently, or browsers keep showing the old ones.
+const RENDERING: u32 = 2;
+
 /// The routes of this file.
 pub fn routes(decoder: Option<Decoder>) -> OpenApiRouter<Arc<Door>> {
-    OpenApiRouter::new().routes(routes!(thumbnail)).layer(Extension(Arc::new(Thumbnails::new(decoder))))
+    OpenApiRouter::new()
+        .routes(routes!(thumbnail))
+        .routes(routes!(history_thumbnail))
+        .layer(Extension(Arc::new(Thumbnails::new(decoder))))
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct Wanted {
-    /// The longer side has at most 320 pixels if it is `small`, the default, and 2,048 if it is `large`.
+    /// The longer side has at most 320 pixels if it is `small`, the default, 2,048 if it is `large`, and 8,192 if it is `full`.
     #[serde(default)]
     #[param(inline)]
     size: Size,
@@ -49,11 +57,12 @@ enum Size {
     #[default]
     Small = 320,
     Large = 2048,
+    Full = 8192,
 }
 
 /// A small copy of a picture, turned as its EXIF data says; the image stays
 ///
-/// 422 means that this image can have none: it is sealed, cut, too large, or no JPEG, PNG, GIF, WebP, BMP or TIFF.
+/// 422 means that this image can have none: it is sealed, cut, too large, or no JPEG, PNG, GIF, WebP, BMP, TIFF, PGM or PPM.
 #[utoipa::path(
     get, path = "/v1/inboxes/{name}/{place}/thumbnail", tag = "images",
     params(
@@ -83,8 +92,53 @@ async fn thumbnail(
             format!("no image waits at place {place}: list the inbox again"),
         ));
     };
-    let (side, checksum, length) = (size as u32, image.fingerprint.checksum, image.fingerprint.length);
-    let tag: ETag = format!("\"{checksum:016x}-{length}-{side}\"").parse().expect("digits in quotes");
+    answer(&thumbnails, viewer, image, size, &asked).await
+}
+
+/// A small copy of a picture that waits or is retained
+#[utoipa::path(
+    get, path = "/v1/inboxes/{name}/history/{place}/thumbnail", tag = "images",
+    params(
+        ("name" = Name, Path, description = "The receiver."),
+        ("place" = u64, Path, description = "The image's place in the inbox."),
+        Wanted, Meant,
+        ("If-None-Match" = Option<String>, Header, nullable = false, description = "ETags of thumbnails that you have."),
+    ),
+    responses(
+        (status = 200, description = "The thumbnail.", body = Binary, content_type = "image/jpeg"),
+        (status = 304, description = "It is the one that you have."),
+    ),
+)]
+async fn history_thumbnail(
+    State(door): Shared,
+    Extension(thumbnails): Extension<Arc<Thumbnails>>,
+    Path((name, place)): Path<(String, u64)>,
+    Query(Wanted { size }): Query<Wanted>,
+    Query(meant): Query<Meant>,
+    asked: HeaderMap,
+) -> Result<Response, Problem> {
+    let mut viewer = Viewer { caller: door.callers.of(callers::token(&asked)?)?, name, meant };
+    let Some(image) = viewer.find_in_history(place).await? else {
+        let text = format!("no image waits or is retained at place {place}: search the history again");
+        return Err(Problem::new(StatusCode::NOT_FOUND, text));
+    };
+    answer(&thumbnails, viewer, image, size, &asked).await
+}
+
+async fn answer(
+    thumbnails: &Thumbnails,
+    viewer: Viewer,
+    image: WaitingImage,
+    size: Size,
+    asked: &HeaderMap,
+) -> Result<Response, Problem> {
+    // An erased image may keep its place, but no cache may show it.
+    if image.is_damaged {
+        return Err(Problem::new(StatusCode::GONE, "the image was erased, or no node has its bytes any more"));
+    }
+    let side = size as u32;
+    let Fingerprint { checksum, length } = image.fingerprint;
+    let tag: ETag = format!("\"{checksum:016x}-{length}-{side}-{RENDERING}\"").parse().expect("digits in quotes");
     let mut headers = HeaderMap::new();
     headers.typed_insert(tag.clone());
     headers.typed_insert(CacheControl::new().with_private().with_no_cache());

@@ -1,11 +1,13 @@
 //! Runs the process that decodes one picture. Whatever becomes of it, the gateway and its node go on.
 
 use std::io;
+use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
+use rustix::process::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::timeout;
@@ -16,6 +18,7 @@ use crate::shared::reader::Reader;
 
 /// The exit code of a Rust program that has panicked.
 const PANIC: i32 = 101;
+const TOO_HARD: &str = "decoding it takes too much memory or time, or it is damaged";
 
 /// A thumbnail, or why the image can have none.
 pub type Decoded = Result<Bytes, String>;
@@ -35,8 +38,10 @@ pub struct Decoder {
 impl Decoder {
     /// The exit code for an image that can have no thumbnail.
     pub const REFUSAL: i32 = 65;
+    /// Bytes that it may write.
+    pub const OUTPUT_BYTES_MAX: u64 = THUMBNAIL_BYTES_MAX;
 
-    /// An error says nothing about the image. Dropping the future ends the process.
+    /// An error may pass, so it must not be kept. Dropping the future ends the process.
     pub(super) async fn run(&self, reader: Reader, side: u32) -> Result<Decoded, Problem> {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments).arg(side.to_string()).env_clear().envs(self.environment.iter().cloned());
@@ -46,12 +51,14 @@ impl Decoder {
         let both = async { tokio::try_join!(feed(reader, input), collect(&mut child)) };
         let ((), (status, output)) =
             timeout(DECODING_PATIENCE, both).await.map_err(|_| unavailable("it is too slow"))??;
-        Ok(match status.code() {
-            Some(0) => Ok(output.into_boxed_slice().into()),
-            Some(Decoder::REFUSAL) => Err(String::from_utf8_lossy(&output).trim().to_owned()),
-            Some(code) if code != PANIC => return Err(unavailable(format!("it ended with code {code}"))),
-            _ => Err("decoding it takes too much memory or time, or it is damaged".to_owned()),
-        })
+        match (status.code(), status.signal().and_then(Signal::from_named_raw)) {
+            (Some(0), _) => Ok(Ok(output.into_boxed_slice().into())),
+            (Some(Decoder::REFUSAL), _) => Ok(Err(String::from_utf8_lossy(&output).trim().to_owned())),
+            (Some(PANIC), _) | (_, Some(Signal::XCPU | Signal::PIPE)) => Ok(Err(TOO_HARD.to_owned())),
+            // The image is the likely cause, but the machine may have been short of memory.
+            (_, Some(Signal::ABORT | Signal::SEGV)) => Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, TOO_HARD)),
+            _ => Err(unavailable(format!("it ended with {status}"))),
+        }
     }
 }
 

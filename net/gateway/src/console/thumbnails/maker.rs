@@ -41,7 +41,7 @@ impl Thumbnails {
         if let Some(known) = self.cache.get(&key) {
             return Ok(known);
         }
-        let decoded = decoder.run(Reader::new(viewer, image, (0, length)), side).await?;
+        let decoded = decoder.run(Reader::new(viewer, image, (0, length)).with_history(), side).await?;
         self.cache.put(key, decoded.clone());
         Ok(decoded)
     }

@@ -1,0 +1,137 @@
+//! Turns samples of any type and colour model into a picture of 8 bits.
+
+use image::{DynamicImage, GrayImage, RgbImage};
+
+use super::tones::{Range, Survey};
+
+/// The grey behind transparent pixels. Both black and white drawings show on it.
+pub const BACKGROUND: u8 = 200;
+
+/// What the first channels of a pixel mean.
+pub enum Model {
+    Grey,
+    /// Zero is white.
+    InvertedGrey,
+    /// The number of one of these colours.
+    Palette(Vec<[u8; 3]>),
+    Rgb,
+    YCbCr,
+    Cmyk,
+}
+
+impl Model {
+    /// How many those are.
+    pub fn channels(&self) -> usize {
+        match self {
+            Model::Grey | Model::InvertedGrey | Model::Palette(_) => 1,
+            Model::Rgb | Model::YCbCr => 3,
+            Model::Cmyk => 4,
+        }
+    }
+
+    fn colour(&self, pixel: &[f64], range: Range) -> [u8; 3] {
+        let tone = |channel: usize| range.tone(pixel[channel]);
+        match self {
+            Model::Grey => [tone(0); 3],
+            Model::InvertedGrey => [255 - tone(0); 3],
+            Model::Palette(colours) => colours.get(pixel[0] as usize).copied().unwrap_or_default(),
+            Model::Rgb => [tone(0), tone(1), tone(2)],
+            Model::YCbCr => from_ycbcr([tone(0), tone(1), tone(2)]),
+            Model::Cmyk => [0, 1, 2].map(|ink| blend(0, 255 - tone(ink), tone(3))),
+        }
+    }
+}
+
+/// How the samples of a picture are to be read.
+pub struct Layout {
+    pub width: u32,
+    pub height: u32,
+    pub model: Model,
+    /// Opacity follows the channels of the model.
+    pub has_alpha: bool,
+    /// The range of their type.
+    pub nominal: Range,
+    /// The range that they use must be found.
+    pub is_measured: bool,
+}
+
+impl Layout {
+    /// Samples of one pixel.
+    pub fn channels(&self) -> usize {
+        self.model.channels() + usize::from(self.has_alpha)
+    }
+
+    /// The opaque picture. `read_row` fills in the samples of the row with that number, pixel by pixel.
+    pub fn render(&self, read_row: &dyn Fn(usize, &mut [f64])) -> DynamicImage {
+        let mut row = vec![0.0; self.width as usize * self.channels()];
+        let (range, opacity) =
+            if self.is_measured { self.measure(&mut row, read_row) } else { (self.nominal, self.nominal) };
+        let parts = if matches!(self.model, Model::Grey | Model::InvertedGrey) { 1 } else { 3 };
+        let mut tones = Vec::with_capacity(self.width as usize * self.height as usize * parts);
+        for y in 0..self.height as usize {
+            read_row(y, &mut row);
+            for pixel in row.chunks_exact(self.channels()) {
+                let mut colour = self.model.colour(pixel, range);
+                if self.has_alpha {
+                    let alpha = opacity.tone(pixel[pixel.len() - 1]);
+                    colour = colour.map(|part| blend(part, BACKGROUND, alpha));
+                }
+                if parts == 1 { tones.push(colour[0]) } else { tones.extend_from_slice(&colour) }
+            }
+        }
+        let picture = match parts {
+            1 => GrayImage::from_raw(self.width, self.height, tones).map(DynamicImage::from),
+            _ => RgbImage::from_raw(self.width, self.height, tones).map(DynamicImage::from),
+        };
+        picture.expect("every pixel was written")
+    }
+
+    /// The ranges of the colours and of the opacity, which may have as few bits as they have.
+    fn measure(&self, row: &mut [f64], read_row: &dyn Fn(usize, &mut [f64])) -> (Range, Range) {
+        let mut survey = Survey::new(self.width as usize * self.height as usize * self.model.channels());
+        let mut opaque = 0.0;
+        for y in 0..self.height as usize {
+            read_row(y, row);
+            for (x, pixel) in row.chunks_exact(self.channels()).enumerate() {
+                // In a Bayer pattern, every second pixel has the same colour.
+                let left = &row[x.saturating_sub(2) * pixel.len()..];
+                let (colours, alpha) = pixel.split_at(self.model.channels());
+                colours.iter().zip(left).for_each(|(value, left)| survey.add(*value, *left));
+                if let [alpha] = alpha {
+                    opaque = alpha.max(opaque);
+                }
+            }
+        }
+        (survey.range(self.nominal), Range::up_to(opaque))
+    }
+}
+
+/// A picture of 16 bits in 8. Any other stays as it is.
+pub fn shallow(picture: DynamicImage) -> DynamicImage {
+    let Some(deep) = picture.as_flat_samples_u16() else { return picture };
+    let layout = Layout {
+        width: picture.width(),
+        height: picture.height(),
+        model: if picture.color().has_color() { Model::Rgb } else { Model::Grey },
+        has_alpha: picture.color().has_alpha(),
+        nominal: Range::up_to(u16::MAX.into()),
+        is_measured: true,
+    };
+    layout.render(&|y, row| {
+        let samples = &deep.samples[y * row.len()..];
+        row.iter_mut().zip(samples).for_each(|(value, sample)| *value = f64::from(*sample));
+    })
+}
+
+/// `front` with this opacity, over `back`.
+pub fn blend(front: u8, back: u8, alpha: u8) -> u8 {
+    ((u32::from(front) * u32::from(alpha) + u32::from(back) * u32::from(255 - alpha)) / 255) as u8
+}
+
+/// As in JPEG, whose factors are also the default of TIFF.
+fn from_ycbcr(pixel: [u8; 3]) -> [u8; 3] {
+    let luma = f32::from(pixel[0]);
+    let blue = f32::from(pixel[1]) - 128.0;
+    let red = f32::from(pixel[2]) - 128.0;
+    [1.402 * red, -0.344_136 * blue - 0.714_136 * red, 1.772 * blue].map(|more| (luma + more + 0.5) as u8)
+}
