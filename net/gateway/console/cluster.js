@@ -1,5 +1,6 @@
 // The nodes, and whether the cluster works.
 
+import { attention } from "./attention.js";
 import { charts } from "./charts.js";
 import { inboxTable } from "./inboxes.js";
 import { mayRead } from "./keys.js";
@@ -20,8 +21,9 @@ const HEADLINES = {
 export async function cluster(_, draw, signal, query, allowed) {
   const summary = el("section", { id: "summary", "aria-label": "Summary", "aria-live": "polite" }, el("p", {}, "Asking the nodes …"));
   const [facts, graphs, nodes, waiting] = [el("dl", { class: "facts" }), el("div", { class: "charts" }), el("div"), el("div")];
-  draw(el("h1", {}, "Cluster"), summary, facts, graphs, nodes, waiting);
-  if (mayRead(allowed)) every(INBOXES_EVERY_MS, signal, () => oldestInboxes(waiting, signal));
+  const notices = el("div", { id: "attention", class: "degraded" });
+  draw(el("h1", {}, "Cluster"), summary, notices, facts, graphs, nodes, waiting);
+  if (mayRead(allowed)) every(INBOXES_EVERY_MS, signal, () => oldestInboxes(waiting, notices, signal));
   await every(EVERY_MS, signal, async () => {
     const state = await report(signal);
     summary.className = state.health.state;
@@ -75,11 +77,12 @@ function link([name, trouble]) {
   return el("li", {}, `${name}: `, el("span", { class: trouble ? "bad" : "good" }, trouble || "works"));
 }
 
-async function oldestInboxes(place, signal) {
+async function oldestInboxes(place, notices, signal) {
   // The summary says why there is no answer.
   const list = await json("v1/inboxes?receivers=true", { signal }).catch(() => ({ inboxes: [] }));
   const sorted = list.inboxes.sort((one, other) => other.is_full - one.is_full || (one.oldest_ms ?? Number.MAX_VALUE) - (other.oldest_ms ?? Number.MAX_VALUE));
   const hasMore = sorted.length > INBOXES_MAX || list.next_after;
   refill(place, ...(sorted.length ? [el("h2", {}, "Inboxes"), inboxTable(sorted.slice(0, INBOXES_MAX))] : []),
     hasMore ? el("p", {}, `Of ${list.next_after ? "the first " : ""}${sorted.length}, these are full or have the oldest images. `, el("a", { href: "#/inboxes" }, "All inboxes")) : undefined);
+  refill(notices, ...await attention(list, signal));
 }

@@ -7,12 +7,15 @@ import { count, json } from "./parts.js";
 import { original } from "./pictures.js";
 import { hasKey, isSealed, resealFor } from "./seals.js";
 import { stageOf, titleOf } from "./selection.js";
-import { agrees, refusal } from "./widgets.js";
+import { rememberDone } from "./undo.js";
+import { agrees, randomId, refusal } from "./widgets.js";
 
 /** @typedef {import("./selection.js").Image} Image */
 /** @typedef {import("./selection.js").Selection} Selection */
 /** @typedef {Promise<string | undefined>} Outcome */
 
+/** Places in one request. */
+const PLACES_MAX = 256;
 const TAKEN = "Nothing was changed: somebody else has decided this image, or is working on it.";
 
 /**
@@ -24,6 +27,7 @@ export async function done(selection, image) {
   if (!await mayOverrule(image)) return undefined;
   return holding(selection, image, async () => {
     const { images } = await change(selection, `images/${image.place}/done`);
+    if (images) rememberDone(selection, image);
     return images ? `${titleOf(image)} is done.` : TAKEN;
   });
 }
@@ -42,16 +46,17 @@ export function reject(selection, image, reason) {
 }
 
 /**
- * Sends the image as its own result, which finishes it in the same commit.
+ * Sends the image as its own result, which finishes it in the same commit. Its bytes move only if they need another seal.
  * @param {Selection} selection
  * @param {Image} image
  * @param {{ from: string, to: string }} address
  * @returns {Outcome}
  */
 export async function sendOn(selection, image, address) {
-  if (isSealed(image) && !hasKey(selection.name)) throw new Error("a sealed image must be opened to be sent on: choose its key file first");
+  const keepsSeal = isSealed(image) && selection.hasHistory && await haveOneKey(`${selection.name},${address.to}`);
+  if (isSealed(image) && !keepsSeal && !hasKey(selection.name)) throw new Error("a sealed image must be opened to be sent on: choose its key file first");
   if (!await mayOverrule(image)) return undefined;
-  const body = await resealFor(address.to, isSealed(image), () => original(selection.name, image));
+  const body = keepsSeal ? undefined : await resealFor(address.to, isSealed(image), () => original(selection.name, image));
   return holding(selection, image, async () => {
     const [route, more] = body ? ["result", { file_name: body.name }] : ["forward", {}];
     await change(selection, `images/${image.place}/${route}`, { ...address, ...more }, { body: body?.slice() });
@@ -66,6 +71,19 @@ export async function sendOn(selection, image, address) {
  */
 export async function retry(selection, image) {
   return (await change(selection, `images/${image.place}/retry`)).images ? `${titleOf(image)} waits again.` : TAKEN;
+}
+
+/**
+ * Retries failed images, and returns how many of them still were.
+ * @param {Selection} selection
+ * @param {number[]} places
+ */
+export async function retryAll(selection, places) {
+  let retried = 0;
+  for (let at = 0; at < places.length; at += PLACES_MAX) {
+    retried += (await change(selection, "retry", { places: places.slice(at, at + PLACES_MAX).join() })).images;
+  }
+  return retried;
 }
 
 /**
@@ -94,10 +112,18 @@ export async function receivedUpTo(selection, image) {
   if (older < 0) return TAKEN;
   const which = older ? `${titleOf(image)} and the ${older === 1 ? "image" : `${count(older)} images`} before it` : titleOf(image);
   const hidden = older && selection.filter.size ? " That includes those which the filter hides." : "";
-  if (!await agrees(`Mark ${which} as received?`, `What is received is removed from “${name}” for good.${hidden}`, "Mark as received")) return undefined;
+  const fate = selection.retains ? `moves to the history of “${name}”` : `is removed from “${name}” for good`;
+  if (!await agrees(`Mark ${which} as received?`, `What is received ${fate}.${hidden}`, "Mark as received")) return undefined;
   const query = new URLSearchParams({ inbox: state.inbox });
   await json(`v1/inboxes/${encodeURIComponent(name)}/ack?${query}`, { method: "POST", body: JSON.stringify({ upto: image.place }) });
   return `Received: ${which}.`;
+}
+
+/** @param {string} to Receivers, separated by commas. */
+async function haveOneKey(to) {
+  /** @type {{ keys: { key: string | null }[] }} */
+  const { keys } = await json(`v1/keys?${new URLSearchParams({ to })}`);
+  return keys.every(({ key }) => key !== null && key === keys[0]?.key);
 }
 
 /** @param {Image} image */
@@ -113,7 +139,7 @@ async function mayOverrule(image) {
  * @returns {Outcome}
  */
 async function holding(selection, image, decide) {
-  const lease = [...crypto.getRandomValues(new Uint8Array(8))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
+  const lease = randomId();
   const giveBack = () => change(selection, `leases/${lease}/back`, { how: "untouched" }).catch(() => undefined);
   let renewing = 0;
   try {

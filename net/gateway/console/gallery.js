@@ -1,36 +1,39 @@
 // The gallery of an inbox: its filter, a slider over all its images, and the loop that keeps the grid current.
 
-import { bytes, count, el, pause } from "./parts.js";
+import { filterForm } from "./filter.js";
+import { bytes, count, el, pause, say } from "./parts.js";
+import { Picks } from "./picks.js";
 import { Roll } from "./roll.js";
 import { hasKey, keyForm } from "./seals.js";
-import { Selection } from "./selection.js";
-import { redraw, refill, refusal, sentence } from "./widgets.js";
+import { Selection, titleOf } from "./selection.js";
+import { undo, undoControl } from "./undo.js";
+import { counted, press, redraw, refill, refusal, sentence } from "./widgets.js";
 
 const EVERY_MS = 1000;
 /** One lease may replace another while all counts stay the same. */
 const STAGES_MS = 5000;
 /** The address is not written more often: Safari allows that 100 times in 30 s. */
 const NOTE_MS = 400;
-const STATES = [["", "Any"], ["fresh,waiting", "Waiting"], ["leased", "In work"], ["failed", "Failed or rejected"]];
-const ORDERS = [["newest", "Newest first"], ["oldest", "Oldest first"]];
 
 /**
  * @param {string[]} parts
  * @param {import("./widgets.js").Draw} draw
  * @param {AbortSignal} signal
  * @param {URLSearchParams} query
+ * @param {import("./keys.js").Rights} rights
  */
-export async function gallery([name = ""], draw, signal, query) {
+export async function gallery([name = ""], draw, signal, query, rights) {
   const selection = await Selection.open(name, query, signal);
   /** @type {HTMLInputElement} */
   const slider = el("input", { type: "range", "aria-label": "Position among the images" });
   const ends = selection.isNewestFirst ? ["Newest", "Oldest"] : ["Oldest", "Newest"];
-  const bar = el("div", { class: "bar" }, el("span", {}, ends[0]), slider, el("span", {}, ends[1]));
-  const [totals, news] = [el("p", { class: "quiet totals" }, totalsOf(selection)), el("p", { class: "quiet", role: "status" }, "Searching …")];
-  const roll = new Roll(selection, bar);
+  const picks = new Picks(selection, rights);
+  const bar = el("div", { class: "bar" }, el("span", {}, ends[0]), slider, el("span", {}, ends[1]), picks.element);
+  const [totals, news] = [el("p", { class: "quiet totals" }, ...totalsOf(selection)), el("p", { class: "quiet", role: "status" }, "Searching …")];
+  const roll = new Roll(selection, bar, picks);
   // With the key the page is drawn again, and shows what is in the images.
   const key = selection.state.is_sealed && !hasKey(name) ? keyForm(name, redraw) : undefined;
-  draw(el("div", { class: "title" }, el("h1", {}, name), totals), key, filterForm(selection), bar, news, roll.element);
+  draw(el("div", { class: "title" }, el("h1", {}, name), totals, undoing(selection, rights)), key, filterForm(selection), bar, news, roll.element);
 
   /** @type {number | undefined} Where the next step jumps. */
   let goal = Math.max(0, Math.trunc(Number(query.get("at")))) || 0;
@@ -40,7 +43,8 @@ export async function gallery([name = ""], draw, signal, query) {
   const sign = selection.isNewestFirst ? -1 : 1;
   const note = () => {
     if (signal.aborted || goal !== undefined || innerWidth !== width) return;
-    const { images, last_place: last } = selection.state;
+    const last = selection.state.last_place;
+    const { images } = (selection.isHistory && selection.history) || selection.state;
     const [min = 0, max = 0] = [sign * (images[0]?.place ?? last), sign * last].sort((one, other) => one - other);
     noted = roll.place;
     if (!slider.matches(":active")) Object.assign(slider, { min, max, value: roll.place ? sign * roll.place : min });
@@ -82,10 +86,10 @@ export async function gallery([name = ""], draw, signal, query) {
           [seen, steppedAt] = [signatureOf(selection, roll), began];
           if (goal === jump) goal = undefined;
         }
-        refill(totals, totalsOf(selection));
+        refill(totals, ...totalsOf(selection));
+        picks.update();
         bar.classList.toggle("idle", roll.isEmpty);
-        const nothing = selection.state.waiting ? "No image fits this filter." : "No image waits here. New ones appear by themselves.";
-        refill(news, roll.isEmpty ? nothing : "");
+        refill(news, ...(roll.isEmpty ? sentence(whyEmpty(selection)) : []));
         note();
         isHurried = nap.signal.aborted;
       }
@@ -102,45 +106,45 @@ export async function gallery([name = ""], draw, signal, query) {
 }
 
 /**
+ * The viewer leads here after its last image, whose "Done" may have been a slip, too.
+ * @param {Selection} selection
+ * @param {import("./keys.js").Rights} rights
+ */
+function undoing(selection, rights) {
+  const { element, update } = undoControl(selection, () => {
+    undo(selection, rights).then((image) => say(`${titleOf(image)} waits again.`), (error) => say(error.message)).finally(update);
+  });
+  addEventListener("keydown", (event) => press(element, event), { signal: selection.signal });
+  return element;
+}
+
+/**
  * What changes when the tiles may have to.
  * @param {Selection} selection
  * @param {Roll} roll
  */
-function signatureOf({ state: { last_place: last, waiting, pool } }, roll) {
-  return [last - waiting, roll.hasNewest && last, pool?.leased, pool?.waiting, pool?.failed].join();
-}
-
-/** @param {Selection} selection */
-function totalsOf({ state: { waiting, bytes: size, pool } }) {
-  const stages = [[pool?.leased, "in work"], [pool?.failed, "failed"]].filter(([number]) => number).map(([number, word]) => `${count(number)} ${word}`);
-  return [`${count(waiting)} ${waiting === 1 ? "image" : "images"}`, bytes(size), ...stages].join(" · ");
+function signatureOf({ signature, state }, roll) {
+  return [signature, roll.hasNewest && state.last_place].join();
 }
 
 /**
+ * The counts, with a link from the waiting images to their history, or back.
  * @param {Selection} selection
- * @returns {HTMLElement}
+ * @returns {(Node | string)[]}
  */
-function filterForm({ name, filter, state, isNewestFirst }) {
+function totalsOf({ name, isHistory, history, state: { waiting, bytes: size, pool } }) {
   const address = `#/inboxes/${encodeURIComponent(name)}`;
-  /** @type {(title: string, key: string, placeholder: string) => HTMLElement} */
-  const field = (title, key, placeholder) => el("label", {}, title,
-    el("input", { type: "search", name: key, placeholder, value: filter.getAll(key).join(", "), autocomplete: "off", autocapitalize: "none" }));
-  /** @type {(title: string, key: string, options: string[][], chosen: string) => HTMLElement} */
-  const choice = (title, key, options, chosen) => el("label", {}, title, el("select", { name: key, change: () => form.requestSubmit() },
-    ...options.map(([value, text]) => el("option", { value, selected: value === chosen }, text))));
-  const submit = (/** @type {Event} */ event) => {
-    event.preventDefault();
-    // A comma belongs to the value of a label, unless another label follows it.
-    const given = [...new FormData(form)].flatMap(([key, text]) => `${text}`.split(key === "label" ? /,\s*(?=[\w.-]+=)/ : /$^/).map((value) => [key, value.trim()]));
-    location.hash = `${address}?${new URLSearchParams(given.filter(([, value]) => value))}`;
-  };
-  /** @type {HTMLFormElement} */
-  const form = el("form", { role: "search", submit },
-    field("Sender", "from", "its name"),
-    ...(state.is_sealed ? [] : [field("Path", "path", "a part of it"), field("Label", "label", "key=value")]),
-    state.pool ? choice("State", "state", STATES, filter.get("state") ?? "") : undefined,
-    choice("Order", "order", ORDERS, isNewestFirst ? "newest" : "oldest"),
-    el("div", { class: "row" }, el("button", {}, "Filter"), filter.size ? el("a", { href: address }, "Clear") : undefined));
-  return el("details", { class: "filter", open: filter.size > 0 || matchMedia("(min-width: 48rem)").matches },
-    el("summary", {}, "Filter and order"), form);
+  const retained = history?.retained.images ?? 0;
+  if (isHistory) return [`History: ${counted(retained, "image")} · ${bytes(history?.retained.bytes)} · `, el("a", { href: address }, `${count(waiting)} waiting`)];
+  const stages = [[pool?.leased, "in work"], [pool?.failed, "failed"]].filter(([number]) => number).map(([number, word]) => `${count(number)} ${word}`);
+  const link = retained ? [" · ", el("a", { href: `${address}?state=received` }, `${count(retained)} in history`)] : [];
+  return [[counted(waiting, "image"), bytes(size), ...stages].join(" · "), ...link];
+}
+
+/** @param {Selection} selection */
+function whyEmpty({ name, isHistory, history, retains, state }) {
+  if (isHistory ? history?.retained.images : state.waiting) return "No image fits this filter.";
+  if (!isHistory) return "No image waits here. New ones appear by themselves.";
+  if (retains) return "The history is empty. Images appear here when they are received.";
+  return `This inbox keeps no history. To keep one, run \`helio register ${name}${state.pool ? " --pool" : ""} --retain-for 1d\``;
 }

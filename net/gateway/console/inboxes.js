@@ -36,8 +36,9 @@ export function inboxTable(inboxes) {
       bytes(inbox.bytes),
       inbox.oldest_ms ? age(inbox.oldest_ms) : "–",
       failed ? el("a", { class: "bad", href: `${address}?state=failed` }, count(failed)) : inbox.pool ? "0" : "–",
+      el("span", { class: inbox.expired ? "bad" : undefined }, count(inbox.expired)),
       inbox.receivers === undefined ? "?" : count(inbox.receivers),
     ];
   };
-  return table(["Receiver", "Kind"], ["Images", "Size", "Oldest", "Failed", "Connected"], inboxes.map(row));
+  return table(["Receiver", "Kind"], ["Images", "Size", "Oldest", "Failed", "Expired", "Connected"], inboxes.map(row));
 }

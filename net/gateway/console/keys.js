@@ -34,13 +34,13 @@ export const maySend = (rights) => rights.administer || rights.send_to.length > 
 export const mayRead = (rights) => rights.administer || rights.receive.length > 0;
 
 /**
- * A name under which the key may send: the wanted one if that is allowed.
+ * A name under which the key may send: the wanted one if that is allowed. A key that only receives puts images back under its own.
  * @param {Rights} rights
  * @param {string} wanted
  */
 export function senderName(rights, wanted) {
   const fits = (/** @type {string} */ pattern) => new RegExp(`^${pattern.replaceAll(".", "\\.").replaceAll("*", ".*")}$`).test(wanted);
-  return rights.send_as.some(fits) ? wanted : rights.send_as[0]?.replaceAll("*", wanted) ?? wanted;
+  return rights.send_as.some(fits) ? wanted : rights.send_as[0]?.replaceAll("*", wanted) ?? ((!rights.administer && rights.name) || wanted);
 }
 
 /**

@@ -7,13 +7,18 @@ import { refusal } from "./widgets.js";
 
 /** A browser has six connections to a gateway, and lists need some of them. */
 const LOADS_MAX = 4;
+/** A file that is no picture is shown as text up to this length. */
+const TEXT_BYTES_MAX = 65_536;
 
 let loads = 0;
 /** @type {((value?: unknown) => void)[]} Those who wait until a load ends. */
 const waiting = [];
 
 /** @typedef {import("./selection.js").Image} Image */
-/** @typedef {{ image: Image, element: HTMLElement }} Picture `image` has the details from inside a sealed one. */
+/**
+ * @typedef {{ image: Image, element: HTMLElement, mayChange?: boolean }} Picture `image` has the details from inside a sealed one.
+ *   `mayChange` marks a placeholder whose reason does not lie in the file.
+ */
 
 /**
  * The file as its sender gave it. A sealed one is opened if this tab has the key.
@@ -40,28 +45,73 @@ export async function original(receiver, image, signal) {
  * @returns {Promise<Picture>}
  */
 export async function pictureOf(receiver, image, size, signal) {
+  if (image.is_erased) return { image, element: placeholder("Erased", "only its place is left") };
   if (image.is_damaged) return { image, element: placeholder("Lost", "no node has its bytes any more") };
   if (isSealed(image) && !hasKey(receiver)) return { image, element: placeholder("Sealed", "it needs the key file of its receiver") };
   while (loads >= LOADS_MAX && !signal.aborted) await new Promise((wake) => waiting.push(wake));
   signal.throwIfAborted();
   loads++;
   try {
-    // Browsers show AVIF, but the gateway cannot decode it.
-    if (isSealed(image) || /\.avif$/i.test(image.name) || image.content_type === "image/avif") {
+    if (isShownWhole(image)) {
       const { blob, ...inside } = await original(receiver, image, signal);
       return { image: inside, element: await decoded(blob, inside) ?? placeholder("No preview", "this browser cannot show it") };
     }
     // The gateway would finish it anyway. If this load gave up its turn, fast scrolling would pile up work there.
-    const blob = await (await ask(`.${image.href.replace("?", `/thumbnail?size=${size}&`)}`)).blob();
+    const blob = await thumbnail(image, size);
     return { image, element: await decoded(blob, image) ?? placeholder("No preview", "this browser cannot show it") };
   } catch (error) {
     const { status, message } = refusal(error);
     if (!status || status >= 500) throw error;
-    return { image, element: placeholder("No preview", message) };
+    const text = status === 422 && size === "large" ? await asText(image, signal) : undefined;
+    return { image, element: text ?? placeholder("No preview", message), mayChange: status !== 422 };
   } finally {
     loads--;
     waiting.splice(0).forEach((wake) => wake());
   }
+}
+
+/**
+ * The picture with all its pixels, unless `pictureOf` gives those already.
+ * @param {string} receiver
+ * @param {Image} image
+ * @param {AbortSignal} signal
+ */
+export async function sharpest(receiver, image, signal) {
+  if (isShownWhole(image)) return undefined;
+  const answer = await ask(`.${image.href}`, { signal, cache: "no-store", headers: { Range: "bytes=0-31" } });
+  const head = String.fromCharCode(...new Uint8Array(await answer.arrayBuffer()).subarray(0, 32));
+  // Of a PNG with 16 bits, a browser shows the upper 8, which are often black.
+  const suitsBrowser = head.startsWith("\x89PNG") ? head.charCodeAt(24) <= 8 : /^(\xff\xd8|GIF|RIFF|BM)/.test(head);
+  return decoded(suitsBrowser ? (await original(receiver, image, signal)).blob : await thumbnail(image, "full"), image);
+}
+
+/**
+ * Browsers show AVIF, but the gateway cannot decode it.
+ * @param {Image} image
+ */
+const isShownWhole = (image) => isSealed(image) || /\.avif$/i.test(image.name) || image.content_type === "image/avif";
+
+/**
+ * @param {Image} image
+ * @param {"small" | "large" | "full"} size
+ */
+async function thumbnail({ href }, size) {
+  return (await ask(`.${href.replace("?", `/thumbnail?size=${size}&`)}`)).blob();
+}
+
+/**
+ * Many results are a verdict or some JSON.
+ * @param {Image} image
+ * @param {AbortSignal} signal
+ * @returns {Promise<HTMLElement | undefined>}
+ */
+async function asText(image, signal) {
+  if (image.bytes > TEXT_BYTES_MAX || isSealed(image)) return undefined;
+  const text = await (await ask(`.${image.href}`, { signal })).text();
+  if (!text.trim() || /[\0\ufffd]/.test(text)) return undefined;
+  // It scrolls, where a picture would zoom.
+  const keep = (/** @type {Event} */ event) => event.stopPropagation();
+  return el("pre", { tabindex: 0, wheel: keep, touchmove: keep, pointerdown: keep, dblclick: keep }, text);
 }
 
 /**
@@ -70,7 +120,7 @@ export async function pictureOf(receiver, image, size, signal) {
  * @param {Image} image
  * @returns {Promise<HTMLImageElement | undefined>}
  */
-export async function decoded(blob, image) {
+async function decoded(blob, image) {
   /** @type {HTMLImageElement} */
   const picture = el("img", { src: URL.createObjectURL(blob), alt: titleOf(image), draggable: "false" });
   const isShown = await new Promise((done) => {

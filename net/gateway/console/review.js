@@ -4,22 +4,10 @@ import { discard, done, receivedUpTo, reject, retry, sendOn } from "./decisions.
 import { maySend, senderName } from "./keys.js";
 import { el } from "./parts.js";
 import { stageOf } from "./selection.js";
+import { button } from "./widgets.js";
 
 /** @typedef {import("./selection.js").Image} Image */
 /** @typedef {(selection: import("./selection.js").Selection, image: Image) => import("./decisions.js").Outcome} Decision */
-
-/**
- * A button that a key presses, too.
- * @param {string} text
- * @param {string} key As `KeyboardEvent.key` names it.
- * @param {() => void} click
- * @param {string} [kind]
- * @returns {HTMLButtonElement}
- */
-export function button(text, key, click, kind = "plain") {
-  const hint = /^[a-z]$/.test(key) ? el("kbd", { "aria-hidden": "true" }, key) : undefined;
-  return el("button", { type: "button", class: kind, "aria-keyshortcuts": key, click }, text, hint);
-}
 
 /**
  * @param {import("./selection.js").Selection} selection
@@ -68,6 +56,6 @@ export function reviewPanel(selection, rights, decide) {
     [rejection.hidden, retrying.hidden] = [stage === "failed", stage !== "failed"];
   };
   const element = panel(maySend(rights) ? pair(sending, to) : undefined, rejection, el("div", { class: "row" }, finishing, retrying, deleting),
-    el("p", { class: "quiet" }, "Done removes the image from this pool. A rejected one stays, as failed."));
+    el("p", { class: "quiet" }, `Done ${selection.retains ? "moves the image to the history" : "removes the image for good"}. A rejected one stays, as failed.`));
   return { element, offer };
 }

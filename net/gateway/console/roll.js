@@ -25,11 +25,12 @@ export class Roll {
   /**
    * @param {import("./selection.js").Selection} selection
    * @param {HTMLElement} bar It lies over the top of the grid when that scrolls.
+   * @param {import("./picks.js").Picks} picks
    */
-  constructor(selection, bar) {
+  constructor(selection, bar, picks) {
     this.selection = selection;
     this.bar = bar;
-    this.maker = new Tiles(selection);
+    this.maker = new Tiles(selection, picks);
   }
 
   get isEmpty() {

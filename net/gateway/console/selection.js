@@ -1,21 +1,33 @@
 // The images of one inbox that a filter admits, in one order. All of that is in the address, so that going back restores it.
 
 import { json } from "./parts.js";
+import { refusal } from "./widgets.js";
 
 /** Parameters of the address that the gateway's search has, too. */
-export const FILTERS = ["from", "path", "label", "state"];
+const FILTERS = ["from", "path", "label", "state"];
+/** Those that only history has. */
+const TIMES = ["since", "until"];
 const LIMIT_MAX = 256;
+/** Requests for one count. Each counts some thousand images, or lists `LIMIT_MAX` if the cluster has no history. */
+const COUNTS_MAX = 16;
 
 /**
  * @typedef {{ path?: string | null, modified?: string | number | null, content_type?: string | null, labels?: Record<string, string> }} Details
  * @typedef {Details & { place: number, from: string, name: string, bytes: number, accepted_ms: number, is_damaged: boolean, href: string,
+ *   checksum: string, origin?: string | null, is_erased?: boolean, state?: string, since_ms?: number | null,
  *   work?: { stage: string, attempts: number, reason: string } }} Image
  * @typedef {{ inbox: string, waiting: number, bytes: number, last_place: number, is_sealed: boolean,
  *   pool: { fresh: number, leased: number, waiting: number, failed: number } | null, images: Image[], next_past: number | null }} Findings
+ * @typedef {{ images: number, bytes: number, oldest_ms: number | null, retention: { for_ms: number | null, bytes: number | null } | null }} Retained
+ * @typedef {{ retained: Retained, images: Image[], next_past: number | null }} History
  */
 
 export class Selection {
   #address = location.hash;
+  /** @type {History | undefined} As `state`, with its history. A cluster that is not upgraded has none. */
+  history;
+  /** Whether what is received now enters the history. */
+  retains = false;
 
   /**
    * Asks for the inbox.
@@ -24,7 +36,14 @@ export class Selection {
    * @param {AbortSignal} signal
    */
   static async open(name, query, signal) {
-    return new Selection(name, query, signal, await json(`v1/inboxes/${encodeURIComponent(name)}/search?limit=1`, { signal }));
+    const selection = new Selection(name, query, signal, await json(`v1/inboxes/${encodeURIComponent(name)}/search?limit=1`, { signal }));
+    await selection.#refreshHistory().catch((error) => {
+      if (selection.isHistory || refusal(error).status !== 501) throw error;
+    });
+    if (!selection.history) return selection;
+    const retention = selection.history.retained.retention ?? { for_ms: (await json("v1/retention", { signal })).default_for_ms, bytes: null };
+    selection.retains = retention.for_ms !== 0 && retention.bytes !== 0;
+    return selection;
   }
 
   /**
@@ -38,14 +57,55 @@ export class Selection {
     this.signal = signal;
     /** The whole inbox when it was last asked, with its oldest image. */
     this.state = state;
-    this.filter = new URLSearchParams([...query].filter(([key, value]) => FILTERS.includes(key) && value));
+    this.isHistory = query.get("state") === "received";
+    const keys = this.isHistory ? [...FILTERS, ...TIMES] : FILTERS;
+    this.filter = new URLSearchParams([...query].filter(([key, value]) => keys.includes(key) && value));
     // A pool is a queue of work. In other inboxes, people look for what has just come.
-    this.isNewestFirst = (query.get("order") ?? (state.pool ? "oldest" : "newest")) === "newest";
+    this.isNewestFirst = (query.get("order") ?? (state.pool && !this.isHistory ? "oldest" : "newest")) === "newest";
   }
 
-  /** Brings `state` up to date. */
+  get hasHistory() {
+    return this.history !== undefined;
+  }
+
+  /** The filter, as the routes of history spell it. */
+  get historyFilter() {
+    const filter = new URLSearchParams([...this.filter].map(([key, value]) => [key === "from" ? "sender" : key, value]));
+    if (filter.get("state") === "fresh,waiting") filter.set("state", "waiting");
+    filter.sort();
+    return filter;
+  }
+
+  /** How many images there are, unless a filter hides some. */
+  get total() {
+    if (this.filter.size > Number(this.isHistory)) return undefined;
+    return this.isHistory ? this.history?.retained.images : this.state.waiting;
+  }
+
+  /** It changes when images leave, or get another state. */
+  get signature() {
+    const { last_place: last, waiting, pool } = this.state;
+    const { images, oldest_ms: oldest } = this.history?.retained ?? {};
+    return [last - waiting, ...(this.isHistory ? [images, oldest] : [pool?.leased, pool?.waiting, pool?.failed])].join();
+  }
+
+  /**
+   * The same filter and order, for images in another state.
+   * @param {string} state
+   */
+  withState(state) {
+    const query = this.#query();
+    query.set("state", state);
+    return new Selection(this.name, query, this.signal, this.state);
+  }
+
+  /** Brings `state` and `history` up to date. */
   async refresh() {
-    this.state = await this.#search([["limit", "1"]]);
+    [this.state] = await Promise.all([this.#search([["limit", "1"]]), this.hasHistory && this.#refreshHistory()]);
+  }
+
+  async #refreshHistory() {
+    this.history = await this.#find([["limit", "1"]]);
   }
 
   /**
@@ -54,15 +114,63 @@ export class Selection {
    * @param {1 | -1} direction
    * @param {number} most
    */
-  async beside(place, direction, most) {
-    const order = this.isNewestFirst === direction > 0 ? "newest" : "oldest";
+  beside(place, direction, most) {
+    return this.#collect(place, this.#orderOf(direction), most, this.isHistory);
+  }
+
+  /**
+   * How many images `beside` would find, as far as they are counted.
+   * @param {number} place
+   * @param {1 | -1} direction
+   */
+  async countBeside(place, direction) {
+    const filter = this.historyFilter;
+    if (!filter.has("state")) filter.set("state", "waiting,leased,failed");
+    let count = 0;
+    /** @type {number | null} */
+    let past = place;
+    for (let asked = 0; past !== null && asked < COUNTS_MAX; asked++) {
+      /** @type {string[][]} */
+      const range = [["order", this.#orderOf(direction)], ["past", `${past}`]];
+      /** @type {(History | Findings) & { count?: number }} */
+      const found = await (this.hasHistory ? this.#find([...filter, ...range, ["count", "true"]]) : this.#search([...this.filter, ...range]));
+      count += found.count ?? found.images.length;
+      past = found.next_past;
+    }
+    return { count, hasMore: past !== null };
+  }
+
+  /** The newest image. Unless the filter names a state, also a received one: a quick receiver leaves no other. */
+  async newest() {
+    return (await this.#collect(0, "newest", 1, this.hasHistory)).images[0];
+  }
+
+  /**
+   * The image that has just been put back, at its new place.
+   * @param {Image} image
+   */
+  async returned({ place, checksum, name }) {
+    /** @type {History} */
+    const { images } = await this.#get("history", [["order", "newest"], ["limit", "64"]]);
+    return images.find((image) => image.place > place && image.origin && image.checksum === checksum && image.name === name);
+  }
+
+  /**
+   * @param {number} place
+   * @param {string} order
+   * @param {number} most
+   * @param {boolean} withHistory
+   */
+  async #collect(place, order, most, withHistory) {
     /** @type {Image[]} */
     const images = [];
     /** @type {number | null} */
     let past = place;
     while (past !== null && images.length < most) {
       const limit = Math.min(LIMIT_MAX, most - images.length);
-      const found = await this.#search([...this.filter, ["order", order], ["past", `${past}`], ["limit", `${limit}`]]);
+      /** @type {string[][]} */
+      const range = [["order", order], ["past", `${past}`], ["limit", `${limit}`]];
+      const found = await (withHistory ? this.#find([...this.historyFilter, ...range]) : this.#search([...this.filter, ...range]));
       images.push(...found.images);
       past = found.next_past;
     }
@@ -70,11 +178,12 @@ export class Selection {
   }
 
   /**
-   * The image at a place, whatever the filter says.
+   * The image at a place, waiting or retained, whatever the filter says.
    * @param {number} place
    */
   async at(place) {
-    const { images } = await this.#search([["past", `${Math.max(0, place - 1)}`], ["limit", "1"]]);
+    const range = [["past", `${Math.max(0, place - 1)}`], ["limit", "1"]];
+    const { images } = await (this.hasHistory ? this.#find(range) : this.#search(range));
     return images.find((image) => image.place === place);
   }
 
@@ -101,6 +210,11 @@ export class Selection {
     this.#address = location.hash;
   }
 
+  /** @param {1 | -1} direction */
+  #orderOf(direction) {
+    return this.isNewestFirst === direction > 0 ? "newest" : "oldest";
+  }
+
   #query() {
     return new URLSearchParams([["order", this.isNewestFirst ? "newest" : "oldest"], ...this.filter]);
   }
@@ -110,16 +224,34 @@ export class Selection {
    * @returns {Promise<Findings>}
    */
   #search(parameters) {
+    return this.#get("search", parameters);
+  }
+
+  /**
+   * With `seen`, the node answers from what it knows, which costs no record.
+   * @param {string[][]} parameters
+   * @returns {Promise<History>}
+   */
+  #find(parameters) {
+    return this.#get("history", [...parameters, ["seen", "1"]]);
+  }
+
+  /**
+   * @param {string} route
+   * @param {string[][]} parameters
+   */
+  #get(route, parameters) {
     const query = new URLSearchParams([...parameters, ["inbox", this.state.inbox]]);
-    return json(`v1/inboxes/${encodeURIComponent(this.name)}/search?${query}`, { signal: this.signal });
+    return json(`v1/inboxes/${encodeURIComponent(this.name)}/${route}?${query}`, { signal: this.signal });
   }
 }
 
 /**
- * What people are told about an image of a pool; empty if it simply waits.
+ * What people are told about an image; empty if it simply waits.
  * @param {Image} image
  */
-export function stageOf({ work }) {
+export function stageOf({ work, state }) {
+  if (state === "received") return state;
   if (work?.stage === "leased") return "in work";
   return work?.stage === "failed" ? "failed" : "";
 }

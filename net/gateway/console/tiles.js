@@ -1,23 +1,28 @@
 // The tiles of a gallery. Each fetches its picture when it comes into view.
 
 import { bytes, el } from "./parts.js";
-import { pictureOf } from "./pictures.js";
+import { pictureOf, placeholder } from "./pictures.js";
 import { stageOf, titleOf } from "./selection.js";
-import { every } from "./widgets.js";
-
-const AGAIN_MS = 2000;
+import { persist, refill } from "./widgets.js";
 
 /** @typedef {import("./selection.js").Image} Image */
-/** @typedef {{ element: HTMLElement, image: Image, frame: HTMLElement, caption: HTMLElement, badge: HTMLElement, loading?: AbortController }} Tile */
+/**
+ * @typedef {{ element: HTMLElement, image: Image, frame: HTMLElement, caption: HTMLElement, badge: HTMLElement, reason: HTMLElement,
+ *   box: HTMLElement, loading?: AbortController }} Tile
+ */
 
 export class Tiles {
   /** @type {Map<Element, Tile>} Those without a picture. */
   #blank = new Map();
   #observer = new IntersectionObserver((changes) => this.#onSeen(changes), { rootMargin: "80px" });
 
-  /** @param {import("./selection.js").Selection} selection */
-  constructor(selection) {
+  /**
+   * @param {import("./selection.js").Selection} selection
+   * @param {import("./picks.js").Picks} picks
+   */
+  constructor(selection, picks) {
     this.selection = selection;
+    this.picks = picks;
     selection.signal.addEventListener("abort", () => [...this.#blank.values()].forEach((tile) => this.forget(tile)));
   }
 
@@ -28,8 +33,10 @@ export class Tiles {
   make(image) {
     const [frame, badge] = [el("span", { class: "frame" }), el("span")];
     const caption = el("span", { class: "caption" }, ...captionOf(image));
-    const link = el("a", { href: this.selection.viewerAt(image.place) }, frame, caption, badge);
-    const tile = { element: el("li", { "data-place": image.place }, link), image, frame, caption, badge };
+    const reason = el("bdi", { class: "reason bad" });
+    const box = this.picks.box(image);
+    const link = el("a", { href: this.selection.viewerAt(image.place) }, frame, caption, reason, badge);
+    const tile = { element: el("li", { "data-place": image.place }, link, box), image, frame, caption, badge, reason, box };
     this.update(tile, image);
     this.#blank.set(tile.element, tile);
     this.#observer.observe(tile.element);
@@ -41,8 +48,10 @@ export class Tiles {
    * @param {Tile} tile
    * @param {Image} image
    */
-  update({ badge }, image) {
-    const stage = stageOf(image);
+  update({ badge, reason, box }, image) {
+    const stage = this.selection.isHistory ? "" : stageOf(image);
+    box.hidden = !this.picks.admit(image);
+    refill(reason, image.work?.reason || undefined);
     if (badge.textContent !== stage) Object.assign(badge, { textContent: stage, className: `badge ${stage === "failed" ? "stopped" : "degraded"}` });
   }
 
@@ -60,7 +69,7 @@ export class Tiles {
       tile?.loading?.abort();
       if (!tile || !isIntersecting) continue;
       const { signal } = (tile.loading = new AbortController());
-      void every(AGAIN_MS, signal, () => this.#load(tile, signal));
+      void persist(signal, () => this.#load(tile, signal));
     }
   }
 
@@ -69,13 +78,16 @@ export class Tiles {
    * @param {AbortSignal} signal
    */
   async #load(tile, signal) {
-    const picture = await pictureOf(this.selection.name, tile.image, "small", signal).catch(() => undefined);
-    if (!picture) return;
+    const picture = await pictureOf(this.selection.name, tile.image, "small", signal).catch((error) => {
+      if (!signal.aborted) tile.frame.replaceChildren(placeholder("Trying again", error.message));
+    });
+    if (!picture) return false;
     // The caption names it.
     if (picture.element instanceof HTMLImageElement) picture.element.alt = "";
     tile.frame.replaceChildren(picture.element);
     tile.caption.replaceChildren(...captionOf(picture.image));
-    this.forget(tile);
+    if (!picture.mayChange) this.forget(tile);
+    return !picture.mayChange;
   }
 }
 
@@ -84,7 +96,22 @@ export class Tiles {
  * @returns {HTMLElement[]}
  */
 function captionOf(image) {
-  const labels = Object.entries(image.labels ?? {}).filter(([key]) => key !== "input").map((label) => label.join("=")).join(", ");
-  const lines = [image.path?.replace(/[^/]*$/, ""), labels, `${image.from}, ${bytes(image.bytes)}`].filter(Boolean);
-  return [el("bdi", { class: "name" }, titleOf(image)), ...lines.map((line) => el("bdi", { class: "quiet", title: line }, line))];
+  const labels = Object.entries(image.labels ?? {}).filter(([key]) => key !== "input").map((label) => el("bdi", {}, label.join("=")));
+  const sender = image.origin && image.origin !== image.from ? `${image.origin} via ${image.from}` : image.from;
+  const lines = [image.path?.replace(/[^/]*$/, ""), `${sender}, ${bytes(image.bytes)}`].filter(Boolean);
+  return [
+    el("bdi", { class: "name" }, titleOf(image)),
+    el("time", { class: "quiet", datetime: new Date(image.accepted_ms).toISOString() }, shortTime(image.accepted_ms)),
+    ...lines.map((line) => el("bdi", { class: "quiet", title: line }, line)),
+    el("span", { class: "labels" }, ...labels),
+  ];
+}
+
+/**
+ * To the second, but without this year.
+ * @param {number} ms
+ */
+function shortTime(ms) {
+  const year = new Date(ms).getFullYear() === new Date().getFullYear() ? undefined : "numeric";
+  return new Date(ms).toLocaleString(undefined, { year, month: "short", day: "numeric", hour: "numeric", minute: "2-digit", second: "2-digit" });
 }

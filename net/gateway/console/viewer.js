@@ -1,19 +1,31 @@
 // One image, large, with what is known of it. People step through the images of a gallery here, and decide them.
 
+import { counterpartOf } from "./counterpart.js";
+import { Pane } from "./pane.js";
 import { count, el, moment, say } from "./parts.js";
-import { decoded, original, pictureOf, placeholder } from "./pictures.js";
-import { button, reviewPanel } from "./review.js";
+import { original, pictureOf, placeholder } from "./pictures.js";
+import { Position } from "./position.js";
+import { ReplayDialog } from "./replay.js";
+import { reviewPanel } from "./review.js";
 import { hasKey, keyForm } from "./seals.js";
 import { Selection, stageOf, titleOf } from "./selection.js";
-import { Stage } from "./stage.js";
-import { every, redraw, refill, refusal } from "./widgets.js";
+import { undo, undoControl } from "./undo.js";
+import { button, every, persist, press, redraw, refill } from "./widgets.js";
 
-const EVERY_MS = 2000;
+const EVERY_MS = 1000;
 /** Presses of a key that wait for their turn. */
 const STEPS_MAX = 20;
 
 /** @typedef {import("./selection.js").Image} Image */
-/** @typedef {{ place: number, image?: Image, inside?: Image, loading: AbortController, isZoomed?: boolean }} Shown `inside` once it is seen. */
+/**
+ * @typedef {object} Shown
+ * @property {number} place
+ * @property {AbortController} loading
+ * @property {Image} [image]
+ * @property {Image} [inside] Once it is seen.
+ * @property {Pane} [beside] With its input or result.
+ * @property {number} [formerPlace] If it was put back: the review goes on from there.
+ */
 
 /**
  * @param {string[]} parts
@@ -28,32 +40,26 @@ export async function viewer([name = "", place], draw, signal, query, rights) {
   const view = new View(selection, rights, Number(place));
   const key = selection.state.is_sealed && !hasKey(name) ? keyForm(name, redraw) : undefined;
   view.show(Number(place), first);
+  view.follow(query.has("follow"));
   draw(key, view.element);
   addEventListener("keydown", (event) => press(view.element, event), { signal });
   signal.addEventListener("abort", () => view.shown.loading.abort());
   await every(EVERY_MS, signal, () => view.refresh());
 }
 
-/**
- * Presses the button of a key. Only stepping and zooming repeat while it is held.
- * @param {HTMLElement} root
- * @param {KeyboardEvent} event
- */
-function press(root, event) {
-  const isTyped = event.target instanceof Element && event.target.closest("input, dialog");
-  if (isTyped || event.ctrlKey || event.metaKey || event.altKey) return;
-  const key = event.key === "=" ? "+" : event.key;
-  const control = [...root.querySelectorAll("[aria-keyshortcuts]")].find((each) => each.getAttribute("aria-keyshortcuts") === key);
-  if (!(control instanceof HTMLElement) || control.closest("[hidden]") || (event.repeat && control.closest(".review"))) return;
-  event.preventDefault();
-  control.click();
-}
-
 class View {
   #title = el("bdi");
   #details = el("dl", { class: "details" });
   #back = el("a", { "aria-keyshortcuts": "Escape" });
-  #stage = new Stage((direction) => this.#step(direction), () => this.#sharpen());
+  #pane = new Pane((direction) => this.#step(direction));
+  #role = el("p");
+  #own = el("div", { class: "pane" }, this.#role, this.#pane.stage.element);
+  #panes = el("div", { class: "panes" }, this.#own);
+  #following = button("Follow newest", "f", () => this.follow(!this.#isFollowing), "plain follow");
+  #isFollowing = false;
+  /** What the inbox was like when its newest image was last looked for. */
+  #followed = "";
+  #replaying = el("section", { class: "review", "aria-label": "History" }, button("Replay", "p", () => this.#replay(), ""));
   /** Steps and decisions, one after the other. */
   #queue = Promise.resolve();
   #queued = 0;
@@ -65,6 +71,9 @@ class View {
    */
   constructor(selection, rights, place) {
     this.selection = selection;
+    this.rights = rights;
+    this.position = new Position(selection);
+    this.undoing = undoControl(selection, () => this.#undo());
     /** @type {Shown} */
     this.shown = { place, loading: new AbortController() };
     this.panel = reviewPanel(selection, rights, (decision) => this.#decide(decision));
@@ -73,11 +82,11 @@ class View {
     const tool = (sign, name, key, click) => Object.assign(button(sign, key, click), { ariaLabel: name, title: name });
     /** @type {HTMLElement} */
     this.element = el("div", { class: "viewer" },
-      el("div", { class: "tools" }, this.#back,
-        tool("−", "Zoom out", "-", () => this.#stage.zoom(0.5)), tool("+", "Zoom in", "+", () => this.#stage.zoom(2)),
+      el("div", { class: "tools" }, this.#back, this.position.element, this.#following,
+        tool("−", "Zoom out", "-", () => this.#zoom(0.5)), tool("+", "Zoom in", "+", () => this.#zoom(2)),
         tool("←", "Previous", "ArrowLeft", () => this.#step(-1)), tool("→", "Next", "ArrowRight", () => this.#step(1))),
-      this.#stage.element,
-      el("div", { class: "side" }, el("h1", {}, this.#title), this.panel.element, this.#details,
+      this.#panes,
+      el("div", { class: "side" }, el("h1", {}, this.#title), this.panel.element, this.#replaying, this.undoing.element, this.#details,
         el("button", { type: "button", class: "plain", click: () => this.#save() }, "Save a copy")));
   }
 
@@ -89,67 +98,124 @@ class View {
     if (this.selection.signal.aborted) return;
     this.shown.loading.abort();
     this.shown = { place, image, loading: new AbortController() };
-    // Going back leads to the gallery, not through every image.
-    this.selection.rewrite(this.selection.viewerAt(place));
+    this.#writeAddress();
     this.#back.setAttribute("href", this.selection.galleryAt(place));
-    this.#stage.zoom(0);
-    this.#stage.show(...(image ? [] : [placeholder("Gone", "it was received, decided or deleted")]));
+    for (const pane of [...this.#panes.children]) if (pane !== this.#own) pane.remove();
+    refill(this.#role);
+    // Whoever follows a camera keeps the zoom, and sees no gap between its pictures.
+    if (!this.#isFollowing || !image) {
+      this.#zoom(0);
+      this.#pane.stage.show(...(image ? [] : [placeholder("Gone", "it was deleted, or received and is not retained")]));
+    }
     this.#describe();
-    if (image) void this.#load(this.shown, image);
+    if (image) this.#load(this.shown, image);
   }
 
-  /** Shows what others have done with the image meanwhile. */
+  /** @param {boolean} isOn */
+  follow(isOn) {
+    this.#isFollowing = isOn;
+    this.#followed = "";
+    this.#following.setAttribute("aria-pressed", `${isOn}`);
+    this.#writeAddress();
+    this.#describe();
+  }
+
+  /** Shows what others have done meanwhile. */
   async refresh() {
-    const { shown } = this;
-    const image = await this.selection.at(shown.place).catch(() => shown.image);
-    if (shown !== this.shown || this.#queued || !shown.image) return;
-    if (!image) return this.show(shown.place, undefined);
+    const { shown, selection } = this;
+    await selection.refresh().then(() => this.#showNewest()).catch(() => undefined);
+    const image = await selection.at(shown.place).catch(() => shown.image);
+    if (shown !== this.shown || this.#queued || !shown.image || selection.signal.aborted) return;
+    if (!image || image.is_erased !== shown.image.is_erased) return this.show(shown.place, image);
+    // It has another address now, and may have a result.
+    if (stageOf(image) === "received" && stageOf(shown.image) !== "received") return this.show(shown.place, image);
     shown.image = image;
     this.#describe();
+  }
+
+  async #showNewest() {
+    const { selection } = this;
+    const now = `${selection.signature},${selection.state.last_place}`;
+    if (!this.#isFollowing || now === this.#followed) return;
+    const image = await selection.newest();
+    if (image && image.place !== this.shown.place) {
+      // Otherwise a quick camera would replace each picture before it has loaded.
+      await pictureOf(selection.name, image, "large", selection.signal);
+      if (this.#isFollowing) this.show(image.place, image);
+    }
+    this.#followed = now;
+  }
+
+  /** Going back leads to the gallery, not through every image. */
+  #writeAddress() {
+    this.selection.rewrite(`${this.selection.viewerAt(this.shown.place)}${this.#isFollowing ? "&follow" : ""}`);
   }
 
   /**
    * @param {Shown} shown
    * @param {Image} image
    */
-  async #load(shown, image) {
-    const { name } = this.selection;
+  #load(shown, image) {
+    const { name, hasHistory } = this.selection;
     const { signal } = shown.loading;
-    await every(EVERY_MS, signal, async () => {
-      if (shown.inside) return;
-      const picture = await pictureOf(name, image, "large", signal).catch((error) => refusal(error));
-      if (signal.aborted) return;
-      if (picture instanceof Error) return this.#stage.show(placeholder("Trying again", picture.message));
-      shown.inside = picture.image;
-      this.#stage.show(picture.element);
+    this.#pane.show(name, image, signal, (inside) => {
+      shown.inside = inside;
       this.#describe();
+      if (this.#isFollowing) return;
       // The gateway and the browser keep the next one, so it appears at once.
       this.selection.beside(shown.place, 1, 1).then(({ images: [next] }) => next && pictureOf(name, next, "large", signal)).catch(() => undefined);
     });
+    if (hasHistory) void persist(signal, () => this.#loadCounterpart(shown).then(() => true, () => false));
   }
 
-  /** Zooming shows the original, if the browser can. */
-  async #sharpen() {
-    const { shown } = this;
-    if (!shown.image || shown.isZoomed || !this.#stage.element.querySelector("img") || /\.tiff?$/i.test(shown.image.name)) return;
-    shown.isZoomed = true;
-    const file = await original(this.selection.name, shown.image, shown.loading.signal).catch(() => undefined);
-    const picture = file && await decoded(file.blob, file);
-    if (picture && shown === this.shown) this.#stage.show(picture);
+  /** @param {Shown} shown */
+  async #loadCounterpart(shown) {
+    const other = await counterpartOf(this.selection, shown.place, shown.loading.signal, (direction) => this.#step(direction));
+    if (!other || shown !== this.shown) return;
+    shown.beside = other.pane;
+    refill(this.#role, other.isInput ? "Result" : "Input");
+    this.#own[other.isInput ? "before" : "after"](el("div", { class: "pane" }, el("p", {}, ...other.caption), other.pane.stage.element));
+  }
+
+  /** @param {number} factor */
+  #zoom(factor) {
+    for (const pane of [this.#pane, this.shown.beside]) pane?.stage.zoom(factor);
   }
 
   #describe() {
     const { place, image, inside } = this.shown;
-    const known = image && { ...inside ?? image, work: image.work };
+    const known = image && { ...image, ...inside, work: image.work };
     refill(this.#title, known ? titleOf(known) : `image ${place}`);
     document.title = `${this.#title.textContent} · Heliograph`;
     refill(this.#details, ...(known ? factsOf(known) : []).flatMap(([name, value]) => [el("dt", {}, name), el("dd", {}, el("bdi", {}, value))]));
-    // Nobody decides an image that they have not seen.
-    this.panel.offer(inside && image);
+    const isReceived = image?.state === "received";
+    this.panel.element.hidden = isReceived;
+    this.#replaying.hidden = !isReceived;
+    // Nobody decides an image that they have not seen, or that may be replaced while they reach for the key.
+    this.panel.offer(inside && !this.#isFollowing ? image : undefined);
+    this.position.show(image);
+  }
+
+  #replay() {
+    this.follow(false);
+    void new ReplayDialog(this.selection, this.rights, [this.shown.place]).show();
+  }
+
+  #undo() {
+    this.follow(false);
+    this.#enqueue(async () => {
+      const former = await undo(this.selection, this.rights).finally(this.undoing.update);
+      say(`${titleOf(former)} waits again.`);
+      const image = await this.selection.returned(former);
+      if (!image) return;
+      this.show(image.place, image);
+      this.shown.formerPlace = former.place;
+    });
   }
 
   /** @param {1 | -1} direction */
   #step(direction) {
+    if (this.#isFollowing) this.follow(false);
     this.#enqueue(async () => {
       if (!await this.#move(direction)) say(`This is the ${direction > 0 ? "last" : "first"} image.`);
     });
@@ -157,7 +223,7 @@ class View {
 
   /** @param {1 | -1} direction */
   async #move(direction) {
-    const [next] = (await this.selection.beside(this.shown.place, direction, 1)).images;
+    const [next] = (await this.selection.beside(this.shown.formerPlace ?? this.shown.place, direction, 1)).images;
     if (next) this.show(next.place, next);
     return next !== undefined;
   }
@@ -170,6 +236,7 @@ class View {
       const outcome = await decision(this.selection, image);
       if (!outcome) return;
       say(outcome);
+      this.undoing.update();
       // Of an ordered inbox, only newer images are left.
       const direction = !this.selection.state.pool && this.selection.isNewestFirst ? -1 : 1;
       if (!await this.#move(direction) && place === this.shown.place) location.replace(this.selection.galleryAt(0));
@@ -208,7 +275,9 @@ function factsOf(image) {
     ["Path", image.path],
     ["Modified", modified === undefined || modified === null ? "" : moment(modified)],
     ["Accepted", moment(image.accepted_ms)],
+    ["Received", image.state === "received" && image.since_ms ? moment(image.since_ms) : ""],
     ["From", image.from],
+    ["Origin", image.origin],
     ...Object.entries(image.labels ?? {}).map((label) => ["Label", label.join("=")]),
     ["Type", image.content_type],
     ["Size", `${count(image.bytes)} bytes`],

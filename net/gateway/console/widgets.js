@@ -1,6 +1,9 @@
 // Parts of pages that change while people look at them: tables, questions, and loops that keep them current.
 
-import { el, pause } from "./parts.js";
+import { count, el, pause } from "./parts.js";
+
+const AGAIN_MS = 2000;
+const AGAIN_MS_MAX = 30_000;
 
 /** @typedef {(...content: (Node | undefined)[]) => void} Draw Replaces what a page shows. */
 /** @typedef {Error & { status?: number }} Refusal What `ask` throws. */
@@ -53,6 +56,34 @@ export function table(words, numbers, rows) {
 }
 
 /**
+ * A button that a key presses, too.
+ * @param {string} text
+ * @param {string} key As `KeyboardEvent.key` names it.
+ * @param {() => void} click
+ * @param {string} [kind]
+ * @returns {HTMLButtonElement}
+ */
+export function button(text, key, click, kind = "plain") {
+  const hint = /^[a-z]$/.test(key) ? el("kbd", { "aria-hidden": "true" }, key) : undefined;
+  return el("button", { type: "button", class: kind, "aria-keyshortcuts": key, click }, text, hint);
+}
+
+/**
+ * Presses the button of a key. Only stepping and zooming repeat while it is held.
+ * @param {HTMLElement} root
+ * @param {KeyboardEvent} event
+ */
+export function press(root, event) {
+  const isTyped = event.target instanceof Element && event.target.closest("input:not(.pick)");
+  if (isTyped || document.querySelector("dialog") || event.ctrlKey || event.metaKey || event.altKey) return;
+  const key = event.key === "=" ? "+" : event.key;
+  const control = [...root.querySelectorAll("[aria-keyshortcuts]")].find((each) => each.getAttribute("aria-keyshortcuts") === key);
+  if (!(control instanceof HTMLElement) || control.closest("[hidden]") || (event.repeat && control.closest(".review, .undo, [aria-pressed]"))) return;
+  event.preventDefault();
+  control.click();
+}
+
+/**
  * Asks before something that cannot be undone. The harmless answer has the focus.
  * @param {string} question
  * @param {string} consequence
@@ -85,6 +116,25 @@ export async function every(ms, signal, work) {
     await pause(ms, signal);
   }
 }
+
+/**
+ * Tries something until it returns true or the page ends, with growing pauses.
+ * @param {AbortSignal} signal
+ * @param {() => Promise<boolean>} attempt
+ */
+export async function persist(signal, attempt) {
+  for (let ms = AGAIN_MS; !signal.aborted && !await attempt(); ms = Math.min(AGAIN_MS_MAX, 1.5 * ms)) await pause(ms, signal);
+}
+
+/** 16 hex digits. */
+export const randomId = () => [...crypto.getRandomValues(new Uint8Array(8))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
+
+/**
+ * Such as "3 images".
+ * @param {number} number
+ * @param {string} noun
+ */
+export const counted = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 
 /**
  * How long ago something was, such as "3 min".

@@ -4,10 +4,9 @@ import assert from "node:assert/strict";
 import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { photographs } from "./files.mjs";
-import { adminKey, helio, inView, inspect, key, send, signedIn, site, until, viewing, work } from "./site.mjs";
+import { adminKey, helio, inView, inspect, key, send, signedIn, site, told, until, viewing, work } from "./site.mjs";
 
 const lines = async (...words) => (await helio(...words, "--json")).split("\n").filter(Boolean).map((line) => JSON.parse(line));
-const told = (page, text) => page.locator("#news").getByText(text).waitFor();
 const names = (files) => Object.keys(files).map((path) => path.split("/").pop());
 
 async function listed(name, token) {
@@ -108,12 +107,12 @@ export async function rivals() {
   const pages = await Promise.all(keys.map(({ file }, at) => signedIn(file, site(at + 1))));
   const sent = [];
   const open = async (page, at) => {
-    await page.unroute(/search/);
+    await page.unroute(/(search|history)\?/);
     await page.goto(`${page.url().split("#")[0]}#/inboxes/shared/${at + 1}?again`);
     await page.reload();
     await viewing(page, names(files)[at]);
     // The page does not learn in time what the other one does.
-    await page.route(/search/, () => {});
+    await page.route(/(search|history)\?/, () => {});
   };
   for (const [at, [letters, isAtOnce]] of cases.entries()) {
     const name = names(files)[at];
@@ -175,6 +174,16 @@ export async function sealed() {
   assert.doesNotMatch(JSON.stringify(await listed("vault", token)), /IMG|ward|bed|plain/);
   await helio("inbox", "vault", "--out=vault", "--keep-paths");
   for (const folder of ["ward-7", "plain"]) assert(files["ward-7/IMG_01.png"].equals(await readFile(join(work, "vault", folder, "IMG_01.png"))));
+
+  // For a receiver with the same key, it is forwarded as it is.
+  await helio("register", "twin", "--seal", "--seal-key=config/heliograph/secret.seal-key");
+  await page.goto(`${site()}/#/inboxes/secret/2`);
+  await viewing(page, "IMG_02.png");
+  const [{ checksum }] = await listed("secret", token);
+  await page.fill("input[name=to]", "twin");
+  await page.keyboard.press("Enter");
+  await told(page, "is sent on to twin");
+  assert.equal((await listed("twin", token))[0].checksum, checksum);
   await page.context().close();
 }
 

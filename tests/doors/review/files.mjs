@@ -18,14 +18,28 @@ export function photographs(folder, count) {
 
 /** A black PNG. It may claim more rows than it has. */
 export function png(width, height, rows = height) {
+  return greyPng(width, height, 8, Buffer.alloc((width + 1) * rows));
+}
+
+/** A ramp of 10 bits in 16 with a hot pixel, as a PNG and as a PGM. */
+export function ramps(width, height) {
+  const rows = Array.from({ length: height }, () => Buffer.from(Uint16Array.from({ length: width }, (_, x) => x * 1024 / width).buffer).swap16());
+  rows[0].writeUInt16BE(65_535);
+  return {
+    "a.png": greyPng(width, height, 16, Buffer.concat(rows.flatMap((row) => [Buffer.alloc(1), row]))),
+    "b.pgm": Buffer.concat([Buffer.from(`P5 ${width} ${height} 65535\n`), ...rows]),
+  };
+}
+
+function greyPng(width, height, bits, rows) {
   const word = (number) => Buffer.from(number.toString(16).padStart(8, "0"), "hex");
   const chunk = (kind, data) => {
     const body = Buffer.concat([Buffer.from(kind), data]);
     // A gzip file ends with the CRC-32 of its content, and its length.
     return Buffer.concat([word(data.length), body, gzipSync(body).subarray(-8, -4).reverse()]);
   };
-  const head = Buffer.concat([word(width), word(height), Buffer.from([8, 0, 0, 0, 0])]);
-  const pixels = deflateSync(Buffer.alloc((width + 1) * rows));
+  const head = Buffer.concat([word(width), word(height), Buffer.from([bits, 0, 0, 0, 0])]);
+  const pixels = deflateSync(rows);
   return Buffer.concat([Buffer.from("89504e470d0a1a0a", "hex"), chunk("IHDR", head), chunk("IDAT", pixels), chunk("IEND", Buffer.alloc(0))]);
 }
 

@@ -1,9 +1,9 @@
-// Galleries of very many images, and of files that are no good.
+// Galleries of very many images, of deep pictures, and of files that are no good.
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { photograph, photographs, png, turnedTiff } from "./files.mjs";
+import { photograph, photographs, png, ramps, turnedTiff } from "./files.mjs";
 import { helio, inView, inspect, key, processes, send, signedIn, site, until, viewing, visit, written } from "./site.mjs";
 
 const CROWD = 100_000;
@@ -51,6 +51,7 @@ export async function crowd() {
   await page.waitForSelector(".sheet img");
   await page.keyboard.press("ArrowRight");
   await page.waitForURL(new RegExp(`/${before[9]}\\?`));
+  await page.getByText(`${CROWD + 8 - before[9]} of 100,007`).waitFor();
   await page.goBack();
   assert.equal((await inView(page))[0], before[0], "the place survives going back");
   await page.reload();
@@ -70,6 +71,35 @@ export async function crowd() {
   await viewing(page, "IMG_59.jpg");
   await page.keyboard.press("Escape");
   await page.getByText("99,999 images").waitFor();
+  await page.context().close();
+}
+
+/** Deep pictures look the same at every size, also if the first request for each size fails. */
+export async function deep() {
+  await helio("register", "sensor", "--pool");
+  await send(ramps(2400, 60), "--to=sensor");
+  const page = await visit(site());
+  for (const [size, status] of [["small", 429], ["large", 404], ["full", 503]]) {
+    await page.route(new RegExp(`size=${size}`), (route) => route.fulfill({ status }), { times: 1 });
+  }
+  await page.setInputFiles("input[name=key]", (await key("hanna", "--receive=sensor")).file);
+  const showsRamp = (selector, width) => until(async () => {
+    const seen = await page.$eval(selector, (picture) => {
+      const canvas = new OffscreenCanvas(100, 1).getContext("2d");
+      canvas.drawImage(picture, 0, 0, 100, 1);
+      return [picture.naturalWidth, ...[10, 50, 90].map((x) => Math.round(canvas.getImageData(x, 0, 1, 1).data[0] / 25.5))];
+    });
+    assert.deepEqual(seen, [width, 1, 5, 9]);
+  });
+  for (const place of [1, 2]) await showsRamp(`[data-place="${place}"] img`, 320);
+  await page.click(".pictures a");
+  for (const name of ["a.png", "b.pgm"]) {
+    await viewing(page, name);
+    await showsRamp(".sheet img", 2048);
+    await page.keyboard.press("+");
+    await showsRamp(".sheet img", 2400);
+    await page.keyboard.press("ArrowRight");
+  }
   await page.context().close();
 }
 
@@ -115,7 +145,7 @@ export async function hostile() {
   await page.fill("input[name=reason]", markup);
   await page.keyboard.press("Enter");
   await page.locator("#news").getByText(`${markup}.jpg is rejected`).waitFor();
-  await page.getByText(`${markup}.jpg`, { exact: true }).click();
+  await page.locator(".pictures").getByText(`${markup}.jpg`, { exact: true }).click();
   for (const text of [`<b>${markup}/`, `note=${markup}`, `fritz: ${markup}`]) await page.locator(".details").getByText(text).waitFor();
   assert.equal(await page.locator("img[src=x]").count(), 0);
   await page.goto(`${site(3)}/#/inboxes/junk/1`);

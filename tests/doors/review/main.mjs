@@ -8,10 +8,11 @@ import assert from "node:assert/strict";
 import * as deciding from "./deciding.mjs";
 import * as looking from "./looking.mjs";
 import * as operating from "./operating.mjs";
+import * as recalling from "./recalling.mjs";
 import { faults, finish, helio, start, until } from "./site.mjs";
 
 const { keys, trouble, demo } = operating;
-const PARTS = { keys, ...deciding, ...looking, trouble, demo };
+const PARTS = { keys, ...deciding, ...recalling, ...looking, trouble, demo };
 const wanted = process.argv.slice(6);
 assert(wanted.every((name) => name in PARTS), `the parts are ${Object.keys(PARTS).join(", ")}`);
 

@@ -87,23 +87,24 @@ export async function keys() {
 export async function trouble() {
   await helio("register", "followed");
   await helio("register", "stuck", "--max-images=12");
+  await helio("register", "brief", "--keep-for=1s");
   await helio("register", "detect", "--pool");
   const page = await signedIn(adminKey, `${site()}/#/`);
   await summary(page, "Healthy");
-  await send(photographs("a", 12), "--to=stuck,detect");
+  await send(photographs("a", 12), "--to=stuck,detect,brief");
   await helio("work", "detect", "--", "sh", "-c", "exit 65").catch(() => {});
   const others = [["inbox", "followed", "--follow", "--out=followed"], ["work", "detect", "--follow", "--jobs=2", "--", "true"]];
   const clients = others.map((words) => background(...words));
   await until(async () => assert.equal(await page.locator("figure").getByText(/peak \d/).count(), 3));
   await page.click("#to-inboxes");
   const row = (name) => page.locator("tr", { has: page.getByText(name, { exact: true }) }).locator("td").allTextContents();
-  await until(async () => assert.match(`${await row("detect")};${await row("followed")}`, /^pool, 12,.*,\d+ s,12,2;ordered, 0,0 B,–,–,1$/));
+  await until(async () => assert.match(`${await row("detect")};${await row("followed")}`, /^pool, 12,.*,\d+ s,12,0,2;ordered, 0,0 B,–,–,0,1$/));
   assert.equal((await row("stuck"))[1], "full 12");
   assert.match(await helio("list", "stuck"), / full; /);
   await inspect(page, "inboxes");
   clients.forEach((client) => client.kill("SIGKILL"));
   await page.click("#pulse");
-  await page.getByRole("link", { name: "stuck" }).or(page.getByText("All inboxes")).first().waitFor();
+  for (const text of ["stuck is full", "detect has 12 failed images", "brief: 12 images expired"]) await page.locator("#attention").getByText(text).waitFor();
   await inspect(page, "cluster");
 
   const turns = async (text, cause) => {

@@ -126,12 +126,14 @@ export async function viewing(page, name) {
   await page.locator(".viewer:not([aria-busy=true]):has(.sheet > *) h1").getByText(name, { exact: true }).waitFor();
 }
 
-/** Checks a page with axe and takes its picture, wide and narrow, light and dark. */
-export async function inspect(page, name) {
+export const told = (page, text) => page.locator("#news").getByText(text).waitFor();
+
+/** Checks a page with axe and takes its picture, wide and narrow, light and dark. A brief check takes one scheme for each width. */
+export async function inspect(page, name, { isBrief = false } = {}) {
   await page.evaluate(axe.source);
   for (const width of [390, 1280]) {
     await page.setViewportSize({ width, height: 800 });
-    for (const colorScheme of ["dark", "light"]) {
+    for (const colorScheme of isBrief ? [width === 390 ? "dark" : "light"] : ["dark", "light"]) {
       await page.emulateMedia({ colorScheme });
       if (await page.$(".pictures li")) await inView(page);
       assert(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} is wider than ${width} pixels`);

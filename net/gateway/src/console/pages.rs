@@ -31,9 +31,10 @@ macro_rules! files {
 const FILES: &[(&str, &str, &[u8])] = files! {
     STYLE => ["style.css"];
     SCRIPT => ["main.js", "parts.js", "widgets.js", "keys.js", "sign-in.js"];
-    SCRIPT => ["cluster.js", "pulse.js", "charts.js", "inboxes.js"];
-    SCRIPT => ["gallery.js", "selection.js", "roll.js", "tiles.js", "pictures.js"];
-    SCRIPT => ["viewer.js", "stage.js", "review.js", "decisions.js"];
+    SCRIPT => ["cluster.js", "pulse.js", "charts.js", "inboxes.js", "attention.js"];
+    SCRIPT => ["gallery.js", "filter.js", "selection.js", "roll.js", "tiles.js", "pictures.js", "picks.js"];
+    SCRIPT => ["viewer.js", "pane.js", "stage.js", "position.js", "counterpart.js"];
+    SCRIPT => ["review.js", "decisions.js", "undo.js", "replay.js"];
     SCRIPT => ["send.js", "pieces.js", "details.js", "files.js", "seals.js"];
     // Made by net/seal/browser/build.
     SCRIPT => ["seal.js"];
