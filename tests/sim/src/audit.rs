@@ -90,17 +90,17 @@ impl Run {
         health.state
     }
 
-    /// For each waiting image that is not damaged, the holders that can read all its bytes.
-    fn sound_copies(&self) -> BTreeMap<LogIndex, BTreeSet<NodeId>> {
+    /// For each image whose bytes are needed and not lost, the holders that can read all its bytes.
+    pub(crate) fn sound_copies(&self) -> BTreeMap<LogIndex, BTreeSet<NodeId>> {
         let state = self.world.checks.state();
-        let copies_of = |(record, _)| {
+        let copies_of = |&record: &LogIndex| {
             let (image, fingerprint) = state.image_at(record)?;
             let holders = state.holders_of(record).filter(|holders| !holders.is_empty())?;
             let is_sound =
                 |at: &Address| self.world.nodes[&at.node].has_sound(at.core, ObjectId { image, fingerprint });
             Some((record, holders.iter().map(|holder| holder.address).filter(is_sound).map(|at| at.node).collect()))
         };
-        state.undelivered().filter_map(copies_of).collect()
+        self.world.checks.history.needed.keys().filter_map(copies_of).collect()
     }
 
     /// Asks all nodes at once, as `helio status` does.

@@ -5,11 +5,12 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-const ENUMS: [(&str, &str); 4] = [
+const ENUMS: [(&str, &str); 5] = [
     ("RecordBody", include_str!("../../../proto/src/record.rs")),
     ("ClientRequest", include_str!("../../../proto/src/client.rs")),
     ("LeaderRequest", include_str!("../../../proto/src/peer.rs")),
     ("InboxAction", include_str!("../../../proto/src/pools.rs")),
+    ("HistoryAction", include_str!("../../../proto/src/history.rs")),
 ];
 
 thread_local! {

@@ -42,6 +42,7 @@ use proto::ring::Ring;
 use proto::versions::Version;
 
 use crate::census;
+use crate::history::model::Model;
 use crate::key_checks::KeyChecks;
 use crate::pool_checks::PoolChecks;
 use crate::query_checks::QueryChecks;
@@ -73,6 +74,7 @@ pub struct Checks {
     pub lost: u64,
     /// What is checked about pools.
     pub pools: PoolChecks,
+    pub(crate) history: Model,
     pub(crate) keys: KeyChecks,
     pub(crate) queries: QueryChecks,
     leaders: BTreeMap<u64, NodeId>,              // by term
@@ -111,7 +113,10 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         LeaderRequest::Return { .. } | LeaderRequest::Lost(_) | LeaderRequest::Copied(_) => {
             |answer| matches!(answer, LeaderAnswer::Noted)
         }
-        LeaderRequest::ChangeInbox(..) | LeaderRequest::Postpone(_) => {
+        LeaderRequest::Forward(_) => {
+            |answer| matches!(answer, LeaderAnswer::SessionOpened { .. } | LeaderAnswer::Forwarded(_))
+        }
+        LeaderRequest::ChangeInbox(..) | LeaderRequest::Postpone(_) | LeaderRequest::ChangeHistory(_) => {
             |answer| matches!(answer, LeaderAnswer::InboxChanged(_))
         }
         LeaderRequest::Drop(_) => |answer| matches!(answer, LeaderAnswer::Dropped(_)),
@@ -130,6 +135,7 @@ impl Checks {
             made: 0,
             lost: 0,
             pools: PoolChecks::default(),
+            history: Model::default(),
             keys: KeyChecks::default(),
             queries: QueryChecks::default(),
             leaders: BTreeMap::new(),
@@ -156,12 +162,16 @@ impl Checks {
         }
     }
 
-    /// Checks the descriptions in a snapshot, as far as their images still wait.
+    /// Checks the descriptions in a snapshot, as far as their images still wait or are retained.
     pub fn descriptions_of(&mut self, state: &State) {
-        for (_, image) in state.undelivered() {
-            if let Some(expected) = self.state.remembered(image).description {
+        for place @ (inbox, seq) in self.history.places() {
+            let image = self.history.image_at(place);
+            let piece = state.name_of(inbox).and_then(|name| state.reader().piece_at(name, seq, 0, true).ok());
+            if let Some(piece) = piece.filter(|piece| piece.entry.image == image.id)
+                && !self.history.erased.contains_key(&image.owner)
+            {
                 self.made += 1;
-                assert_eq!(state.remembered(image).description, Some(expected), "a snapshot describes {image} wrongly");
+                assert_eq!(piece.entry.description, image.description, "a snapshot describes {} wrongly", image.id);
             }
         }
     }
@@ -213,7 +223,7 @@ impl Checks {
         self.state.copies()
     }
 
-    /// The node that stores the most undelivered images, and how many.
+    /// The node that stores the most images, and how many.
     pub fn fullest(&self) -> (NodeId, u64) {
         self.state.stored().into_iter().max_by_key(|&(_, images)| images).unwrap_or_default()
     }
@@ -294,12 +304,15 @@ impl Checks {
             self.secrets.insert(*session, *key);
         }
         census::note(&record.body);
-        if let RecordBody::ChangeInbox(change, _) = &record.body {
-            census::note(&change.body);
+        match &record.body {
+            RecordBody::ChangeInbox(change, _) => census::note(&change.body),
+            RecordBody::ChangeHistory(change) => census::note(&change.body),
+            _ => {}
         }
         self.queries.after(&record.body, &self.state);
         self.keys.after(&record.body, &outcome, &self.state);
         self.pools.after(&record, &outcome, &self.state);
+        self.history.after(&record, &outcome, &self.state);
         assert!(record.body.needs() <= self.state.enabled(), "record {index} needs a version that is not enabled");
         if matches!(record.body, RecordBody::Enable { .. } | RecordBody::RingChange { rejoin: Some(_), .. }) {
             self.check_floors(index, disks);

@@ -5,14 +5,13 @@
 
 use std::collections::VecDeque;
 
-use client::request::{Answer, Question, RequestEvent, RequestInput, RequestSession};
-use client::session::{Action, Key, Routing};
+use client::request::{Answer, Question};
 use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::{InboxDrop, InboxDropped};
 
+use crate::caller::Caller;
 use crate::scenario::Run;
-use crate::user::{Links, options};
 use crate::world::{Heard, World};
 
 /// How long a node may wait for an image to be received before it answers.
@@ -31,21 +30,14 @@ pub(crate) enum Task {
 
 /// See the top of this file.
 pub(crate) struct Clerk {
-    session: RequestSession,
-    links: Links,
+    caller: Caller,
     tasks: VecDeque<Task>, // the first is the current one
     is_begun: bool,        // whether the current task is under way
-    asked: u64,
-    answer: Option<Answer>,
 }
 
 impl Clerk {
     fn new(world: &mut World) -> Clerk {
-        let session = RequestSession::new(options(world, Routing::Rotate));
-        let (links, tasks) = (Links::default(), VecDeque::new());
-        let mut clerk = Clerk { session, links, tasks, is_begun: false, asked: 0, answer: None };
-        clerk.step(world, RequestInput::Start);
-        clerk
+        Clerk { caller: Caller::new(world), tasks: VecDeque::new(), is_begun: false }
     }
 
     /// Whether everything is done.
@@ -53,45 +45,18 @@ impl Clerk {
         self.tasks.is_empty()
     }
 
-    fn hear(&mut self, world: &mut World, heard: &Heard) {
-        if let Some(input) = self.links.hear(heard) {
-            self.step(world, RequestInput::Link(input));
-        }
-    }
-
-    fn tick(&mut self, world: &mut World) {
-        if self.session.wake_at().is_some_and(|at| world.now_us >= at) {
-            self.step(world, RequestInput::Tick);
-        }
-    }
-
-    fn ask(&mut self, world: &mut World, question: Question) {
-        self.asked += 1;
-        let key = Key(self.asked);
-        self.step(world, RequestInput::Ask { key, question });
-    }
-
-    fn step(&mut self, world: &mut World, input: RequestInput) {
-        let mut actions = Vec::new();
-        self.session.step(world.now_us, input, &mut actions);
-        for action in actions {
-            match action {
-                Action::Connect { link, address, target, cluster } => {
-                    self.links.connect(world, link, &address, target, cluster);
-                }
-                Action::Close { link } => self.links.close(world, link),
-                Action::Send { link, request } => self.links.send(world, link, request),
-                Action::Event(RequestEvent::Answered { answer, .. }) => self.answer = Some(answer),
-                // An earlier attempt succeeded, but its answer was lost.
-                Action::Event(RequestEvent::Refused { refusal: Refusal::UnknownReceiver, .. })
-                    if matches!(self.tasks[0], Task::Delete { unregister: true, found: Some(_), .. }) =>
-                {
-                    self.answer = Some(Answer::Dropped(InboxDropped::default()));
-                }
-                // The leader's disk is full, and nobody else could lead: he asks again.
-                Action::Event(RequestEvent::Refused { refusal: Refusal::NoSpace, .. }) => self.is_begun = false,
-                Action::Event(event) => panic!("{:?}: {event:?}", self.tasks),
+    fn take_answer(&mut self) -> Option<Answer> {
+        let answer = self.caller.answer.take()?;
+        self.is_begun = false;
+        match (answer, &self.tasks[0]) {
+            (Ok(answer), _) => Some(answer),
+            // An earlier attempt succeeded, but its answer was lost.
+            (Err(Refusal::UnknownReceiver), Task::Delete { unregister: true, found: Some(_), .. }) => {
+                Some(Answer::Dropped(InboxDropped::default()))
             }
+            // The leader's disk is full, and nobody else could lead: he asks again.
+            (Err(Refusal::NoSpace), _) => None,
+            (Err(refusal), task) => panic!("{refusal:?} answers {task:?}"),
         }
     }
 }
@@ -110,10 +75,8 @@ impl Run {
     /// Passes replies to the clerk, if there is one, and lets him continue.
     pub(crate) fn go_on_with_clerk(&mut self, heard: &[Heard]) {
         let Some(mut clerk) = self.clerk.take() else { return };
-        heard.iter().for_each(|heard| clerk.hear(&mut self.world, heard));
-        clerk.tick(&mut self.world);
-        if let Some(answer) = clerk.answer.take() {
-            clerk.is_begun = false;
+        clerk.caller.listen(&mut self.world, heard);
+        if let Some(answer) = clerk.take_answer() {
             let task = clerk.tasks.pop_front().expect("an answer has its task");
             if let Some(next) = self.on_answer(task, answer) {
                 clerk.tasks.push_front(next);
@@ -146,7 +109,7 @@ impl Run {
             }
         };
         clerk.is_begun = true;
-        clerk.ask(&mut self.world, question);
+        clerk.caller.ask(&mut self.world, question);
     }
 
     /// Returns the follow-up task, if there is one.

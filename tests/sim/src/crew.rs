@@ -4,10 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use client::request::{Answer, Question, RequestEvent, RequestInput, RequestSession};
-use client::session::{Action, Key, Routing};
+use client::request::{Answer, Question};
+use client::session::Routing;
 use proto::client::ClientRequest;
 use proto::error::Refusal;
+use proto::history::ERASED_TYPE;
 use proto::ids::{InboxId, InboxSeq, RequestId};
 use proto::inboxes::WaitingImage;
 use proto::limits::CHUNK_BYTES_MAX;
@@ -18,15 +19,15 @@ use proto::slips::WITHDRAWAL;
 use proto::versions::Version;
 use proto::workers::WorkerFacts;
 
-use crate::disk::Facts;
+use crate::caller::Caller;
 use crate::random::Random;
-use crate::user::{Links, Outcome, SenderUser, chunk_facts, options};
+use crate::user::{Outcome, SenderUser, chunk_facts};
 use crate::world::{Heard, World};
 
-const POOLS: [&str; 2] = ["detect", "review"];
+pub(crate) const POOLS: [&str; 2] = ["detect", "review"];
 const FEEDER: &str = "feeder";
 const WORKERS: usize = 4;
-/// Above the contents of all other images.
+/// Above the contents of the images for galleries.
 const CONTENT_FIRST: u64 = 1 << 20;
 
 /// See the top of this file.
@@ -50,12 +51,8 @@ struct Common {
 struct Worker {
     pool: usize,
     who: Option<WorkerFacts>, // none, as in protocol 8
-    session: RequestSession,
-    links: Links,
+    caller: Caller,
     sender: SenderUser,
-    asked: u64,
-    answer: Option<Result<Answer, Refusal>>,
-    facts: Option<Facts>, // of the last bytes
     doing: Doing,
     lease: u64,
     former: u64,
@@ -145,42 +142,27 @@ impl Common {
 
 impl Worker {
     fn new(world: &mut World, number: usize, random: &mut Random) -> Worker {
-        let mut worker = Worker {
+        Worker {
             pool: usize::from(number == 0),
             who: (number != 1).then(|| WorkerFacts::new(&format!("worker-{number}"), 0)),
-            session: RequestSession::new(options(world, Routing::Rotate)),
-            links: Links::default(),
+            caller: Caller::new(world),
             sender: SenderUser::new(world, "worker", Routing::Any),
-            asked: 0,
-            answer: None,
-            facts: None,
             doing: Doing::Resting { until_us: 0 },
             lease: random.draw() | 1,
             former: random.draw() | 1,
-        };
-        worker.step(world, RequestInput::Start);
-        worker
+        }
     }
 
     fn listen(&mut self, world: &mut World, heard: &[Heard]) {
-        for heard in heard {
-            self.sender.hear(world, heard);
-            let Some(input) = self.links.hear(heard) else { continue };
-            if let Heard::Reply(_, _, facts @ Some(_)) = heard {
-                self.facts = *facts;
-            }
-            self.step(world, RequestInput::Link(input));
-        }
+        heard.iter().for_each(|heard| self.sender.hear(world, heard));
         self.sender.tick(world);
-        if self.session.wake_at().is_some_and(|at| world.now_us >= at) {
-            self.step(world, RequestInput::Tick);
-        }
+        self.caller.listen(world, heard);
     }
 
     fn go_on(&mut self, world: &mut World, common: &mut Common) {
         let now_us = world.now_us;
         let rest = |common: &mut Common| Doing::Resting { until_us: now_us + common.random.within(1, 100_000) };
-        self.doing = match (&self.doing, self.answer.take()) {
+        self.doing = match (&self.doing, self.caller.answer.take()) {
             (Doing::Resting { until_us }, _) if now_us >= *until_us => {
                 self.begin(world, common).unwrap_or_else(|| rest(common))
             }
@@ -205,15 +187,21 @@ impl Worker {
                 leased.map_or_else(
                     || rest(common),
                     |image| {
-                        self.ask(world, Question::Peek(POOLS[self.pool].to_owned(), image.seq, 0));
+                        self.caller.ask(world, Question::Peek(POOLS[self.pool].to_owned(), image.seq, 0));
                         Doing::Reading(image)
                     },
                 )
             }
             (Doing::Reading(image), Some(Ok(Answer::Peeked))) => {
-                let content = image.name.trim_end_matches(".img").parse().expect("a name of this world");
+                // The image may have been erased since it was leased, and then its lease has no name.
+                let name = world.checks.history.image_at((common.pools[self.pool], image.seq)).description.name();
+                assert!(
+                    image.name == name || image.details.content_type() == Some(ERASED_TYPE),
+                    "{image:?} is not {name}"
+                );
+                let content = name.trim_end_matches(".img").parse().expect("a name of this world");
                 let length = image.fingerprint.length.min(CHUNK_BYTES_MAX as u64) as u32;
-                assert_eq!(self.facts, Some(chunk_facts(content, 0, length)), "a worker got wrong bytes");
+                assert_eq!(self.caller.facts, Some(chunk_facts(content, 0, length)), "a worker got wrong bytes");
                 Worker::work(image.seq, now_us, common)
             }
             (&Doing::Renewing(place), Some(_)) => Worker::work(place, now_us, common),
@@ -317,7 +305,7 @@ impl Worker {
                 );
             }
         };
-        self.ask(world, question);
+        self.caller.ask(world, question);
     }
 
     /// `None`: the worker vanishes with its image.
@@ -350,37 +338,15 @@ impl Worker {
 
     fn change(&mut self, world: &mut World, common: &Common, body: InboxAction) {
         let change = InboxChange { name: POOLS[self.pool].to_owned(), inbox: common.pools[self.pool], body };
-        let Some(who) = &mut self.who else { return self.ask(world, Question::ChangeInbox(change)) };
-        who.is_waiting = self.asked.is_multiple_of(2);
-        who.avoids_suspects = self.asked.is_multiple_of(5);
+        let Some(who) = &mut self.who else { return self.caller.ask(world, Question::ChangeInbox(change)) };
+        who.is_waiting = self.caller.asked.is_multiple_of(2);
+        who.avoids_suspects = self.caller.asked.is_multiple_of(5);
         match change.body {
             InboxAction::GiveBack { how: Back::Retry, .. } => who.failures += 1,
             InboxAction::Done { .. } => who.failures = 0,
             _ => {}
         }
         let question = Question::Work(change, Box::new(who.clone()));
-        self.ask(world, question);
-    }
-
-    fn ask(&mut self, world: &mut World, question: Question) {
-        self.asked += 1;
-        self.step(world, RequestInput::Ask { key: Key(self.asked), question });
-    }
-
-    fn step(&mut self, world: &mut World, input: RequestInput) {
-        let mut actions = Vec::new();
-        self.session.step(world.now_us, input, &mut actions);
-        for action in actions {
-            match action {
-                Action::Connect { link, address, target, cluster } => {
-                    self.links.connect(world, link, &address, target, cluster)
-                }
-                Action::Close { link } => self.links.close(world, link),
-                Action::Send { link, request } => self.links.send(world, link, request),
-                Action::Event(RequestEvent::Answered { answer, .. }) => self.answer = Some(Ok(answer)),
-                Action::Event(RequestEvent::Refused { refusal, .. }) => self.answer = Some(Err(refusal)),
-                Action::Event(event) => panic!("a worker that is {:?}: {event:?}", self.doing),
-            }
-        }
+        self.caller.ask(world, question);
     }
 }

@@ -132,6 +132,7 @@ fn run_all(arguments: &Arguments, jobs: usize) -> ExitCode {
         versions: true,
         pools: mutant == Mutant::None || mutants::is_of_pools(mutant),
         visitors: mutant == Mutant::None || mutants::is_of_visitors(mutant),
+        history: mutant == Mutant::None || mutants::history_schedule(mutant).is_some(),
         mask: arguments.faults,
         focus: if arguments.focus == Mask::NONE { mutants::focus(mutant) } else { arguments.focus },
         phases: arguments.phases,
@@ -204,7 +205,7 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
         Fault::ALL.into_iter().map(|fault| format!("{} {}", fault.name(), sum.faults.of(fault))).collect();
     println!("faults: {}", faults.join(", "));
     println!(
-        "{seeds} seeds in {:.0} s: {:.2} simulated hours, {} images, {} deliveries checked, {} answers that no more images wait, {} answers that an image was received, {} images checked while called healthy, {} leases, {} results, {} queries checked, {} sealed files on tracks, {} records committed, {} checks, \
+        "{seeds} seeds in {:.0} s: {:.2} simulated hours, {} images, {} deliveries checked, {} answers that no more images wait, {} answers that an image was received, {} images checked while called healthy, {} leases, {} results, {} queries checked, {} images retained, {} forwarded, {} erased, {} sealed files on tracks, {} records committed, {} checks, \
          {} snapshots, {} installed from another node, {} logs healed, {} nodes rejoined, {} removed, voters changed {} times, {} nodes found slow, {} starts of an older program, {} copies given up, {} images damaged, {} nodes lost; {failures} violations; hash {:016x}",
         took.as_secs_f64(),
         sum.simulated_us as f64 / 3.6e9,
@@ -216,6 +217,9 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
         sum.leases,
         sum.results,
         sum.answers,
+        sum.retained,
+        sum.forwards,
+        sum.erased,
         sum.files,
         sum.records,
         sum.checks,

@@ -113,6 +113,19 @@ pub fn is_of_visitors(mutant: Mutant) -> bool {
     )
 }
 
+/// The schedule that catches a mutant of history.
+pub fn history_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
+    Some(match mutant {
+        Mutant::FreeWhileRetained | Mutant::FreeWhileForwarded => Run::history_outlasts_its_holders,
+        Mutant::TrimKeepsBytes | Mutant::TrimByWallClock | Mutant::TimesAscend => Run::clocks_jump_over_history,
+        Mutant::ForwardTwice | Mutant::ForwardSkips | Mutant::SourceBeforeSession => {
+            Run::replay_is_stopped_and_repeated
+        }
+        Mutant::EraseInOtherInboxes => Run::forwarded_image_is_erased,
+        _ => return None,
+    })
+}
+
 /// Runs `Run::claim_comes_from_a_snapshot` in a world that makes many snapshots.
 pub fn try_late_claim(seed: u64, mutant: Mutant) -> Result<(), Failure> {
     let limits = Limits { mutant, versions: false, links: false, pools: false, visitors: false, ..Limits::FULL };
@@ -186,6 +199,9 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
             Mutant::YieldUnproven => try_with(6 + 20 * seed, scheduled, |run| run.full_node_loses_a_drive()).err()?,
             Mutant::StayOnFailedDrive => try_with(6 + 20 * seed, scheduled, |run| run.drive_is_retired(false)).err()?,
             Mutant::FreeOlderSlot => try_with(61 + 320 * seed, scheduled, |run| run.drive_is_retired(true)).err()?,
+            _ if let Some(schedule) = history_schedule(mutant) => {
+                with_tiny_pages(|| try_with(seed, scheduled, schedule)).err()?
+            }
             _ => try_run(seed, limits).err()?,
         };
         Some(Caught { seed, seeds: count as u64 + 1, failure })

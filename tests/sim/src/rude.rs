@@ -115,7 +115,13 @@ impl Rude {
             }
             15 => {
                 let (seq, offset) = (InboxSeq(number.max(1)), random.within(0, 3) * CHUNK_BYTES_MAX as u64);
-                ClientRequest::Peek { request, name: PEEKED.to_owned(), seq, offset }
+                ClientRequest::Peek {
+                    request,
+                    name: PEEKED.to_owned(),
+                    seq,
+                    offset,
+                    with_history: seq.0.is_multiple_of(2),
+                }
             }
             _ => {
                 let Some(Begin { image, fingerprint, .. }) = image else { return };

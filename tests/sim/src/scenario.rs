@@ -16,6 +16,7 @@ use crate::book::{Book, Want};
 use crate::clerk::{Clerk, Task};
 use crate::crew::Crew;
 use crate::faults::{Counts, Fault, Mask, Phase, Rates};
+use crate::history::historian::{Historian, Mode};
 use crate::keyholders::Keyholders;
 use crate::mutants::Mutant;
 use crate::random::Random;
@@ -63,6 +64,8 @@ pub struct Limits {
     pub pools: bool,
     /// Readers, a watched folder and keyholders use the cluster meanwhile.
     pub visitors: bool,
+    /// Somebody changes retentions, and finds, replays and erases images meanwhile.
+    pub history: bool,
 }
 
 impl Limits {
@@ -77,6 +80,7 @@ impl Limits {
         versions: true,
         pools: false,
         visitors: false,
+        history: false,
     };
 }
 
@@ -97,6 +101,12 @@ pub struct Done {
     pub results: u64,
     /// Answers to searches and other queries that were checked.
     pub answers: u64,
+    /// Places at which a received image was retained.
+    pub retained: u64,
+    /// Forwards that were accepted.
+    pub forwards: u64,
+    /// Images that were erased everywhere.
+    pub erased: u64,
     /// Sealed files that arrived over a track.
     pub files: u64,
     /// Deliveries checked.
@@ -145,6 +155,9 @@ impl Done {
         self.leases += done.leases;
         self.results += done.results;
         self.answers += done.answers;
+        self.retained += done.retained;
+        self.forwards += done.forwards;
+        self.erased += done.erased;
         self.files += done.files;
         self.deliveries += done.deliveries;
         self.records += done.records;
@@ -181,6 +194,7 @@ pub struct Run {
     pub(crate) book: Book,
     rude: Rude,
     crew: Option<Crew>,
+    pub(crate) historian: Option<Historian>,
     pub(crate) weather: Random, // draws faults and work, independently of `World::random`
     pub(crate) restarts: BTreeMap<NodeId, u64>,
     endings: Vec<(u64, Ending)>,
@@ -243,6 +257,7 @@ impl Run {
             book,
             rude,
             crew: None,
+            historian: None,
             weather,
             restarts,
             endings,
@@ -543,9 +558,11 @@ impl Run {
                     continue;
                 }
                 let crew = self.crew.as_ref().map(|crew| crew.progress(&self.world)).unwrap_or_default();
+                let historian =
+                    self.historian.as_ref().map(|historian| historian.progress(&self.world)).unwrap_or_default();
                 let watcher = self.watcher.as_ref().map(Watcher::progress).unwrap_or_default();
                 panic!(
-                    "not settled within {HEALED_SECONDS} s: {crew} {watcher} {}\n{}",
+                    "not settled within {HEALED_SECONDS} s: {crew} {watcher} {historian} {}\n{}",
                     self.report(),
                     self.world.describe()
                 );
@@ -560,6 +577,7 @@ impl Run {
     /// Checks what all receivers got.
     pub(crate) fn done(&self) -> Done {
         let deliveries = self.inboxes.iter().enumerate().map(|(at, user)| self.book.check_inbox(at, user)).sum();
+        let history = &self.world.checks.history;
         Done {
             images: self.book.images(),
             told: self.told,
@@ -568,6 +586,9 @@ impl Run {
             leases: self.world.checks.pools.leased,
             results: self.world.checks.pools.results,
             answers: self.world.checks.queries.answers,
+            retained: history.stays.values().filter(|stay| stay.retained.is_some()).count() as u64,
+            forwards: history.forwards(),
+            erased: history.erased.len() as u64,
             files: self.watcher.as_ref().map_or(0, Watcher::files),
             deliveries,
             records: self.world.checks.committed(),
@@ -605,6 +626,7 @@ impl Run {
     pub(crate) fn heal(&mut self) {
         self.world.rates = Rates::default();
         self.crew.iter_mut().for_each(Crew::end);
+        self.historian.iter_mut().for_each(|historian| historian.mode = Mode::Ending);
         self.watcher.iter_mut().for_each(Watcher::end);
         if let Some(readers) = self.readers.take() {
             readers.leave(&mut self.world);
@@ -617,18 +639,20 @@ impl Run {
         self.restarts.values_mut().for_each(|at_us| *at_us = now_us);
     }
 
-    /// With everything acknowledged, no upload, request or byte may be left after the idle time. The last older
+    /// With everything acknowledged and history ended, no upload, request or byte may be left after the idle time. The last older
     /// nodes are upgraded meanwhile, and then today's version must be enabled.
     fn check_nothing_is_held(&mut self) {
         let deadline_us = self.world.now_us + CLEAN_SECONDS * 1_000_000;
         let conn = self.rude.end_sessions(&mut self.world);
         self.endings.push((self.world.now_us + 4_000_000, Ending::HangUp(conn)));
         loop {
+            self.end_history();
             self.pass(1_000_000);
+            let retained = self.world.checks.history.retained.len();
             let left = self.world.under_way();
             let strangers = self.world.strangers();
             let credit = self.world.held_credit();
-            if left.is_empty() && strangers.is_empty() && credit.is_empty() && self.is_settled() {
+            if left.is_empty() && retained == 0 && strangers.is_empty() && credit.is_empty() && self.is_settled() {
                 self.world.upgrade(true);
                 if self.world.is_upgraded() {
                     return;
@@ -642,7 +666,7 @@ impl Run {
             }
             if self.world.now_us >= deadline_us {
                 panic!(
-                    "never released: {left:?}, credit: {credit:?}, no members: {strangers:?}, version {}\n{}",
+                    "never released: {left:?}, {retained} retained, credit: {credit:?}, no members: {strangers:?}, version {}\n{}",
                     self.world.checks.enabled(),
                     self.world.describe()
                 );
@@ -672,6 +696,7 @@ impl Run {
             && self.clerk.as_ref().is_none_or(Clerk::is_idle)
             && self.watcher.iter().all(Watcher::is_idle)
             && self.crew.iter().all(|crew| crew.is_idle(&self.world))
+            && self.historian.iter().all(|historian| historian.is_settled(&self.world))
     }
 
     /// Lets the next event happen. Returns what all users heard.
@@ -701,6 +726,7 @@ impl Run {
         self.crew.iter_mut().for_each(|crew| crew.go_on(&mut self.world, &heard));
         self.readers.iter_mut().for_each(|readers| readers.go_on(&mut self.world, &heard));
         self.watcher.iter_mut().for_each(|watcher| watcher.go_on(&mut self.world, &heard));
+        self.historian.iter_mut().for_each(|historian| historian.go_on(&mut self.world, &heard));
         self.check_questions();
         for want in self.book.take_retries(self.world.now_us) {
             self.send(want);
@@ -714,8 +740,12 @@ impl Run {
     /// Checks that a reply is true at this moment.
     fn check_reply(&self, heard: &Heard) {
         if let Heard::Reply(_, ClientReply::Acked { inbox, upto }, _) = heard {
-            let most =
-                self.book.images() + self.rude.images + self.others + self.watcher.as_ref().map_or(0, Watcher::files);
+            let most = self.book.images()
+                + self.rude.images
+                + self.others
+                + self.world.checks.history.forwards()
+                + self.historian.as_ref().map_or(0, Historian::images)
+                + self.watcher.as_ref().map_or(0, Watcher::files);
             assert!(upto.0 <= most, "{inbox:?} counts {} images as acknowledged, but only {most} were sent", upto.0);
         }
     }
@@ -773,11 +803,15 @@ impl Run {
 
     /// An operator asks some node for a change.
     pub(crate) fn change(&mut self, change: ClusterChange) {
+        self.tell_any_node(ClientRequest::ChangeCluster { request: RequestId(1), change });
+    }
+
+    /// Nobody waits for the answer.
+    pub(crate) fn tell_any_node(&mut self, request: ClientRequest) {
         let nodes = self.world.nodes();
         let asked = nodes[self.weather.within(0, nodes.len() as u64) as usize];
         let conn = self.world.connect(Address { node: asked, core: CoreId(0) }, hello(Target::Any));
-        let request = RequestId(1);
-        self.world.request(conn, ClientRequest::ChangeCluster { request, change }, None);
+        self.world.request(conn, request, None);
         self.endings.push((self.world.now_us + 4_000_000, Ending::HangUp(conn)));
     }
 
@@ -957,6 +991,7 @@ impl Run {
             (0..2).for_each(|_| _ = self.world.join());
         }
         self.crew = limits.pools.then(|| Crew::new(&mut self.world, seed));
+        self.historian = limits.history.then(|| Historian::new(&mut self.world, Mode::Drawing));
         self.readers = limits.visitors.then(|| Readers::new(seed));
         self.watcher = limits.visitors.then(|| Watcher::new(seed));
         self.keyholders = (limits.visitors && seed % 13 < 4).then(|| Keyholders::new(seed));
@@ -965,10 +1000,19 @@ impl Run {
     }
 
     fn torment_and_check(&mut self, seed: u64, limits: Limits) -> Done {
+        if limits.history && seed % 17 < 9 {
+            // Some history is there before the first fault.
+            self.submit_round(3000);
+            self.pass(2_000_000);
+        }
         let drawn = 4 + seed % (PHASES_MAX - 3);
         self.torment(limits.mask, limits.focus, drawn.min(limits.phases));
         let done = self.settle();
         // It takes as long as the rest of a run.
-        if seed % 11 < 4 && limits.mutant == Mutant::None { self.audit(limits.mask) } else { done }
+        if seed % 11 >= 4 || limits.mutant != Mutant::None {
+            return done;
+        }
+        self.retain_some();
+        self.audit(limits.mask)
     }
 }

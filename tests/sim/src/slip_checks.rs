@@ -4,7 +4,7 @@
 
 use logic::group::state::{Outcome, State};
 use proto::ids::{Fingerprint, InboxId, InboxSeq};
-use proto::pools::{InboxAction, InboxChange};
+use proto::pools::InboxAction;
 use proto::record::{Record, RecordBody};
 use proto::slips::{REPEAT_MS, WITHDRAWAL};
 use proto::versions::Version;
@@ -28,8 +28,7 @@ struct Upload {
 impl SlipChecks {
     /// `state` has just applied the record.
     pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
-        let is_deletion = state.enabled() >= Version::EVIDENCE
-            && matches!(&record.body, RecordBody::ChangeInbox(change, _) if deletes(change));
+        let is_deletion = state.enabled() >= Version::EVIDENCE && deletes(&record.body);
         self.accepted.retain_mut(|upload| {
             let has_left = upload.is_waiting && !state.is_waiting(upload.inbox, upload.place);
             upload.is_waiting &= !has_left;
@@ -44,7 +43,7 @@ impl SlipChecks {
         if let Some(&[inbox]) = outcome.accepted() {
             let place = state.last_of(inbox).expect("it has just got an image");
             let name = state.name_of(inbox).expect("it has just got an image");
-            let sender = state.reader().waiting_at(name, place, 0).expect("the image waits").placed.image.sender;
+            let sender = state.reader().piece_at(name, place, 0, false).expect("the image waits").placed.image.sender;
             let slip = state.slip(&sender, name, ready.description.shown()).ok().flatten();
             assert_eq!(slip.map(|slip| (slip.place, slip.fingerprint)), Some((place, ready.fingerprint)), "its slip");
             self.accepted.push(Upload {
@@ -66,7 +65,8 @@ impl SlipChecks {
 }
 
 /// Whether the images that it removes were not received.
-fn deletes(change: &InboxChange) -> bool {
+fn deletes(record: &RecordBody) -> bool {
+    let RecordBody::ChangeInbox(change, _) = record else { return matches!(record, RecordBody::ChangeHistory(_)) };
     matches!(
         change.body,
         InboxAction::Tidy { .. }

@@ -556,7 +556,14 @@ impl InboxUser {
         while let Some(input) = inputs.pop() {
             let mut actions = Vec::new();
             self.session.step(world.now_us, input, &mut actions);
-            for action in actions {
+            for mut action in actions {
+                if let Action::Event(InboxEvent::Begin { head } | InboxEvent::Damaged { head }) = &mut action
+                    && let Some(name) = world.checks.history.check_head(head)
+                {
+                    // From here on it is checked as the image whose bytes it has.
+                    head.details = details_of(name);
+                    name.clone_into(&mut head.name);
+                }
                 match action {
                     Action::Connect { link, address, target, cluster } => {
                         self.links.connect(world, link, &address, target, cluster);

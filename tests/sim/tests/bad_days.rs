@@ -1,5 +1,6 @@
-//! Lasting cuts, a node that is rolled back, and what health says.
+//! Lasting cuts, a node that is rolled back, what health says, and history.
 
+use logic::seam::mutant::with_tiny_pages;
 use sim::cuts::Cut;
 use sim::faults::{Fault, Mask};
 use sim::scenario::{Limits, Run, plan};
@@ -56,4 +57,24 @@ fn copies_follow_when_zones_are_named() {
 #[test]
 fn new_copy_counts_only_once_its_slow_drive_has_it() {
     runs(10).filter(|run| run.world.nodes().len() == 5).for_each(|mut run| run.new_holder_has_a_slow_drive());
+}
+
+#[test]
+fn retained_and_forwarded_images_get_new_copies() {
+    with_tiny_pages(|| runs(2).for_each(|mut run| run.history_outlasts_its_holders()));
+}
+
+#[test]
+fn jumping_clocks_neither_end_nor_hide_history() {
+    with_tiny_pages(|| runs(2).for_each(|mut run| run.clocks_jump_over_history()));
+}
+
+#[test]
+fn repeated_replay_forwards_each_place_once_and_in_order() {
+    with_tiny_pages(|| runs(2).for_each(|mut run| run.replay_is_stopped_and_repeated()));
+}
+
+#[test]
+fn erasing_reaches_one_inbox_or_all_forwards() {
+    with_tiny_pages(|| runs(2).for_each(|mut run| run.forwarded_image_is_erased()));
 }

@@ -60,7 +60,7 @@ fn images_arrive_while_any_one_node_is_cut_off() {
 /// If this fails for a new kind, let a simulated user cause it, and check what it promises.
 #[test]
 fn every_kind_of_record_and_request_occurs() {
-    let limits = Limits { pools: true, visitors: true, ..Limits::FULL };
+    let limits = Limits { pools: true, visitors: true, history: true, ..Limits::FULL };
     let linked = Limits { links: true, ..limits };
     let mut met = census::met_in(|| {
         Clusters::new(1, linked).whole(1, linked);

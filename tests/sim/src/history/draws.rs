@@ -1,0 +1,118 @@
+//! What the historian does in a seed. Each task is made for an image that the cluster has, so that few come to nothing.
+//!
+//! He reads, replays and deletes the history of the galleries, but leaves what waits there to `Book`.
+
+use client::request::Question;
+use proto::finding::{Fate, Query};
+use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, Retention};
+use proto::ids::InboxId;
+use proto::inboxes::InboxDrop;
+use proto::pools::{InboxAction, InboxChange};
+use proto::rules::Rules;
+
+use super::model::{Image, Place};
+use super::tasks::Task;
+use crate::checks::Checks;
+use crate::crew::POOLS;
+use crate::random::Random;
+
+/// His own inboxes: one with a receiver, one that is acknowledged by `Drop` as over HTTP, and a pool without workers.
+pub(super) const ARCHIVE: &str = "archive";
+pub(super) const ATTIC: &str = "attic";
+pub(super) const TRIAGE: &str = "triage";
+pub(super) const OWN: [&str; 3] = [ARCHIVE, ATTIC, TRIAGE];
+
+/// `None` if the draw does not suit its image.
+pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
+    let model = &checks.history;
+    let state = checks.state();
+    let is_open = |name: &str| OWN.contains(&name) || POOLS.contains(&name);
+    let named = model.places().filter_map(|place| Some((state.name_of(place.0)?, place)));
+    let with_galleries = random.chance(40);
+    let places: Vec<(&str, Place)> =
+        named.filter(|(name, _)| is_open(name) || with_galleries && name.starts_with("gallery")).collect();
+    let &(name, place @ (inbox, upto)) = (!places.is_empty()).then(|| random.pick(&places))?;
+    let image = model.image_at(place);
+    let owner = &model.images[&image.owner];
+    let may_delete = |place: &Place| !model.waiting.contains(place) || state.name_of(place.0).is_some_and(is_open);
+    Some(match random.within(0, 30) {
+        0 => {
+            let for_ms = *random.pick(&[0, 2000, 8000, DEFAULT_RETAIN_MS, DEFAULT_RETAIN_MS]);
+            Task::change_cluster(HistoryAction::RetainByDefault { for_ms })
+        }
+        1..=3 => {
+            let for_ms = random.chance(60).then(|| random.within(0, 10) * 1000);
+            let bytes = random.chance(40).then(|| random.within(0, 6) * image.fingerprint.length);
+            let retention = random.chance(80).then_some(Retention::new(for_ms, bytes));
+            Task::change(name, inbox, HistoryAction::Retain { retention })
+        }
+        4 => Task::Ask(Question::Histories(InboxId(0))),
+        5 => Task::change(name, inbox, HistoryAction::DeleteRetained { upto }),
+        6 | 7 if [ARCHIVE, ATTIC].contains(&name) => Task::change(name, inbox, HistoryAction::DeleteWaiting { upto }),
+        8 | 9 if may_delete(&place) => {
+            Task::change(name, inbox, HistoryAction::Erase { record: model.stays[&place].record, original: owner.id })
+        }
+        10 | 11 if owner.places.iter().all(may_delete) => {
+            Task::change_cluster(HistoryAction::Erase { record: image.owner, original: owner.id })
+        }
+        12 if OWN.contains(&name) => Task::configure(name, name == TRIAGE, draw_rules(random)),
+        13..=16 => receive(name, place)?,
+        17..=20 => Task::read(name, place),
+        21 => Task::Find(draw_query(random, "", InboxId(0), image), None),
+        22..=24 => Task::Find(draw_query(random, name, inbox, image), None),
+        25.. => {
+            let same = if is_open(name) { name } else { ARCHIVE };
+            let mut receivers = vec![*random.pick(&[same, ARCHIVE, ATTIC, TRIAGE])];
+            receivers.extend(random.chance(30).then_some(ARCHIVE));
+            receivers.dedup();
+            let finishes = state.is_pool(inbox) && random.chance(50);
+            Task::replay(draw_query(random, name, inbox, image), random.draw(), &receivers, finishes)
+        }
+        _ => return None,
+    })
+}
+
+/// Receives an image, if nobody else does.
+pub(super) fn receive(name: &str, (inbox, upto): Place) -> Option<Task> {
+    let body = InboxAction::Discard { places: vec![upto], is_received: true, lease: 0 };
+    Some(Task::Ask(match name {
+        ATTIC => Question::Drop(InboxDrop { name: name.to_owned(), inbox, upto, unregister: false }),
+        TRIAGE => Question::ChangeInbox(InboxChange { name: name.to_owned(), inbox, body }),
+        _ => return None,
+    }))
+}
+
+/// 0 lifts a limit.
+fn draw_rules(random: &mut Random) -> Rules {
+    Rules {
+        max_images: Some(*random.pick(&[0, 3, 8])),
+        max_bytes: Some(*random.pick(&[0, 100_000])),
+        keep_ms: Some(*random.pick(&[0, 0, 5000])),
+        ..Rules::default()
+    }
+}
+
+fn draw_query(random: &mut Random, name: &str, inbox: InboxId, like: &Image) -> Box<Query> {
+    let mut query = Box::new(Query::of(name));
+    let details = like.description.details();
+    query.inbox = inbox;
+    query.is_backwards = random.chance(50);
+    query.limit = random.within(1, 9) as u32;
+    let accepted_ms = like.accepted_s.cast_signed() * 1000;
+    query.since_ms = random.chance(50).then(|| accepted_ms - random.pick(&[0, 2000, 60_000]));
+    query.until_ms = random.chance(50).then(|| accepted_ms + random.pick(&[1000, 3000, 60_000]));
+    match random.within(0, 14) {
+        0 => query.sender.clone_from(&like.sender),
+        1 => query.image = Some(like.id),
+        2 => query.path = random.pick(&["Card/", "1", like.description.name()]).to_string(),
+        3 => query.details = details.clone(),
+        4 => {
+            query.details = query.details.with_origin(details.origin().unwrap_or(&like.sender)).expect("it is a sender")
+        }
+        5 => query.modified_until_ms = Some(*random.pick(&[-1000, 0, 5000])),
+        6 if !name.is_empty() => query.fates = Fate::Received.bit(),
+        7 if !name.is_empty() => query.fates = Fate::Waiting.bit() | Fate::Leased.bit() | Fate::Failed.bit(),
+        _ => {}
+    }
+    query
+}

@@ -1,0 +1,182 @@
+//! An operator who finds, reads, replays, deletes and erases images, with two processes at once. He has a sender, and a receiver
+//! that comes and goes.
+
+use std::collections::VecDeque;
+
+use client::session::Routing;
+use proto::ids::LogIndex;
+use proto::rules::Rules;
+use proto::versions::Version;
+
+use super::draws::{ARCHIVE, OWN, TRIAGE, draw_task, receive};
+use super::model::Place;
+use super::tasks::Task;
+use crate::caller::Caller;
+use crate::checks::Checks;
+use crate::random::Random;
+use crate::user::{InboxUser, SenderUser};
+use crate::world::{Heard, World};
+
+/// Above the contents of the crew's images.
+const CONTENT_FIRST: u64 = 1 << 24;
+
+/// Where new tasks come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Drawing,
+    /// From a schedule. The receiver stays away.
+    Directed,
+    /// He only empties his inboxes.
+    Ending,
+}
+
+/// See the top of this file.
+pub(crate) struct Historian {
+    pub mode: Mode,
+    pub(super) tasks: VecDeque<Task>,
+    /// Each replay as it was planned, for repeating it.
+    pub(super) replays: Vec<Task>,
+    random: Random,
+    next_us: u64,
+    processes: [Process; 2],
+    sender: SenderUser,
+    content: u64,
+    receiver: Option<InboxUser>,
+    is_away: bool,
+}
+
+struct Process {
+    caller: Caller,
+    task: Option<Task>,
+    asked_at: LogIndex,
+}
+
+impl Historian {
+    pub fn new(world: &mut World, mode: Mode) -> Historian {
+        Historian {
+            mode,
+            tasks: VecDeque::new(),
+            replays: Vec::new(),
+            random: Random::new(world.plan.seed ^ 0x6869_7374),
+            next_us: 0,
+            processes: [(); 2].map(|()| Process { caller: Caller::new(world), task: None, asked_at: LogIndex(0) }),
+            sender: SenderUser::new(world, "scanner", Routing::Any),
+            content: CONTENT_FIRST,
+            receiver: None,
+            is_away: true,
+        }
+    }
+
+    /// Whether nothing is under way.
+    pub fn is_idle(&self) -> bool {
+        self.tasks.is_empty() && self.processes.iter().all(|process| process.task.is_none()) && self.sender.is_idle()
+    }
+
+    /// Whether, besides, nothing waits in his inboxes.
+    pub fn is_settled(&self, world: &World) -> bool {
+        self.is_idle() && waiting(&world.checks).next().is_none()
+    }
+
+    /// Where it stands, for reports.
+    pub fn progress(&self, world: &World) -> String {
+        let tasks = self.processes.each_ref().map(|process| &process.task);
+        format!("historian: {tasks:?}; in his inboxes: {:?}", waiting(&world.checks).collect::<Vec<_>>())
+    }
+
+    /// Images that he has sent.
+    pub fn images(&self) -> u64 {
+        self.content - CONTENT_FIRST
+    }
+
+    pub fn go_on(&mut self, world: &mut World, heard: &[Heard]) {
+        heard.iter().for_each(|heard| self.sender.hear(world, heard));
+        self.sender.tick(world);
+        self.sender.outcomes.clear();
+        if let Some(receiver) = self.receiver.as_mut().filter(|_| !self.is_away) {
+            for heard in heard {
+                let (inbox, _) = world.checks.state().inbox_of(ARCHIVE).expect("it stays registered");
+                receiver.dropped_upto = world.checks.history.deleted_upto.get(&inbox).copied().unwrap_or_default();
+                receiver.hear(world, heard);
+            }
+            receiver.tick(world);
+        }
+        if world.now_us >= self.next_us && world.checks.enabled() >= Version::HISTORY {
+            self.next_us = world.now_us + self.random.within(0, 40_000);
+            self.decide(world);
+        }
+        for process in &mut self.processes {
+            process.caller.listen(world, heard);
+            let rest = process.take_answer(&mut world.checks, &mut self.replays);
+            if process.task.is_none()
+                && let Some(task) = rest.or_else(|| self.tasks.pop_front())
+            {
+                process.asked_at = world.checks.state().applied();
+                process.caller.ask(world, task.question());
+                process.task = Some(task);
+            }
+        }
+    }
+
+    pub(super) fn send(&mut self, world: &mut World, receivers: &[&str], length: u64) {
+        let receivers: Vec<String> = receivers.iter().map(ToString::to_string).collect();
+        self.content += 1;
+        self.sender.submit(world, self.content, &receivers, length);
+    }
+
+    fn decide(&mut self, world: &mut World) {
+        let checks = &world.checks;
+        let unknown = OWN.into_iter().find(|name| checks.state().inbox_of(name).is_none());
+        match (self.mode, unknown) {
+            _ if !self.tasks.is_empty() => {}
+            (Mode::Ending, Some(_)) | (Mode::Directed, None) => {}
+            (_, Some(name)) => self.tasks.push_back(Task::configure(name, name == TRIAGE, Rules::default())),
+            (Mode::Ending, None) => {
+                self.tasks.extend(waiting(checks).filter_map(|(name, place)| receive(name, place)));
+                if self.is_away {
+                    self.come_or_go(world);
+                }
+            }
+            (Mode::Drawing, None) => match self.random.within(0, 30) {
+                0 => self.come_or_go(world),
+                1 | 2 if self.sender.is_idle() => {
+                    let receivers = *self.random.pick(&[&OWN[..], &OWN[..2], &OWN[1..], &OWN[..1]]);
+                    let length = *self.random.pick(&[1, 3000, 70_000, (1 << 20) + 1]);
+                    self.send(world, receivers, length);
+                }
+                3..=5 => self.tasks.extend(self.replays.iter().nth_back(self.random.within(0, 3) as usize).cloned()),
+                _ => self.tasks.extend(draw_task(&mut self.random, checks)),
+            },
+        }
+    }
+
+    fn come_or_go(&mut self, world: &mut World) {
+        self.is_away = !self.is_away;
+        match &mut self.receiver {
+            None => self.receiver = Some(InboxUser::new(world, ARCHIVE)),
+            Some(receiver) if self.is_away => receiver.leave(world),
+            Some(receiver) => receiver.vanish(world),
+        }
+    }
+}
+
+impl Process {
+    /// Checks the answer, if it has come. Returns what is left of the task.
+    fn take_answer(&mut self, checks: &mut Checks, replays: &mut Vec<Task>) -> Option<Task> {
+        let answer = self.caller.answer.take()?;
+        let task = self.task.take().expect("an answer has its task");
+        let answer = answer.inspect_err(|refusal| task.check_refusal(*refusal, checks)).ok()?;
+        let is_search = matches!(task, Task::Find(..));
+        checks.queries.answers += u64::from(is_search);
+        let rest = task.on_answer(answer, &self.caller, self.asked_at, &checks.history)?;
+        if is_search && matches!(rest, Task::Replay(_)) {
+            replays.push(rest.clone());
+        }
+        Some(rest)
+    }
+}
+
+/// What waits in his inboxes.
+fn waiting(checks: &Checks) -> impl Iterator<Item = (&str, Place)> {
+    let named = checks.history.waiting.iter().filter_map(|&place| Some((checks.state().name_of(place.0)?, place)));
+    named.filter(|(name, _)| OWN.contains(name))
+}

@@ -1,0 +1,9 @@
+//! History. `model` follows the committed records of every run, and `answers` compares with it what clients are told.
+//! The `historian` carries out `tasks`, which come from `draws` in a seed, and from `runs` in a directed schedule.
+
+mod answers;
+mod draws;
+pub(crate) mod historian;
+pub(crate) mod model;
+mod runs;
+mod tasks;

@@ -1,0 +1,365 @@
+//! Where each image waits or is retained, by a memory of its own that forgets nothing. The fuzz target `record` includes this file.
+//!
+//! - A received image is retained if and only if its inbox says so. A deleted one never is.
+//! - It goes only when a limit says so, by log time, or when a record names it. Then it does go.
+//! - Bytes are freed with the last place that needs them, or when they are erased; never before.
+//! - A session forwards ascending places, and none after one that did not count.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use logic::group::state::{Outcome, State};
+use proto::description::Description;
+use proto::history::{DEFAULT_RETAIN_MS, Forward, HistoryAction, HistoryChange, Retention};
+use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
+use proto::limits::BLOCK_BYTES;
+use proto::links::is_outbox;
+use proto::pools::InboxAction;
+use proto::record::{Record, RecordBody};
+use proto::versions::Version;
+
+pub(crate) type Place = (InboxId, InboxSeq);
+
+/// An accepted image, a forward, or the notice of a damaged one.
+#[derive(Clone, Debug)]
+pub(crate) struct Image {
+    pub id: ImageId,
+    pub owner: LogIndex,
+    pub fingerprint: Fingerprint,
+    pub sender: String,
+    pub description: Description,
+    pub accepted_s: u64,
+    pub places: Vec<Place>,
+    log_ms: u64,
+}
+
+/// The records with which an image came to a place, began to be retained there, and left it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stay {
+    pub record: LogIndex,
+    pub retained: Option<LogIndex>,
+    pub gone: Option<LogIndex>,
+}
+
+/// See the top of this file.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Model {
+    pub images: BTreeMap<LogIndex, Image>,
+    pub stays: BTreeMap<Place, Stay>,
+    pub waiting: BTreeSet<Place>,
+    /// Since when, by log time.
+    pub retained: BTreeMap<Place, u64>,
+    pub retentions: BTreeMap<InboxId, Retention>,
+    /// The last place of each inbox that was deleted while it waited.
+    pub deleted_upto: BTreeMap<InboxId, InboxSeq>,
+    /// The places that each session has forwarded.
+    pub forwarded: BTreeMap<SessionId, Vec<InboxSeq>>,
+    /// Owners, and the record that erased each.
+    pub erased: BTreeMap<LogIndex, LogIndex>,
+    /// Owners whose bytes no node has any more.
+    pub lost: BTreeSet<LogIndex>,
+    /// The owners whose bytes are needed, and by how many places.
+    pub needed: BTreeMap<LogIndex, u64>,
+    released: Vec<LogIndex>, // those that the present record has taken out of `needed`
+    default_ms: Option<u64>, // once history is enabled
+    senders: BTreeMap<SessionId, String>,
+}
+
+impl Model {
+    /// `state` has just applied the record.
+    pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
+        let mut change = None;
+        match (&record.body, outcome) {
+            (RecordBody::Enable { version, is_new }, _) if *version >= Version::HISTORY => {
+                self.default_ms.get_or_insert(if *is_new { DEFAULT_RETAIN_MS } else { 0 });
+            }
+            (RecordBody::OpenSession { sender, .. }, Outcome::SessionOpened(session, ..)) => {
+                self.senders.insert(*session, sender.clone());
+            }
+            (RecordBody::ChangeHistory(applied), Outcome::History(..)) => {
+                self.note_change(applied, state.applied());
+                change = Some(applied);
+            }
+            _ => self.note_arrival(record, outcome, state),
+        }
+        self.follow_waiting(&record.body, outcome, state);
+        self.follow_retained(change, state);
+        if let (Some(change), Outcome::History(changed, ..)) = (change, outcome)
+            && !changed.is_unfinished
+        {
+            self.check_finished(change, state);
+        }
+        self.check_bytes(outcome, state);
+    }
+
+    /// The image that is, or was, at a place.
+    pub fn image_at(&self, place: Place) -> &Image {
+        &self.images[&self.stays[&place].record]
+    }
+
+    /// The places at which an image waits or is retained.
+    pub fn places(&self) -> impl Iterator<Item = Place> {
+        self.waiting.iter().chain(self.retained.keys()).copied()
+    }
+
+    /// Whether the bytes of an owner are neither lost nor erased.
+    pub fn is_intact(&self, owner: LogIndex) -> bool {
+        !self.lost.contains(&owner) && !self.erased.contains_key(&owner)
+    }
+
+    /// Whether the image at a place can be read and forwarded.
+    pub fn is_available(&self, place: Place, must_wait: bool) -> bool {
+        (self.waiting.contains(&place) || !must_wait && self.retained.contains_key(&place))
+            && self.is_intact(self.image_at(place).owner)
+    }
+
+    /// A retained image that should have gone by now.
+    pub fn overdue(&self, state: &State) -> Option<Place> {
+        self.retained.keys().copied().find(|&place| self.is_over_limit(place, state))
+    }
+
+    fn note_change(&mut self, change: &HistoryChange, index: LogIndex) {
+        match change.body {
+            HistoryAction::Retain { retention: Some(retention) } => _ = self.retentions.insert(change.inbox, retention),
+            HistoryAction::Retain { retention: None } => _ = self.retentions.remove(&change.inbox),
+            HistoryAction::RetainByDefault { for_ms } => self.default_ms = Some(for_ms),
+            HistoryAction::Erase { record, original } if change.name.is_empty() => {
+                let Some(image) = self.images.get(&record) else { return };
+                let has_place = image.places.iter().any(|place| self.stays[place].gone.is_none());
+                if (has_place || image.owner == record) && self.needed.remove(&image.owner).is_some() {
+                    assert_eq!(self.images[&image.owner].id, original, "another image is erased than was named");
+                    self.erased.insert(image.owner, index);
+                    self.released.push(image.owner);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn note_arrival(&mut self, record: &Record, outcome: &Outcome, state: &State) {
+        let index = state.applied();
+        let accepted_s = record.wall_ms() / 1000;
+        match (&record.body, outcome.accepted(), outcome) {
+            (RecordBody::Ready(ready), Some(inboxes), _) => {
+                let image = Image {
+                    id: ready.image,
+                    owner: index,
+                    fingerprint: ready.fingerprint,
+                    // No `OpenSession` tells the sender of a link.
+                    sender: self.senders.get(&ready.image.session).cloned().unwrap_or_default(),
+                    description: ready.description.clone(),
+                    accepted_s,
+                    places: Vec::new(),
+                    log_ms: 0,
+                };
+                self.enter(image, inboxes, state);
+            }
+            (RecordBody::Forward(forward), Some(inboxes), _) => {
+                let names = inboxes.iter().filter_map(|&inbox| state.name_of(inbox));
+                assert!(names.eq(&forward.receivers), "{forward:?} goes to {inboxes:?}");
+                let image = Image { accepted_s, ..self.forward(forward) };
+                self.enter(image, inboxes, state);
+            }
+            (_, _, Outcome::Lost(changed, Some(sender))) => {
+                let damaged = changed.iter().find(|freed| state.holders_of(freed.index) == Some(&[]));
+                let damaged = &self.images[&damaged.expect("a sender is told of a damaged image").index];
+                self.enter(Image { owner: index, ..damaged.clone() }, &[*sender], state);
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks a forward that counts, and returns what its receivers must get.
+    fn forward(&mut self, forward: &Forward) -> Image {
+        let (_, place) = forward.source;
+        assert!(self.is_available(forward.source, forward.finishes), "{forward:?} counts without its source");
+        let passed = self.forwarded.entry(forward.session).or_default();
+        let last = passed.last().copied().unwrap_or_default();
+        assert!(last < place, "place {place} is forwarded twice or out of order, after {passed:?}");
+        assert!(forward.previous <= last, "place {place} is forwarded, but {} before it was not", forward.previous);
+        passed.push(place);
+        let source = self.image_at(forward.source);
+        let details = source.description.details();
+        let mut details = details.clone().with_origin(details.origin().unwrap_or(&source.sender));
+        if forward.finishes {
+            details =
+                details.and_then(|details| details.without_label("input").with_label("input", &source.id.to_string()));
+        }
+        let description = details.and_then(|details| Description::new(source.description.name(), details));
+        Image {
+            id: ImageId { session: forward.session, sequence: Sequence(place.0) },
+            sender: self.senders[&forward.session].clone(),
+            description: description.expect("a sender is an origin, and an id a label"),
+            ..source.clone()
+        }
+    }
+
+    fn enter(&mut self, image: Image, inboxes: &[InboxId], state: &State) {
+        let record = state.applied();
+        let mut places = Vec::new();
+        for &inbox in inboxes {
+            let last = self.stays.range((inbox, InboxSeq(0))..=(inbox, InboxSeq(u64::MAX))).next_back();
+            let place = (inbox, InboxSeq(last.map_or(1, |((_, last), _)| last.0 + 1)));
+            self.stays.insert(place, Stay { record, retained: None, gone: None });
+            self.waiting.insert(place);
+            *self.needed.entry(image.owner).or_default() += 1;
+            places.push(place);
+        }
+        self.images.insert(record, Image { places, log_ms: state.log_time_ms(), ..image });
+    }
+
+    fn follow_waiting(&mut self, record: &RecordBody, outcome: &Outcome, state: &State) {
+        let left: Vec<Place> = self.waiting.extract_if(.., |place| !state.is_waiting(place.0, place.1)).collect();
+        if let (RecordBody::Forward(forward), Some(_)) = (record, outcome.accepted()) {
+            assert_eq!(left, forward.finishes.then_some(forward.source).as_slice(), "finished by {forward:?}");
+        }
+        for place @ (inbox, seq) in left {
+            let is_received = self.is_received(place, record, outcome);
+            let is_kept = is_received && self.retains(inbox, state) && self.is_intact(self.image_at(place).owner);
+            // What an unregistered inbox retains is overdue, and nobody can read it.
+            let is_retained = state.is_retained(inbox, seq);
+            assert!(
+                is_retained == is_kept || state.name_of(inbox).is_none(),
+                "{place:?} should be retained: {is_kept}, after {record:?}"
+            );
+            if is_retained {
+                self.retained.insert(place, state.log_time_ms());
+                self.stays.entry(place).and_modify(|stay| stay.retained = Some(state.applied()));
+            } else {
+                self.leave(place, state);
+            }
+            if !is_received {
+                self.deleted_upto.insert(inbox, seq);
+            }
+        }
+    }
+
+    /// Whether a record that ends the wait of an image receives it, rather than deletes it.
+    fn is_received(&self, place: Place, record: &RecordBody, outcome: &Outcome) -> bool {
+        match (record, outcome) {
+            (RecordBody::Acked { .. } | RecordBody::Dropped { .. }, _) | (_, Outcome::Result(..)) => true,
+            (RecordBody::ChangeInbox(change, _), _) => {
+                !matches!(change.body, InboxAction::Tidy { .. } | InboxAction::Discard { is_received: false, .. })
+            }
+            (RecordBody::ChangeHistory(change), _) if self.is_named(place, change, true) => false,
+            _ => panic!("the image that waited at {place:?} is gone by {record:?}"),
+        }
+    }
+
+    fn retains(&self, inbox: InboxId, state: &State) -> bool {
+        match self.retentions.get(&inbox) {
+            Some(retention) => retention.for_ms != Some(0) && retention.bytes != Some(0),
+            None => self.default_ms > Some(0) && !state.name_of(inbox).is_some_and(is_outbox),
+        }
+    }
+
+    fn follow_retained(&mut self, change: Option<&HistoryChange>, state: &State) {
+        if let Some(change) = change {
+            let gone = self.retained.iter().filter(|(place, _)| !state.is_retained(place.0, place.1));
+            let oldest_first: BTreeSet<(u64, Place)> = gone.map(|(&place, &since_ms)| (since_ms, place)).collect();
+            for (since_ms, place) in oldest_first {
+                let is_due = matches!(change.body, HistoryAction::Trim { bytes } if self.may_trim(place, bytes, state));
+                assert!(
+                    is_due || self.is_named(place, change, false),
+                    "{place:?}, retained since {since_ms} ms by {:?}, is gone at {} ms by {change:?}",
+                    self.retentions.get(&place.0),
+                    state.log_time_ms()
+                );
+                self.retained.remove(&place);
+                self.leave(place, state);
+            }
+        }
+        assert_eq!(state.retained_images(), self.retained.len() as u64, "retained after record {}", state.applied());
+    }
+
+    /// Whether a change deletes the image at a place, whatever the limits are.
+    fn is_named(&self, place @ (inbox, seq): Place, change: &HistoryChange, is_waiting: bool) -> bool {
+        let owner = self.image_at(place).owner;
+        let is_erased = self.erased.contains_key(&owner);
+        match change.body {
+            HistoryAction::Trim { .. } => is_erased,
+            HistoryAction::Erase { original, .. } if change.name.is_empty() => {
+                is_erased && self.images[&owner].id == original
+            }
+            _ if inbox != change.inbox => false,
+            HistoryAction::Erase { record, .. } => self.stays[&place].record == record,
+            HistoryAction::DeleteWaiting { upto } => is_waiting && seq <= upto,
+            HistoryAction::DeleteRetained { upto } => !is_waiting && seq <= upto,
+            HistoryAction::Retain { .. } | HistoryAction::RetainByDefault { .. } => false,
+        }
+    }
+
+    fn may_trim(&self, place: Place, wanted_bytes: u64, state: &State) -> bool {
+        let is_too_old = |keep_ms| state.log_time_ms() - self.image_at(place).log_ms >= keep_ms;
+        if self.is_over_limit(place, state) || state.rules_of(place.0).keep_ms.is_some_and(is_too_old) {
+            return true;
+        }
+        // Only the default history gives way, and its oldest image first.
+        let yielding = self.retained.iter().filter(|(other, _)| !self.retentions.contains_key(&other.0));
+        let room = yielding.clone().map(|(&other, _)| self.image_at(other).fingerprint.length + BLOCK_BYTES as u64);
+        let room_max = state.histories_from(InboxId(0), None).0.default_bytes_max;
+        (wanted_bytes > 0 || room.sum::<u64>() > room_max) && is_oldest(place, yielding)
+    }
+
+    fn is_over_limit(&self, place @ (inbox, _): Place, state: &State) -> bool {
+        let retention = self.retentions.get(&inbox).copied().unwrap_or(Retention::new(self.default_ms, None));
+        let of_inbox = self.retained.range((inbox, InboxSeq(0))..=(inbox, InboxSeq(u64::MAX)));
+        let lengths = of_inbox.clone().map(|(&other, _)| self.image_at(other).fingerprint.length);
+        state.name_of(inbox).is_none()
+            || retention.for_ms.is_some_and(|for_ms| state.log_time_ms() - self.retained[&place] >= for_ms)
+            || retention.bytes.is_some_and(|bytes| is_oldest(place, of_inbox) && lengths.sum::<u64>() > bytes)
+    }
+
+    /// Nothing is left that a change names. Only in an ordered inbox may an erased image keep its place.
+    fn check_finished(&self, change: &HistoryChange, state: &State) {
+        let must_go = |place: &Place| {
+            let is_waiting = self.waiting.contains(place);
+            let may_stay = change.name.is_empty() && is_waiting && !state.is_pool(place.0);
+            !may_stay && self.is_named(*place, change, is_waiting)
+        };
+        assert_eq!(self.places().find(must_go), None, "an image is left after {change:?}");
+        if matches!(change.body, HistoryAction::Trim { .. }) {
+            assert_eq!(self.overdue(state), None, "an image is over its limit after trimming");
+        }
+    }
+
+    fn leave(&mut self, place: Place, state: &State) {
+        self.stays.entry(place).and_modify(|stay| stay.gone = Some(state.applied()));
+        let owner = self.image_at(place).owner;
+        let Some(places) = self.needed.get_mut(&owner) else { return };
+        *places -= 1;
+        if *places == 0 {
+            self.needed.remove(&owner);
+            self.released.push(owner);
+        }
+    }
+
+    fn check_bytes(&mut self, outcome: &Outcome, state: &State) {
+        for owner in self.released.drain(..) {
+            let is_told = |has_holders: bool| has_holders || self.lost.contains(&owner);
+            let is_freed =
+                outcome.freed().iter().any(|freed| freed.index == owner && is_told(!freed.holders.is_empty()));
+            assert!(is_freed, "nothing needs the bytes of record {owner}, but they are not freed");
+        }
+        match outcome {
+            // These are about single copies, which `Checks` compares with the disks.
+            Outcome::Copying(..) | Outcome::Copied(_) => {}
+            Outcome::Lost(..) | Outcome::RingChanged | Outcome::Removed(_) => {
+                self.lost.extend(self.needed.keys().filter(|&&owner| state.holders_of(owner) == Some(&[])));
+            }
+            _ => {
+                for freed in outcome.freed().iter().filter(|freed| !freed.holders.is_empty()) {
+                    assert!(
+                        !self.needed.contains_key(&freed.index),
+                        "the bytes of {} are freed while needed",
+                        freed.image
+                    );
+                }
+            }
+        }
+    }
+}
+
+/// Whether a place is among these, and none of them was received earlier.
+fn is_oldest<'a>(place: Place, among: impl Iterator<Item = (&'a Place, &'a u64)>) -> bool {
+    among.min_by_key(|(_, since_ms)| **since_ms).is_some_and(|(oldest, _)| *oldest == place)
+}

@@ -1,0 +1,159 @@
+//! How history ends in every run, and directed schedules. Those need tiny pages.
+
+use proto::client::ClientRequest;
+use proto::finding::Query;
+use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, HistoryChange, Retention};
+use proto::ids::{InboxId, InboxSeq, RequestId};
+use proto::members::ClusterChange;
+use proto::rules::Rules;
+use proto::versions::Version;
+
+use super::draws::{ARCHIVE, ATTIC, TRIAGE, receive};
+use super::historian::{Historian, Mode};
+use super::tasks::Task;
+use crate::faults::Fault;
+use crate::scenario::Run;
+
+const SECOND_US: u64 = 1_000_000;
+const HOUR_MS: i64 = 3_600_000;
+
+impl Run {
+    /// Asks that nothing be retained, once the leader has trimmed by itself what is due.
+    pub(crate) fn end_history(&mut self) {
+        let checks = &self.world.checks;
+        if checks.history.retained.is_empty() || checks.history.overdue(checks.state()).is_some() {
+            return;
+        }
+        let of_inbox = |&inbox: &InboxId| {
+            let name = checks.state().name_of(inbox)?.to_owned();
+            Some(HistoryChange { name, inbox, body: HistoryAction::Retain { retention: None } })
+        };
+        let mut changes: Vec<HistoryChange> = checks.history.retentions.keys().filter_map(of_inbox).collect();
+        changes.push(HistoryChange::of_cluster(HistoryAction::RetainByDefault { for_ms: 0 }));
+        changes.into_iter().for_each(|change| self.change_history(change));
+    }
+
+    /// A settled cluster gets a small history again.
+    pub(crate) fn retain_some(&mut self) {
+        if self.world.checks.enabled() >= Version::HISTORY {
+            self.change_history(HistoryChange::of_cluster(HistoryAction::RetainByDefault {
+                for_ms: DEFAULT_RETAIN_MS,
+            }));
+            self.submit_round(3000);
+            self.pass(SECOND_US);
+        }
+    }
+
+    /// One image is only retained, and only a forward needs another. Both outlast all nodes that first had them.
+    pub fn history_outlasts_its_holders(&mut self) {
+        let [_, attic, _] = self.hire_historian();
+        self.scan(&[ATTIC], &[70_000]);
+        self.carry_out([Task::replay(self.all_of(ATTIC), 1, &[ARCHIVE], false)]);
+        self.carry_out([Task::change(ATTIC, attic, HistoryAction::DeleteWaiting { upto: InboxSeq(1) })]);
+        self.scan(&[ATTIC], &[3 << 20]);
+        self.carry_out(receive(ATTIC, (attic, InboxSeq(2))));
+        let copies = usize::from(self.world.checks.copies());
+        for (node, _) in self.world.checks.state().stored() {
+            self.world.crash(node, Fault::Kill);
+            self.restarts.insert(node, u64::MAX);
+            self.eventually("both images have their copies elsewhere", |run| {
+                run.change(ClusterChange::Gone(node));
+                let sound = run.sound_copies().into_values();
+                sound.filter(|nodes| nodes.len() == copies && !nodes.contains(&node)).count() == 2
+            });
+            self.restarts.remove(&node);
+            self.pass(5 * SECOND_US);
+        }
+        self.carry_out([Task::read(ATTIC, (attic, InboxSeq(2)))]);
+        self.receive_all();
+    }
+
+    /// The clocks are an hour ahead for a while. That neither ends history nor hides it.
+    pub fn clocks_jump_over_history(&mut self) {
+        let [_, attic, triage] = self.hire_historian();
+        let retain = |for_ms| HistoryAction::Retain { retention: Some(Retention::new(Some(for_ms), None)) };
+        self.carry_out([Task::change(ATTIC, attic, retain(600_000)), Task::change(TRIAGE, triage, retain(1000))]);
+        for (round, jump_ms) in (1..).zip([0, HOUR_MS, -HOUR_MS]) {
+            self.world.nodes().into_iter().for_each(|node| self.world.jump(node, jump_ms));
+            self.scan(&[ATTIC, TRIAGE], &[100; 5]);
+            self.carry_out(receive(ATTIC, (attic, InboxSeq(5 * round))));
+            self.carry_out(receive(TRIAGE, (triage, InboxSeq(round))));
+            self.eventually("only the pool is trimmed", |run| run.world.checks.state().retained_images() == 5 * round);
+        }
+        for is_backwards in [false, true] {
+            let mut query = self.all_of(ATTIC);
+            query.until_ms = Some(HOUR_MS / 2);
+            query.is_backwards = is_backwards;
+            self.carry_out([Task::Find(query, None)]);
+        }
+        self.receive_all();
+    }
+
+    /// A replay stops at an image that does not fit, although the next one would. Two processes continue it at once, and a third
+    /// repeats it when its sources are gone.
+    pub fn replay_is_stopped_and_repeated(&mut self) {
+        let [_, attic, _] = self.hire_historian();
+        let limit = |bytes| Task::configure(ARCHIVE, false, Rules { max_bytes: Some(bytes), ..Rules::default() });
+        self.scan(&[ATTIC], &[100, 70_000, 100]);
+        self.carry_out([limit(1000)]);
+        self.carry_out([Task::replay(self.all_of(ATTIC), 1, &[ARCHIVE], false)]);
+        assert_eq!(self.world.checks.history.forwards(), 1);
+        self.carry_out([limit(0)]);
+        let replay = self.historian.as_mut().and_then(|historian| historian.replays.pop()).expect("it was planned");
+        self.world.nodes().into_iter().for_each(|node| self.world.slow(node, SECOND_US));
+        self.carry_out([replay.clone(), replay.clone()]);
+        self.carry_out([Task::change(ATTIC, attic, HistoryAction::DeleteWaiting { upto: InboxSeq(3) })]);
+        self.carry_out([replay]);
+        assert_eq!(self.world.checks.history.forwards(), 3);
+        self.receive_all();
+    }
+
+    /// An image with many forwards is erased in one inbox, and then everywhere. Only its places behind another image are left.
+    pub fn forwarded_image_is_erased(&mut self) {
+        let [archive, attic, triage] = self.hire_historian();
+        self.scan(&[ARCHIVE], &[100]);
+        self.scan(&[ARCHIVE, ATTIC, TRIAGE], &[70_000]);
+        self.carry_out(receive(ATTIC, (attic, InboxSeq(1))));
+        for key in 1..=3 {
+            self.carry_out([Task::replay(self.all_of(TRIAGE), key, &[ARCHIVE, TRIAGE], true)]);
+        }
+        let image = self.world.checks.history.image_at((attic, InboxSeq(1)));
+        let erase = HistoryAction::Erase { record: image.owner, original: image.id };
+        self.carry_out([Task::change(ATTIC, attic, erase.clone())]);
+        self.carry_out([Task::read(TRIAGE, (triage, InboxSeq(1))), Task::read(ARCHIVE, (archive, InboxSeq(5)))]);
+        self.carry_out([Task::change_cluster(erase)]);
+        assert!(self.world.checks.history.places().all(|(inbox, _)| inbox == archive));
+        self.carry_out([Task::Find(Box::new(Query::everywhere()), None)]);
+        assert_eq!(self.settle().damaged, 4);
+    }
+
+    fn change_history(&mut self, change: HistoryChange) {
+        self.tell_any_node(ClientRequest::ChangeHistory { request: RequestId(1), change });
+    }
+
+    /// Returns his inboxes.
+    fn hire_historian(&mut self) -> [InboxId; 3] {
+        self.historian = Some(Historian::new(&mut self.world, Mode::Directed));
+        self.eventually("his inboxes are registered", |run| run.world.checks.state().inbox_of(TRIAGE).is_some());
+        [ARCHIVE, ATTIC, TRIAGE].map(|name| self.all_of(name).inbox)
+    }
+
+    fn all_of(&self, name: &str) -> Box<Query> {
+        let mut query = Box::new(Query::of(name));
+        (query.inbox, _) = self.world.checks.state().inbox_of(name).expect("it is registered");
+        query
+    }
+
+    /// His sender sends images of these lengths.
+    fn scan(&mut self, receivers: &[&str], lengths: &[u64]) {
+        let historian = self.historian.as_mut().expect("he was hired");
+        lengths.iter().for_each(|&length| historian.send(&mut self.world, receivers, length));
+        self.carry_out([]);
+    }
+
+    /// Two of them run at once.
+    fn carry_out(&mut self, tasks: impl IntoIterator<Item = Task>) {
+        self.historian.as_mut().expect("he was hired").tasks.extend(tasks);
+        self.eventually("the historian is done", |run| run.historian.iter().all(Historian::is_idle));
+    }
+}

@@ -1,0 +1,180 @@
+//! What the historian does, question by question, and what must hold for each answer.
+
+use client::request::{Answer, Question};
+use proto::checksum::{CRC64_EMPTY, crc64_combine};
+use proto::error::Refusal;
+use proto::finding::Query;
+use proto::history::{Forwarded, Forwarding, HistoryAction, HistoryChange};
+use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};
+use proto::pools::{InboxAction, InboxChange};
+use proto::rules::Rules;
+
+use super::model::{Model, Place};
+use crate::caller::Caller;
+use crate::checks::Checks;
+
+/// Places in one request, and in one replay.
+const BATCH_PLACES: usize = 4;
+const REPLAY_PLACES_MAX: usize = 7;
+
+/// See the top of this file.
+#[derive(Clone, Debug)]
+pub(super) enum Task {
+    /// The model judges its records.
+    Ask(Question),
+    /// To its end, or until it has enough places for the replay.
+    Find(Box<Query>, Option<Replay>),
+    /// Of this receiver, and what has come so far.
+    Read(String, Place, Fingerprint),
+    /// Opens the session, which fixes the end of the search.
+    Plan(Box<Query>, Replay),
+    Replay(Replay),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Replay {
+    forwarding: Forwarding, // with all places
+    upto: InboxSeq,
+    missing: Vec<InboxSeq>,
+}
+
+impl Task {
+    pub fn configure(name: &str, is_pool: bool, rules: Rules) -> Task {
+        let body = InboxAction::Configure { is_pool, rules, seal: String::new() };
+        Task::Ask(Question::ChangeInbox(InboxChange { name: name.to_owned(), inbox: InboxId(0), body }))
+    }
+
+    pub fn change(name: &str, inbox: InboxId, body: HistoryAction) -> Task {
+        Task::Ask(Question::ChangeHistory(HistoryChange { name: name.to_owned(), inbox, body }))
+    }
+
+    pub fn change_cluster(body: HistoryAction) -> Task {
+        Task::Ask(Question::ChangeHistory(HistoryChange::of_cluster(body)))
+    }
+
+    pub fn read(name: &str, place: Place) -> Task {
+        Task::Read(name.to_owned(), place, Fingerprint { length: 0, checksum: CRC64_EMPTY })
+    }
+
+    pub fn replay(query: Box<Query>, key: u64, receivers: &[&str], finishes: bool) -> Task {
+        let forwarding = Forwarding {
+            sender: "historian".to_owned(),
+            key: 1 << 64 | u128::from(key),
+            name: query.name.clone(),
+            inbox: query.inbox,
+            places: Vec::new(),
+            receivers: receivers.iter().map(ToString::to_string).collect(),
+            finishes,
+        };
+        Task::Plan(query, Replay { forwarding, upto: InboxSeq(0), missing: Vec::new() })
+    }
+
+    pub fn question(&self) -> Question {
+        match self {
+            Task::Ask(question) => question.clone(),
+            Task::Find(query, _) => Question::Query(query.clone()),
+            Task::Read(name, place, read) => Question::PeekHistory(name.clone(), place.1, read.length),
+            Task::Plan(_, replay) | Task::Replay(replay) => {
+                let places = replay.left().take(BATCH_PLACES).collect();
+                Question::Forward(Forwarding { places, ..replay.forwarding.clone() })
+            }
+        }
+    }
+
+    /// Returns what is left to do. `asked_at` was committed before the question.
+    pub fn on_answer(self, answer: Answer, caller: &Caller, asked_at: LogIndex, model: &Model) -> Option<Task> {
+        match (self, answer) {
+            (task @ Task::Ask(_), Answer::InboxChanged(changed)) => changed.is_unfinished.then_some(task),
+            (Task::Ask(_), _) => None,
+            (Task::Plan(mut query, replay), Answer::Forwarded(forwarded)) => {
+                query.seen = LogIndex(forwarded.session.0);
+                query.before = Some(query.seen);
+                Some(Task::Find(query, Some(replay)))
+            }
+            (Task::Find(query, replay), Answer::Findings(page)) => {
+                model.check_findings(&query, if query.seen.0 == 0 { asked_at } else { query.seen }, &page);
+                let rest = query.after(&page).map(Box::new);
+                let Some(mut replay) = replay else { return Some(Task::Find(rest?, None)) };
+                let places = &mut replay.forwarding.places;
+                places.extend(page.images.iter().map(|image| image.place()));
+                places.truncate(REPLAY_PLACES_MAX);
+                places.sort_unstable();
+                match rest.filter(|_| places.len() < REPLAY_PLACES_MAX) {
+                    Some(rest) => Some(Task::Find(rest, Some(replay))),
+                    None => Some(Task::Replay(replay)),
+                }
+            }
+            (Task::Replay(mut replay), Answer::Forwarded(forwarded)) => {
+                replay.note(forwarded, model);
+                (replay.left().count() > 0).then_some(Task::Replay(replay))
+            }
+            (Task::Read(name, place, mut read), Answer::Peeked) => {
+                // The name may have another inbox on that node.
+                let placed = caller.placed.as_ref().filter(|placed| placed.inbox == place.0)?;
+                let facts = caller.facts.expect("a piece has bytes");
+                let image = model.image_at(place);
+                assert_eq!(placed.image.details, *image.description.details(), "the details of {place:?}");
+                read.length += u64::from(facts.length);
+                read.checksum = crc64_combine(read.checksum, facts.crc64, facts.length.into());
+                if read.length < image.fingerprint.length {
+                    return Some(Task::Read(name, place, read));
+                }
+                assert_eq!(read, image.fingerprint, "wrong bytes were read at {place:?}");
+                None
+            }
+            (task, answer) => panic!("{task:?} was answered by {answer:?}"),
+        }
+    }
+
+    /// A refusal ends a task, and needs a reason.
+    pub fn check_refusal(&self, refusal: Refusal, checks: &Checks) {
+        let is_justified = match (self, refusal) {
+            (_, Refusal::UnknownReceiver) => self.inbox().is_some_and(|inbox| checks.state().name_of(inbox).is_none()),
+            (Task::Read(_, place, _), Refusal::NotWaiting | Refusal::Damaged) => {
+                !checks.history.is_available(*place, false) || checks.state().name_of(place.0).is_none()
+            }
+            (Task::Ask(_) | Task::Plan(..) | Task::Replay(_), Refusal::NoSpace) => true,
+            // It may have waited behind others.
+            (Task::Ask(Question::ChangeHistory(change)), Refusal::BadRequest) => {
+                matches!(change.body, HistoryAction::Erase { .. })
+                    && !change.name.is_empty()
+                    && !checks.state().is_pool(change.inbox)
+            }
+            _ => false,
+        };
+        assert!(is_justified, "{refusal:?} answers {self:?}");
+    }
+
+    fn inbox(&self) -> Option<InboxId> {
+        match self {
+            Task::Ask(Question::ChangeHistory(change)) => Some(change.inbox),
+            Task::Ask(_) => None,
+            Task::Find(query, _) | Task::Plan(query, _) => Some(query.inbox),
+            Task::Read(_, place, _) => Some(place.0),
+            Task::Replay(replay) => Some(replay.forwarding.inbox),
+        }
+    }
+}
+
+impl Replay {
+    fn left(&self) -> impl Iterator<Item = InboxSeq> {
+        self.forwarding.places.iter().copied().filter(|place| *place > self.upto && !self.missing.contains(place))
+    }
+
+    /// Another process may have the same plan, and may have left out what it found missing.
+    fn note(&mut self, told: Forwarded, model: &Model) {
+        let Forwarding { inbox, ref places, finishes, .. } = self.forwarding;
+        let done = model.forwarded.get(&told.session).map_or(&[][..], Vec::as_slice);
+        assert!(done.iter().all(|place| places.contains(place)), "{done:?} were forwarded for {self:?}");
+        assert!(told.upto.0 == 0 || done.contains(&told.upto), "{told:?}, but only {done:?} were forwarded");
+        for place in &told.missing {
+            assert!(!done.contains(place), "place {place} was forwarded, and is reported as missing");
+        }
+        let skipped = places.iter().filter(|place| **place <= told.upto && !done.contains(place));
+        for &place in skipped.chain(&told.missing) {
+            assert!(!model.is_available((inbox, place), finishes), "place {place} is left out of {self:?}: {told:?}");
+        }
+        self.upto = self.upto.max(told.upto);
+        self.missing.extend(told.missing);
+    }
+}
