@@ -3,10 +3,13 @@
 //! ```text
 //! input  even, bytes    bytes of a log entry
 //!        odd, script    records with small numbers, so that they refer to each other
+//!        255, script    records about history: see `history`
 //! ```
 //! Properties: a decoded record keeps the rules and encodes to the same again; two nodes that apply the same records give
 //! the same answers; the state agrees with a small model of it (`Model`): an image is decided once, those of a session are
 //! accepted in its order, an inbox has no gap, bytes are freed once, when the last receiver acknowledged.
+
+mod history;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,12 +33,15 @@ use crate::script::Script;
 
 const HEAP_PER_BYTE: usize = 16;
 const HEAP_BYTES: usize = 16 << 10;
+const HISTORY_FORM: u8 = 255;
 const RECORDS_MAX: usize = 200;
 
 /// Runs one input.
 pub fn check(data: &[u8]) {
     let Some((form, rest)) = data.split_first() else { return };
-    if form % 2 == 0 {
+    if *form == HISTORY_FORM {
+        history::check(&mut Script::new(rest));
+    } else if form % 2 == 0 {
         check_bytes(rest);
     } else {
         check_script(&mut Script::new(rest));
@@ -297,6 +303,8 @@ impl Model {
                         | (Outcome::Changed | Outcome::Ignored, RecordBody::Gone { .. })
                         | (Outcome::Changed | Outcome::Ignored, RecordBody::Set(_) | RecordBody::Seat(_))
                         | (Outcome::Changed, RecordBody::Grant(_) | RecordBody::Revoke { .. })
+                        | (Outcome::History(..) | Outcome::Inbox(Err(_), _), RecordBody::ChangeHistory(_))
+                        | (Outcome::Ignored, RecordBody::Forward(_))
                         // Another sender has the key.
                         | (Outcome::Ignored, RecordBody::OpenSession { .. })
                         | (
@@ -355,7 +363,7 @@ impl Model {
     }
 }
 
-/// A sample of each record, and a script in which images are sent, repeated, acknowledged and forgotten.
+/// A sample of each record, and a script in which images are sent, repeated, acknowledged and forgotten; and some about history.
 pub fn seeds() -> Vec<Vec<u8>> {
     let raw = samples::records().into_iter().map(|record| [&[0], &encode_record(&record)[..]].concat());
     let walk: &[&[u8]] = &[
@@ -372,5 +380,6 @@ pub fn seeds() -> Vec<Vec<u8>> {
         &[0, 6, 8, 2, 3, 4, 1, 1, 0xff],                           // the ring changes; a new term
         &[0, 9, 13, 0, 0, 9, 2, 0, 8, 1, 40, 0, 1, 0, 0, 1, 1, 2], // the session ends; an image of it
     ];
-    raw.chain([walk.concat()]).collect()
+    let of_history = history::seeds().map(|script| [&[HISTORY_FORM], &script[..]].concat());
+    raw.chain([walk.concat()]).chain(of_history).collect()
 }

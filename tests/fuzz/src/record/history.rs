@@ -1,0 +1,144 @@
+//! Scripts about history, in a new cluster with two ordered inboxes and a pool. The simulator's model judges each record.
+
+#[allow(dead_code)]
+#[path = "../../../sim/src/history/model.rs"]
+mod model;
+
+use logic::group::state::State;
+use proto::description::Description;
+use proto::history::{Forward, HistoryAction, HistoryChange, Retention};
+use proto::ids::{ClusterId, Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
+use proto::pools::{InboxAction, InboxChange};
+use proto::record::{Copies, Ready, Record, RecordBody};
+use proto::ring::Member;
+use proto::rules::Rules;
+use proto::samples;
+use proto::versions::Version;
+
+use self::model::Model;
+use super::{RECORDS_MAX, check_codec, some_holder};
+use crate::script::Script;
+
+const POOL: &str = "detect";
+const NAMES: [&str; 3] = ["gallery", "archive", POOL];
+/// Each has a session. The first one is a receiver too, and so is told of damaged images.
+const SENDERS: [&str; 3] = ["gallery", "camera", "operator"];
+const SESSION_FIRST: u64 = 3;
+
+#[derive(Default)]
+struct Cluster {
+    state: State,
+    model: Model,
+    time_ms: u64,
+}
+
+pub(super) fn check(script: &mut Script<'_>) {
+    let mut cluster = Cluster::default();
+    let members = samples::ring().members().iter().map(|member| Member::clone(member)).collect();
+    cluster.apply(RecordBody::Genesis {
+        cluster: ClusterId(1),
+        members,
+        copies: 1,
+        image_bytes_max: 1 << 20,
+        is_new: true,
+    });
+    cluster.apply(RecordBody::Enable { version: Version::HISTORY, is_new: true });
+    for (key, sender) in (1..).zip(SENDERS) {
+        cluster.apply(RecordBody::OpenSession { sender: sender.to_owned(), key });
+    }
+    NAMES.into_iter().for_each(|name| cluster.apply(configure(name, Rules::default())));
+    for _ in 0..RECORDS_MAX {
+        if script.is_done() {
+            break;
+        }
+        cluster.time_ms += u64::from(script.byte());
+        cluster.apply(cluster.body(script));
+    }
+}
+
+/// Scripts of arbitrary bytes. Most of their records count.
+pub(super) fn seeds() -> impl Iterator<Item = Vec<u8>> {
+    let byte = |seed: u32, at: u32| (crc32fast::hash((seed * at * at).to_string().as_bytes()) >> 8) as u8;
+    (1..=4).map(move |seed| (0..1000).map(|at| byte(seed, at)).collect())
+}
+
+impl Cluster {
+    fn apply(&mut self, body: RecordBody) {
+        let record = Record { time_ms: self.time_ms, behind_s: 0, body };
+        if record.check().is_err() {
+            return;
+        }
+        let outcome = self.state.apply(LogIndex(self.state.applied().0 + 1), &check_codec(&record));
+        self.model.after(&record, &outcome, &self.state);
+        let owners = self.state.owners().map(|(record, _)| record);
+        assert!(owners.eq(self.model.needed.keys().copied()), "other bytes are kept than are needed, after {record:?}");
+    }
+
+    fn body(&self, script: &mut Script<'_>) -> RecordBody {
+        let name = NAMES[script.below(3)];
+        let Some((inbox, _)) = self.state.inbox_of(name) else { return configure(name, Rules::default()) };
+        let last = self.state.last_of(inbox).unwrap_or_default();
+        let upto = InboxSeq((last.0 + 1).saturating_sub(script.below(6) as u64));
+        let record = self.model.stays.get(&(inbox, upto)).map_or(LogIndex(1), |stay| stay.record);
+        let owner = self.model.images.get(&record).map(|image| &self.model.images[&image.owner]);
+        let erase = HistoryAction::Erase { record, original: owner.map(|owner| owner.id).unwrap_or_default() };
+        let of_inbox = |body| RecordBody::ChangeHistory(HistoryChange { name: name.to_owned(), inbox, body });
+        let of_cluster = |body| RecordBody::ChangeHistory(HistoryChange::of_cluster(body));
+        match script.below(24) {
+            0 => of_cluster(HistoryAction::RetainByDefault { for_ms: 20 * u64::from(script.byte()) }),
+            1 => {
+                let retention = script.flag().then(|| Retention::new(limit(script), limit(script)));
+                of_inbox(HistoryAction::Retain { retention })
+            }
+            2 => of_inbox(HistoryAction::DeleteWaiting { upto }),
+            3 => of_inbox(HistoryAction::DeleteRetained { upto }),
+            4 => of_inbox(erase),
+            5 => of_cluster(erase),
+            6 | 7 => of_cluster(HistoryAction::Trim { bytes: limit(script).unwrap_or(0) }),
+            8 => configure(name, Rules { max_images: limit(script), keep_ms: limit(script), ..Rules::default() }),
+            9 => RecordBody::Lost(Copies { holder: some_holder(1), records: vec![record] }),
+            10 => RecordBody::Dropped { inbox, upto: InboxSeq(u64::MAX), unregister: script.flag() },
+            11..=13 if name == POOL => {
+                let body = InboxAction::Discard { places: vec![upto], is_received: script.flag(), lease: 0 };
+                RecordBody::ChangeInbox(InboxChange { name: name.to_owned(), inbox, body }, None)
+            }
+            11..=13 => RecordBody::Acked { upto: vec![(inbox, upto)] },
+            14..=18 => RecordBody::Forward(Forward {
+                session: SessionId(SESSION_FIRST + 1 + script.below(2) as u64),
+                source: (inbox, upto),
+                previous: InboxSeq(upto.0.saturating_sub(script.below(16) as u64)),
+                receivers: receivers(script).map(str::to_owned).collect(),
+                finishes: script.below(4) == 0,
+            }),
+            _ => RecordBody::Ready(self.ready(script)),
+        }
+    }
+
+    fn ready(&self, script: &mut Script<'_>) -> Ready {
+        let session = SessionId(SESSION_FIRST);
+        Ready {
+            image: ImageId { session, sequence: self.state.next_of(session).expect("no record ends it") },
+            low_water: Sequence(1),
+            fingerprint: Fingerprint { length: script.number(1 << 20), checksum: 0 },
+            description: Description::named("a.png"),
+            receivers: receivers(script).filter_map(|name| Some(self.state.inbox_of(name)?.0)).collect(),
+            holders: vec![some_holder(1)],
+            origin: None,
+            after: None,
+            input: None,
+        }
+    }
+}
+
+fn configure(name: &str, rules: Rules) -> RecordBody {
+    let body = InboxAction::Configure { is_pool: name == POOL, rules, seal: String::new() };
+    RecordBody::ChangeInbox(InboxChange { name: name.to_owned(), inbox: InboxId(0), body }, None)
+}
+
+fn limit(script: &mut Script<'_>) -> Option<u64> {
+    script.flag().then(|| script.number(u64::MAX))
+}
+
+fn receivers(script: &mut Script<'_>) -> impl Iterator<Item = &'static str> {
+    NAMES.into_iter().cycle().skip(script.below(3)).take(1 + script.below(3))
+}
