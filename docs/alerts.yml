@@ -53,7 +53,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot read the last copies of images. Bring its drive back."
       - alert: HeliographImagesDamaged
-        expr: max(heliograph_images_damaged) > 0
+        expr: max(heliograph_images_damaged) > 0 or max(heliograph_retained_damaged) > 0
         annotations:
           summary: No node has the bytes of some images. `helio peek` shows them; have them sent again.
       - alert: HeliographCopiesMissing

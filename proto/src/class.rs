@@ -57,7 +57,7 @@ pub enum Right<'a> {
     SendTo(&'a [String]),
     /// To send to all of these, and to receive for that pool.
     SendResult(&'a [String], &'a str),
-    /// To read the inbox, and to send under that name to those receivers.
+    /// To read the inbox, and to send under that name to those receivers. Back into that inbox, reading is enough.
     Forward(&'a Forwarding),
     /// To send under the first name to the second.
     SendAsTo(&'a str, &'a String),

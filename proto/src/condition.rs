@@ -22,14 +22,16 @@ pub struct Condition {
     pub unreached: Vec<NodeId>,
     /// Members that have applied other log entries than this node.
     pub contradicting: Vec<NodeId>,
-    /// Of all undelivered images that are not damaged, the fewest copies on nodes that are up; 255 if there is no image.
+    /// Of all waiting or retained images that are not damaged, the fewest copies on nodes that are up; 255 if there is no image.
     pub copies_min: u8,
-    /// Undelivered images that only one node that is up stores, by that node.
+    /// Such images that only one node that is up stores, by that node.
     pub sole_copies: Vec<(NodeId, u64)>,
-    /// Undelivered images whose copies are all in one zone, if several zones are named.
+    /// Such images whose copies are all in one zone, if several zones are named.
     pub in_one_zone: u64,
     /// The cluster's budget for memory, once it has one.
     pub memory: Option<Memory>,
+    /// Retained images whose bytes no node has any more.
+    pub damaged_retained: u64,
 }
 
 /// A directory for images on which reads or writes fail.

@@ -167,6 +167,10 @@ pub struct Forwarded {
     pub upto: InboxSeq,
     /// Later places of the request whose images are gone or damaged. It goes on only without them.
     pub missing: Vec<InboxSeq>,
+    /// The record of the forward at `upto`.
+    pub record: LogIndex,
+    /// How many it has forwarded in all.
+    pub images: u64,
 }
 
 /// The record of one forward. It is judged when it is applied, and changes nothing unless it counts.

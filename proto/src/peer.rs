@@ -556,7 +556,7 @@ pub enum LeaderRequest {
     SignIn(#[wire(name = sign_in)] SignIn),
     /// See `ClientRequest::ChangeHistory`.
     ChangeHistory(#[wire(name = change)] HistoryChange),
-    /// See `ClientRequest::Forward`. Answered by `Forwarded` or `SessionOpened`.
+    /// See `ClientRequest::Forward`.
     Forward(#[wire(name = forwarding)] Forwarding),
 }
 
@@ -641,7 +641,7 @@ pub enum LeaderAnswer {
     },
     /// To `ChangeInbox`.
     InboxChanged(#[wire(name = changed)] InboxChanged),
-    /// To `Forward`, if nothing was proposed.
+    /// To `Forward`.
     Forwarded(#[wire(name = forwarded)] Forwarded),
 }
 

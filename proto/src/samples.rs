@@ -995,6 +995,7 @@ pub fn pieces() -> Vec<Piece> {
         has_own_images_max: false,
         has_own_bytes_max: false,
         retain_ms: 0,
+        wall_ms: 0,
         capacities: Vec::new(),
         down: vec![(NodeId(3), Down { since_ms: 1_763_803_300_000, is_gone: true })],
         gone_s: 900,

@@ -145,6 +145,8 @@ pub struct Head {
     pub capacities: Vec<Capacity>,
     /// See `Histories::default_ms`.
     pub retain_ms: u64,
+    /// In a root: the leader's wall clock at the last record.
+    pub wall_ms: u64,
 }
 
 /// What a member said last about its version.

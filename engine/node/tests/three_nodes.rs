@@ -24,6 +24,7 @@ fn images_of_all_sizes_cross_the_cluster_in_order_and_are_freed_after_acknowledg
     let cluster = Cluster::start(3, 2);
     let nodes = cluster.client_addresses();
     let mut client = Client::new(options(nodes.clone())).unwrap();
+    client.retain_by_default(Duration::ZERO).unwrap();
     client.register("alice").unwrap();
     client.register("bob").unwrap();
     let receivers = ["bob".to_owned()];

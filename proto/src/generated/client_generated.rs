@@ -8840,6 +8840,7 @@ impl<'a> Condition<'a> {
   pub const VT_SOLE_COPIES: ::flatbuffers::VOffsetT = 18;
   pub const VT_IN_ONE_ZONE: ::flatbuffers::VOffsetT = 20;
   pub const VT_MEMORY: ::flatbuffers::VOffsetT = 22;
+  pub const VT_DAMAGED_RETAINED: ::flatbuffers::VOffsetT = 24;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -8851,6 +8852,7 @@ impl<'a> Condition<'a> {
     args: &'args ConditionArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Condition<'bldr>> {
     let mut builder = ConditionBuilder::new(_fbb);
+    builder.add_damaged_retained(args.damaged_retained);
     builder.add_in_one_zone(args.in_one_zone);
     builder.add_stranded(args.stranded);
     builder.add_unreadable(args.unreadable);
@@ -8935,6 +8937,13 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Memory>>(Condition::VT_MEMORY, None)}
   }
+  #[inline]
+  pub fn damaged_retained(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Condition::VT_DAMAGED_RETAINED, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -8953,6 +8962,7 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Stored>>>("sole_copies", Self::VT_SOLE_COPIES, true)?
      .visit_field::<u64>("in_one_zone", Self::VT_IN_ONE_ZONE, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Memory>>("memory", Self::VT_MEMORY, false)?
+     .visit_field::<u64>("damaged_retained", Self::VT_DAMAGED_RETAINED, false)?
      .finish();
     Ok(())
   }
@@ -8968,6 +8978,7 @@ pub struct ConditionArgs<'a> {
     pub sole_copies: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Stored>>>,
     pub in_one_zone: u64,
     pub memory: Option<::flatbuffers::WIPOffset<super::ids::Memory<'a>>>,
+    pub damaged_retained: u64,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -8983,6 +8994,7 @@ impl<'a> Default for ConditionArgs<'a> {
       sole_copies: None, // required field
       in_one_zone: 0,
       memory: None,
+      damaged_retained: 0,
     }
   }
 }
@@ -9033,6 +9045,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Memory>>(Condition::VT_MEMORY, memory);
   }
   #[inline]
+  pub fn add_damaged_retained(&mut self, damaged_retained: u64) {
+    self.fbb_.push_slot::<u64>(Condition::VT_DAMAGED_RETAINED, damaged_retained, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -9064,6 +9080,7 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("sole_copies", &self.sole_copies());
       ds.field("in_one_zone", &self.in_one_zone());
       ds.field("memory", &self.memory());
+      ds.field("damaged_retained", &self.damaged_retained());
       ds.finish()
   }
 }

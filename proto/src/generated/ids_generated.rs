@@ -9299,6 +9299,8 @@ impl<'a> Forwarded<'a> {
   pub const VT_SESSION: ::flatbuffers::VOffsetT = 4;
   pub const VT_UPTO: ::flatbuffers::VOffsetT = 6;
   pub const VT_MISSING: ::flatbuffers::VOffsetT = 8;
+  pub const VT_RECORD: ::flatbuffers::VOffsetT = 10;
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -9310,6 +9312,8 @@ impl<'a> Forwarded<'a> {
     args: &'args ForwardedArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Forwarded<'bldr>> {
     let mut builder = ForwardedBuilder::new(_fbb);
+    builder.add_images(args.images);
+    builder.add_record(args.record);
     builder.add_upto(args.upto);
     builder.add_session(args.session);
     if let Some(x) = args.missing { builder.add_missing(x); }
@@ -9338,6 +9342,20 @@ impl<'a> Forwarded<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Forwarded::VT_MISSING, None).unwrap()}
   }
+  #[inline]
+  pub fn record(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Forwarded::VT_RECORD, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn images(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Forwarded::VT_IMAGES, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Forwarded<'_> {
@@ -9349,6 +9367,8 @@ impl ::flatbuffers::Verifiable for Forwarded<'_> {
      .visit_field::<u64>("session", Self::VT_SESSION, false)?
      .visit_field::<u64>("upto", Self::VT_UPTO, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("missing", Self::VT_MISSING, true)?
+     .visit_field::<u64>("record", Self::VT_RECORD, false)?
+     .visit_field::<u64>("images", Self::VT_IMAGES, false)?
      .finish();
     Ok(())
   }
@@ -9357,6 +9377,8 @@ pub struct ForwardedArgs<'a> {
     pub session: u64,
     pub upto: u64,
     pub missing: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub record: u64,
+    pub images: u64,
 }
 impl<'a> Default for ForwardedArgs<'a> {
   #[inline]
@@ -9365,6 +9387,8 @@ impl<'a> Default for ForwardedArgs<'a> {
       session: 0,
       upto: 0,
       missing: None, // required field
+      record: 0,
+      images: 0,
     }
   }
 }
@@ -9385,6 +9409,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardedBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_missing(&mut self, missing: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Forwarded::VT_MISSING, missing);
+  }
+  #[inline]
+  pub fn add_record(&mut self, record: u64) {
+    self.fbb_.push_slot::<u64>(Forwarded::VT_RECORD, record, 0);
+  }
+  #[inline]
+  pub fn add_images(&mut self, images: u64) {
+    self.fbb_.push_slot::<u64>(Forwarded::VT_IMAGES, images, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardedBuilder<'a, 'b, A> {
@@ -9408,6 +9440,8 @@ impl ::core::fmt::Debug for Forwarded<'_> {
       ds.field("session", &self.session());
       ds.field("upto", &self.upto());
       ds.field("missing", &self.missing());
+      ds.field("record", &self.record());
+      ds.field("images", &self.images());
       ds.finish()
   }
 }

@@ -640,6 +640,7 @@ impl<'a> Head<'a> {
   pub const VT_HAS_OWN_BYTES_MAX: ::flatbuffers::VOffsetT = 46;
   pub const VT_CAPACITIES: ::flatbuffers::VOffsetT = 48;
   pub const VT_RETAIN_MS: ::flatbuffers::VOffsetT = 50;
+  pub const VT_WALL_MS: ::flatbuffers::VOffsetT = 52;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -651,6 +652,7 @@ impl<'a> Head<'a> {
     args: &'args HeadArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Head<'bldr>> {
     let mut builder = HeadBuilder::new(_fbb);
+    builder.add_wall_ms(args.wall_ms);
     builder.add_retain_ms(args.retain_ms);
     builder.add_chain(args.chain);
     builder.add_inbox_bytes_max(args.inbox_bytes_max);
@@ -847,6 +849,13 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Head::VT_RETAIN_MS, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn wall_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Head::VT_WALL_MS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -879,6 +888,7 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<bool>("has_own_bytes_max", Self::VT_HAS_OWN_BYTES_MAX, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Capacity>>>>("capacities", Self::VT_CAPACITIES, false)?
      .visit_field::<u64>("retain_ms", Self::VT_RETAIN_MS, false)?
+     .visit_field::<u64>("wall_ms", Self::VT_WALL_MS, false)?
      .finish();
     Ok(())
   }
@@ -908,6 +918,7 @@ pub struct HeadArgs<'a> {
     pub has_own_bytes_max: bool,
     pub capacities: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Capacity<'a>>>>>,
     pub retain_ms: u64,
+    pub wall_ms: u64,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -937,6 +948,7 @@ impl<'a> Default for HeadArgs<'a> {
       has_own_bytes_max: false,
       capacities: None,
       retain_ms: 0,
+      wall_ms: 0,
     }
   }
 }
@@ -1043,6 +1055,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Head::VT_RETAIN_MS, retain_ms, 0);
   }
   #[inline]
+  pub fn add_wall_ms(&mut self, wall_ms: u64) {
+    self.fbb_.push_slot::<u64>(Head::VT_WALL_MS, wall_ms, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -1086,6 +1102,7 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("has_own_bytes_max", &self.has_own_bytes_max());
       ds.field("capacities", &self.capacities());
       ds.field("retain_ms", &self.retain_ms());
+      ds.field("wall_ms", &self.wall_ms());
       ds.finish()
   }
 }

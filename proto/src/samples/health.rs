@@ -19,6 +19,7 @@ pub(super) fn condition() -> Condition {
         sole_copies: vec![(NodeId(1), 5)],
         in_one_zone: 4,
         memory: None,
+        damaged_retained: 0,
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) fn forwarding() -> Forwarding {
 }
 
 pub(super) fn forwarded() -> Forwarded {
-    Forwarded { session: SessionId(9), upto: InboxSeq(6), missing: vec![InboxSeq(8)] }
+    Forwarded { session: SessionId(9), upto: InboxSeq(6), missing: vec![InboxSeq(8)], ..Forwarded::default() }
 }
 
 pub(super) fn records() -> impl Iterator<Item = RecordBody> {

@@ -26,6 +26,7 @@ fn stored_bytes(cluster: &Cluster) -> Result<u64, Problem> {
 #[test]
 fn inboxes_are_listed_and_are_emptied_or_removed_only_with_consent() {
     let mut cluster = cluster();
+    cluster.stop_retaining().unwrap();
     let nodes = cluster.client_addresses();
     let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
     let mut ledger = Ledger::new();

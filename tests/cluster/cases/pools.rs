@@ -72,6 +72,7 @@ impl Ground {
 #[test]
 fn command_works_on_each_image_and_failures_are_shown_retried_and_traced() {
     let mut ground = Ground::new();
+    ground.cluster.stop_retaining().unwrap();
     let said = ground.helio("register detect --pool --attempts 2 --retry-after 10ms").ok().stdout;
     assert!(said.ends_with(", a pool, 2 attempts, retries after 10ms\n"), "{said}");
     ground.helio("register review").ok();

@@ -115,48 +115,5 @@ impl Claims {
 }
 
 #[cfg(all(test, feature = "mutants"))]
-mod tests {
-    use std::collections::BTreeSet;
-    use std::sync::Arc;
-
-    use proto::ids::InboxSeq;
-    use proto::rules::Rules;
-
-    use super::*;
-    use crate::group::state::PoolFeed;
-    use crate::seam::io::Now;
-    use crate::seam::mutant::with_tiny_pages;
-
-    #[test]
-    fn walk_never_claims_what_was_freed_since_it_began() {
-        let mut feed = PoolFeed::of(false, Rules::default()).with(9);
-        let mut cx = Context {
-            now: Now::default(),
-            me: Default::default(),
-            view: &Arc::default(),
-            suspects: &mut Default::default(),
-            backlogs: &mut Default::default(),
-            requests: &mut Default::default(),
-            tickets: &mut Default::default(),
-            counts: &mut Default::default(),
-            out: &mut Vec::new(),
-            dismissed: Vec::new(),
-        };
-        let mut claims = Claims::new((NodeId(1), Incarnation(1)), 1, &feed.state, cx.out);
-        for upto in [3, 4, 7, 7] {
-            with_tiny_pages(|| claims.on_taken(&mut cx, &feed.state));
-            claims.tell_freed(&mut cx, &feed.apply(RecordBody::Acked { upto: vec![(feed.inbox, InboxSeq(upto))] }));
-        }
-        let mut kept = BTreeSet::new();
-        for effect in cx.out.drain(..) {
-            match effect {
-                Effect::Tell { note: CoreNote::Claims(told), .. } => {
-                    kept.extend(told.iter().map(|claim| claim.image.sequence.0))
-                }
-                Effect::Tell { note: CoreNote::Free { image, .. }, .. } => _ = kept.remove(&image.sequence.0),
-                other => assert!(matches!(other, Effect::Tell { .. }), "all notes take one lane"),
-            }
-        }
-        assert_eq!((kept, claims.is_walking()), ([8, 9].into(), false));
-    }
-}
+#[path = "claims_test.rs"]
+mod tests;

@@ -344,7 +344,9 @@ impl Running {
                 Outcome::Nothing
             }
         };
-        if let Some((asker, changed)) = self.duties.admission.on_applied(cx.out, entry.index, entry.term, &outcome) {
+        if let Some((asker, changed)) =
+            self.duties.admission.on_applied(cx.out, &self.state, entry.index, entry.term, &outcome)
+        {
             self.queries.on_inbox_changed(cx, &self.state, asker, changed);
         }
         if outcome == Outcome::RingChanged {

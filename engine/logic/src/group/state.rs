@@ -68,7 +68,7 @@ use self::frozen::Frozen;
 use self::image_rows::{ImageRows, LEFT};
 use self::items::{Holders, Inbox, Postponements, ReadyState, Receivers, Slips};
 pub use self::links::text_of_unknown;
-pub use self::memory::{Remembered, Waiting};
+pub use self::memory::{Remembered, StoredImage};
 use self::pool_items::{Deleted, Outs, Place};
 #[cfg(test)]
 pub(crate) use self::pools::tests::Feed as PoolFeed;
@@ -212,7 +212,7 @@ pub struct State {
     retain_ms: u64, // by default
     pub(crate) descriptions: Descriptions,
     log_time_ms: u64, // never falls
-    wall_ms: u64,     // of the record that is being applied, or was last; 0 after a snapshot
+    wall_ms: u64,     // of the record that is being applied, or was last; 0 after a snapshot without pages
     applied: LogIndex,
     chain: Chain,
     frozen: Option<Box<Frozen>>, // while a snapshot is made

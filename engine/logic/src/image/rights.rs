@@ -61,6 +61,11 @@ pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
         Right::SendResult(names, pool) => {
             fault(grant, Right::SendTo(names)).or_else(|| fault(grant, Right::Receive(pool)))
         }
+        // A receiver may undo its own work.
+        Right::Forward(forwarding) if forwarding.receivers == [forwarding.name.as_str()] => {
+            fault(grant, Right::Receive(&forwarding.name))
+                .or_else(|| fault(grant, Right::SendAs(&forwarding.sender)).filter(|_| forwarding.sender != *name))
+        }
         Right::Forward(forwarding) => fault(grant, Right::SendResult(&forwarding.receivers, &forwarding.name))
             .or_else(|| fault(grant, Right::SendAs(&forwarding.sender))),
         Right::SendAsTo(sender, name) => {

@@ -3,6 +3,7 @@ use std::sync::Arc;
 
 use proto::client::{ClientRequest, NodeStatus, RelayStatus};
 use proto::grants::{Grant, KeyId};
+use proto::history::Forwarding;
 use proto::ids::{InboxId, InboxSeq, RequestId};
 use proto::inboxes::InboxDrop;
 use proto::samples;
@@ -147,4 +148,25 @@ fn status_tells_clients_that_a_link_fails_but_not_why() {
         NodeStatus { relays: vec![relay(""), relay("too much waits for \"gallery\"")], ..NodeStatus::default() };
     trim_status(&mut status);
     assert_eq!(status.relays, [relay(""), relay(proto::grants::TEXT_OF_HIDDEN_TROUBLE)]);
+}
+
+#[test]
+fn forwarding_needs_the_source_and_receivers_may_only_undo() {
+    let may = |grant: &Grant, sender: &str, name: &str, to: &str| {
+        let forwarding = Forwarding {
+            sender: sender.into(),
+            key: 1,
+            name: name.into(),
+            inbox: InboxId(7),
+            places: Vec::new(),
+            receivers: names(&[to]),
+            finishes: false,
+        };
+        fault(grant, ClientRequest::Forward { request: RequestId(1), forwarding }.class().right).is_none()
+    };
+    let receiver = grant(&[], &[], &["a"]);
+    assert!(may(&receiver, "x", "a", "a") && !may(&receiver, "camera", "a", "a") && !may(&receiver, "x", "a", "b"));
+    let worker = grant(&["x"], &["b"], &["a"]);
+    assert!(may(&worker, "x", "a", "b") && !may(&worker, "camera", "a", "b"));
+    assert!(!may(&worker, "x", "c", "b") && !may(&worker, "x", "b", "b"));
 }

@@ -218,7 +218,7 @@ fn lost_proposal_is_answered_by_what_took_its_place() {
         admission.propose(Some((Address::default(), RequestId(1))), ready(1, &[InboxId(2)]));
         admission.turn(&mut out, LogRoom::Enough, |_| Ok((Term(1), LogIndex(5))));
         let applied = Outcome::Registered(InboxId(5));
-        mutant.while_planted(|| admission.on_applied(&mut out, LogIndex(5), Term(2), &applied));
+        mutant.while_planted(|| admission.on_applied(&mut out, &Default::default(), LogIndex(5), Term(2), &applied));
         let is_answered = matches!(
             &out[..],
             [Effect::Send { message: PeerMessage::Answer { body: LeaderAnswer::Registered { .. }, .. }, .. }]

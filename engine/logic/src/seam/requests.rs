@@ -6,8 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::history::Forwarded;
-use proto::ids::{Address, CoreId, InboxSeq, LogIndex, ObjectId, RequestId, SessionId};
+use proto::ids::{Address, CoreId, LogIndex, ObjectId, RequestId};
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 
 use crate::seam::io::{ConnId, Effect, Now};
@@ -54,12 +53,6 @@ pub(crate) enum Answer {
 impl Answer {
     /// Translates what the leader said. It has one word for every record without a result.
     pub fn of(purpose: Purpose, asked: &LeaderRequest, told: LeaderAnswer) -> Answer {
-        if let (LeaderRequest::Forward(_), LeaderAnswer::SessionOpened { session, next, .. }) = (asked, &told) {
-            let mut forwarded = Forwarded::default();
-            forwarded.session = SessionId(session.0);
-            forwarded.upto = InboxSeq(next.0 - 1);
-            return Answer::Other(LeaderAnswer::Forwarded(forwarded));
-        }
         let LeaderAnswer::Applied { index } = told else { return Answer::Other(told) };
         match asked {
             // The leader did not know the session, and set a barrier. A session has the index of the record that opened it.

@@ -182,3 +182,8 @@ fn long_numbers_are_grouped_and_long_lists_are_cut() {
     assert_eq!(counts, ["1 day", "100 days", "1,000 days", "123,456,789 days"]);
     assert!(words::named(&(1..=20).map(NodeId).collect::<Vec<_>>()).ends_with("n8 and 12 more"));
 }
+
+#[test]
+fn lost_history_is_not_healthy() {
+    check(&with(cluster(2, "v v v"), &[1, 2, 3], |it| it.damaged_retained = 1), "degraded damaged | 1 | 1 2 3");
+}

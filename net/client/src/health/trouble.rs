@@ -391,7 +391,8 @@ impl Trouble {
             Self::NoLeader => "if that lasts, check the network between them",
             Self::CannotStore { .. } => "start the nodes that are down, or make room on those that are full",
             Self::Damaged { .. } => {
-                "`helio peek` shows them in each inbox: have them sent again, and receive or drop the damaged ones"
+                "`helio peek` shows them in each inbox: have them sent again, and receive or drop the damaged ones. \
+                 Retained ones are marked in `helio find`, and `helio erase` removes them"
             }
             Self::Contradicted { .. } => {
                 "once it has ended, run `helio salvage` on its data directory, then start it with --rejoin"

@@ -19,7 +19,8 @@ pub(super) fn troubles(found: &Findings<'_>) -> Vec<Trouble> {
     let mut troubles = Vec::from_iter(stop(found));
     // One cluster's members say nothing about the nodes of another.
     let Some(newest) = found.newest().filter(|_| !found.is_mixed) else { return troubles };
-    troubles.extend((newest.damaged > 0).then_some(Trouble::Damaged { images: newest.damaged }));
+    let damaged = newest.damaged + found.census().map_or(0, |census| census.damaged_retained);
+    troubles.extend((damaged > 0).then_some(Trouble::Damaged { images: damaged }));
     troubles.extend(found.members().flat_map(|member| of_data(found, member)));
     troubles.extend(found.members().filter_map(|member| absence(found, member)));
     troubles.extend(found.members().flat_map(|member| of_running(found, member)));

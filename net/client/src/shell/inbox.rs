@@ -55,6 +55,8 @@ pub(super) fn opened_head(head: ImageHead, inside: Option<Inside>) -> ImageHead 
     });
     if details.is_empty() {
         details = head.details;
+    } else if let Some(origin) = head.details.origin() {
+        details = details.with_origin(origin).expect("it is from valid details");
     }
     ImageHead { details: details.renamed(&name), name, ..head }
 }

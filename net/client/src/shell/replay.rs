@@ -68,6 +68,7 @@ pub struct Replay {
     places: Vec<InboxSeq>,
     passed: usize, // so many at the front of `places` are over
     missing: Vec<InboxSeq>,
+    confirmed: u64, // what the cluster has counted
 }
 
 impl Replay {
@@ -75,7 +76,7 @@ impl Replay {
     pub fn of(forward: Forward, mut places: Vec<InboxSeq>) -> Replay {
         places.sort_unstable();
         places.dedup();
-        Replay { forward, places, passed: 0, missing: Vec::new() }
+        Replay { forward, places, passed: 0, missing: Vec::new(), confirmed: 0 }
     }
 
     /// The places that are still to be forwarded.
@@ -85,7 +86,12 @@ impl Replay {
 
     /// How many were forwarded, also by earlier runs.
     pub fn forwarded(&self) -> u64 {
-        (self.passed - self.missing.len()) as u64
+        self.confirmed.min((self.passed - self.missing.len()) as u64)
+    }
+
+    /// At least so many were passed over by an earlier run under this idempotency key, since they were not selected then.
+    pub fn skipped(&self) -> u64 {
+        (self.passed - self.missing.len()) as u64 - self.forwarded()
     }
 
     /// The places whose images were gone or damaged when it was their turn. The cluster does not remember them.
@@ -94,6 +100,7 @@ impl Replay {
     }
 
     fn note(&mut self, forwarded: &Forwarded) {
+        self.confirmed = self.confirmed.max(forwarded.images);
         self.passed += self.left().partition_point(|place| *place <= forwarded.upto);
         for place in &forwarded.missing {
             if let Ok(at) = self.left().binary_search(place) {
@@ -131,14 +138,19 @@ impl AsyncClient {
         query.seen = start;
         query.before = Some(query.before.map_or(start, |before| before.min(start)));
         let mut places = Vec::new();
+        let mut lost = Vec::new(); // among those of an earlier run
         let mut rest = Some(query);
         while let Some(query) = rest {
             let page = self.find(&query).await?;
             places.extend(page.images.iter().filter(|image| !image.is_erased).map(|image| image.place()));
+            let damaged =
+                page.images.iter().filter(|image| image.is_damaged && !image.is_erased).map(|image| image.place());
+            lost.extend(damaged.filter(|place| *place <= progress.upto));
             rest = query.after(&page);
         }
         let mut replay = Replay::of(forward, places);
         replay.note(&progress);
+        replay.missing = lost;
         Ok(replay)
     }
 

@@ -12,7 +12,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use client::shell::worker::description_of_result;
-use client::{ClientError, Description, Details, DetailsError, Forward};
+use client::{ClientError, Description, Details, DetailsError, Forward, Forwarded};
 use proto::error::Refusal;
 use proto::history::FORWARD_RECEIVERS_MAX;
 use proto::ids::{ImageId, InboxSeq, Sequence};
@@ -129,7 +129,7 @@ async fn forward(
     let caller = door.callers.of(callers::token(&headers)?)?;
     let input = Input::find(caller, path, &address).await?;
     match input.forward(&address).await? {
-        Some(image) => Ok((StatusCode::CREATED, Json(input.receipt_of_forward(image, &notes).await))),
+        Some(forwarded) => Ok((StatusCode::CREATED, Json(input.receipt_of_forward(&forwarded, &notes)))),
         None => copy(&door, input, address, notes).await,
     }
 }
@@ -182,8 +182,8 @@ impl Input {
         Ok(Input { viewer, place: PoolPlace { name, inbox, place: InboxSeq(place) }, image })
     }
 
-    /// Makes the image its own result, and returns the id of that. `None` if its bytes must be copied.
-    async fn forward(&self, address: &Address) -> Result<Option<ImageId>, Problem> {
+    /// Makes the image its own result. `None` if its bytes must be copied.
+    async fn forward(&self, address: &Address) -> Result<Option<Forwarded>, Problem> {
         check_from(&address.from)?;
         let receivers = receivers_of(&address.to)?;
         if self.image.is_damaged {
@@ -202,31 +202,19 @@ impl Input {
             _ => session.give_back(),
         }
         match outcome {
-            Ok(forwarded) if forwarded.upto == place => {
-                Ok(Some(ImageId { session: forwarded.session, sequence: Sequence(place.0) }))
-            }
+            Ok(forwarded) if forwarded.upto == place => Ok(Some(forwarded)),
             Ok(_) => Err(gone(place)),
             Err(ClientError::Refused { refusal: Refusal::VersionUnsupported | Refusal::WrongSeal, .. }) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// The forward is accepted, so this does not fail.
-    async fn receipt_of_forward(self, image: ImageId, notes: &Notes) -> Receipt {
-        let mut query = client::Query::everywhere();
-        query.image = Some(image);
-        query.first = image.session.0;
-        query.is_backwards = true;
-        let search = async { self.viewer.caller.client().ok()?.find_first(&query, 1).await.ok()?.pop() };
-        let record = search.await.map(|found| found.record);
-        if record.is_none() {
-            notes.add("the result's record is not known any more, and is given as 0");
-        }
+    fn receipt_of_forward(self, forwarded: &Forwarded, notes: &Notes) -> Receipt {
         let receipt = client::Receipt {
-            image,
+            image: ImageId { session: forwarded.session, sequence: Sequence(forwarded.upto.0) },
             fingerprint: self.image.fingerprint,
-            index: record.unwrap_or_default(),
-            records: record.into_iter().collect(),
+            index: forwarded.record,
+            records: vec![forwarded.record],
             holders: Vec::new(),
             elapsed: Duration::ZERO,
         };

@@ -56,6 +56,7 @@ struct Waiter {
     origin: Option<Asker>,
     revokes: Option<Box<KeyId>>, // the key that the record revokes or forgets
     change: Option<Change>,
+    forwards: Option<Box<u128>>, // the secret of the session whose progress is the answer
 }
 
 /// Records that must not be under way together: a node that is being admitted has no report that could keep the gate closed.
@@ -412,7 +413,14 @@ impl Admission {
             RecordBody::Enable { .. } => Some(Change::Version),
             _ => None,
         };
-        self.due.push((Waiter { term: Term(0), origin: asker, revokes, change }, body));
+        self.due.push((Waiter { term: Term(0), origin: asker, revokes, change, forwards: None }, body));
+    }
+
+    /// Opens a session, or finds it again, and then tells how far it has forwarded.
+    pub fn propose_progress(&mut self, asker: Asker, sender: String, key: u128) {
+        let waiter =
+            Waiter { term: Term(0), origin: Some(asker), revokes: None, change: None, forwards: Some(key.into()) };
+        self.due.push((waiter, RecordBody::OpenSession { sender, key }));
     }
 
     /// Proposes to enable a version, unless that is under way, or a node is being admitted.
@@ -517,6 +525,7 @@ impl Admission {
     pub fn on_applied(
         &mut self,
         out: &mut Vec<Effect>,
+        state: &State,
         index: LogIndex,
         term: Term,
         outcome: &Outcome,
@@ -529,6 +538,11 @@ impl Admission {
                 refused(Refusal::NoLeader, "the leader changed; try again")
             }
             Outcome::Registered(inbox) => LeaderAnswer::Registered { inbox: *inbox },
+            Outcome::SessionOpened(..)
+                if let Some(forwarded) = waiter.forwards.as_deref().and_then(|key| state.forwarded_by(*key)) =>
+            {
+                LeaderAnswer::Forwarded(forwarded)
+            }
             Outcome::SessionOpened(session, next, accepted) => {
                 LeaderAnswer::SessionOpened { session: LogIndex(session.0), next: *next, accepted: *accepted }
             }

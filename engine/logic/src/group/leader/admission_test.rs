@@ -95,7 +95,7 @@ fn no_version_is_enabled_while_a_node_is_being_admitted() {
     admission.turn(&mut Vec::new(), LogRoom::Enough, |_| Ok((Term(1), LogIndex(9))));
     admission.enable(Version::OWN, false);
     assert!(!admission.is_enabling());
-    admission.on_applied(&mut Vec::new(), LogIndex(9), Term(1), &Outcome::RingChanged);
+    admission.on_applied(&mut Vec::new(), &State::default(), LogIndex(9), Term(1), &Outcome::RingChanged);
     (0..2).for_each(|_| admission.enable(Version::OWN, false));
     assert!(admission.is_enabling() && admission.due.len() == 1);
 }

@@ -15,14 +15,15 @@ impl LeaderDesk<'_> {
     pub(super) fn forward_images(&mut self, asker: Asker, forwarding: Forwarding) -> Result<(), (Refusal, String)> {
         let Forwarding { sender, key, name, inbox, mut places, receivers, finishes } = forwarding;
         let state = self.state;
-        let Some((session, upto)) = state.forwarded_by(key) else {
+        let Some(mut forwarded) = state.forwarded_by(key) else {
             state.check_session(&sender, true)?;
-            self.admission.propose(Some(asker), RecordBody::OpenSession { sender, key });
+            self.admission.propose_progress(asker, sender, key);
             return Ok(());
         };
         if state.sender_of_key(key).is_some_and(|other| *other != *sender) {
             return Err((Refusal::NotPermitted, "another sender uses this key for its images".to_owned()));
         }
+        let Forwarded { session, upto, .. } = forwarded;
         // First: the source of an accepted forward may be gone by now.
         places.retain(|place| {
             *place > upto
@@ -34,9 +35,7 @@ impl LeaderDesk<'_> {
             if let Some(place) = places.last().filter(|place| Some(**place) > state.last_of(inbox)) {
                 return Err((Refusal::BadRequest, format!("{name:?} has had no image at place {place} yet")));
             }
-            let mut forwarded = Forwarded::default();
-            forwarded.session = session;
-            forwarded.upto = upto;
+
             forwarded.missing =
                 places.iter().copied().filter(|&place| state.source_at((inbox, place), finishes).is_none()).collect();
             if !forwarded.missing.is_empty() {
@@ -57,45 +56,11 @@ impl LeaderDesk<'_> {
                 forward.previous = place;
             }
         }
-        self.admission.propose(Some(asker), RecordBody::OpenSession { sender, key });
+        self.admission.propose_progress(asker, sender, key);
         Ok(())
     }
 }
 
 #[cfg(all(test, feature = "mutants"))]
-mod tests {
-    use proto::checksum::session_key;
-    use proto::history::HistoryAction;
-
-    use super::*;
-    use crate::group::state::Site;
-
-    #[test]
-    fn repeated_forward_is_not_missing_although_its_source_has_gone() {
-        let mut site = Site::new();
-        (0..2).for_each(|_| _ = site.send(&["a"]));
-        assert!(site.forward("ops", "a", 1, "b"));
-        site.change("a", HistoryAction::DeleteWaiting { upto: InboxSeq(2) });
-        let is_missing = |place| {
-            let forwarding = Forwarding {
-                sender: "ops".into(),
-                key: session_key("ops", ""),
-                name: "a".into(),
-                inbox: site.id("a"),
-                places: vec![InboxSeq(place)],
-                receivers: vec!["b".into()],
-                finishes: false,
-            };
-            let mut desk = LeaderDesk {
-                admission: &mut Default::default(),
-                state: &site.state,
-                now: Default::default(),
-                out: &mut Vec::new(),
-            };
-            assert_eq!(desk.forward_images(Default::default(), forwarding), Ok(()));
-            !desk.out.is_empty()
-        };
-        assert!(!is_missing(1) && is_missing(2));
-        assert!(Mutant::SourceBeforeSession.while_planted(|| is_missing(1)));
-    }
-}
+#[path = "forwarding_test.rs"]
+mod tests;

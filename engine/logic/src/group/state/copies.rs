@@ -67,6 +67,7 @@ impl State {
         let mut sole: BTreeMap<NodeId, u64> = BTreeMap::new();
         condition.copies_min = u8::MAX;
         condition.in_one_zone = 0;
+        condition.damaged_retained = self.readies.damaged_retained();
         for (holders, count) in self.readies.holders.in_use().filter(|(holders, _)| !holders.whole.is_empty()) {
             let mut living = self.living(holders.whole.iter());
             if is_zoned && self.only_zone(&living).is_some() {

@@ -1,24 +1,33 @@
 //! Forwards: images with their own id, sender and receivers, and with the bytes and the description of another one, their *owner*.
 //!
-//! A forward's sequence is the place of its source. So the next sequence of its session tells how far a replay has come, and nothing
-//! else is remembered. A forward is never refused for good: it stops its session until it fits, or is left out.
+//! A forward's sequence is the place of its source. So the next sequence of its session tells how far a replay has come.
+//! A forward is never refused for good: it stops its session until it fits, or is left out.
 
 use std::sync::Arc;
 
 use proto::error::Refusal;
-use proto::history::Forward;
-use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
+use proto::history::{Forward, Forwarded};
+use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, Sequence};
 use proto::seals::number_of;
-use proto::snapshot::SessionItem;
+use proto::snapshot::{ImageItem, SessionItem};
 
 use super::pool_items::Place;
 use super::{Outcome, ReadyState, Receivers, State, text_of_unknown};
 use crate::seam::mutant::Mutant;
 
 impl State {
-    /// The session with this secret, and the last place that it has forwarded.
-    pub fn forwarded_by(&self, key: u128) -> Option<(SessionId, InboxSeq)> {
-        self.sessions.of_key(key).map(|session| (session.session, InboxSeq(session.next.0 - 1)))
+    /// How far the session with this secret has forwarded.
+    pub fn forwarded_by(&self, key: u128) -> Option<Forwarded> {
+        let SessionItem { session, next, .. } = self.sessions.of_key(key)?;
+        let last = ImageId { session, sequence: Sequence(next.0 - 1) };
+        let mut forwarded = Forwarded::default();
+        forwarded.session = session;
+        forwarded.upto = InboxSeq(last.sequence.0);
+        if let Some(decided) = self.sessions.decision(last) {
+            forwarded.record = decided.index;
+            forwarded.images = decided.content;
+        }
+        Some(forwarded)
     }
 
     /// The record of an image that can be forwarded. One that is to be finished must wait.
@@ -81,7 +90,16 @@ impl State {
             passed: forward.finishes.then_some(original.image).or(original.passed),
             ..original
         };
-        self.sessions.update(SessionItem { low_water: Sequence(sequence.0 + 1), used_ms: self.log_time_ms, ..session });
+        // Only the last decision is kept. Its content is the count.
+        let content = self.forwarded_by(session.key).map_or(0, |before| before.images).wrapping_add(1);
+        self.sessions.decide(&ImageItem {
+            image: ready.image,
+            fingerprint: ready.fingerprint,
+            content,
+            index,
+            refusal: None,
+        });
+        self.sessions.update(SessionItem { low_water: sequence, used_ms: self.log_time_ms, ..session });
         // Before the source is finished, which would free the bytes.
         self.readies.insert(index, &ready);
         self.descriptions.hold(&[ready.described]).expect("the source has it");

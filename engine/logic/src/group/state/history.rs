@@ -103,7 +103,9 @@ impl State {
                 {
                     self.erase_forwards(owner, removal);
                 }
-                removal.images += self.trim(bytes, removal.steps_left(), &mut removal.freed);
+                let trimmed = self.trim(bytes, removal.steps_left(), &mut removal.freed);
+                removal.steps += trimmed;
+                removal.images += trimmed;
             }
         }
         Ok(())
@@ -149,6 +151,7 @@ impl State {
             {
                 self.withdraw_slips(inbox, place, record);
                 self.remember_deleted(inbox, record);
+                self.extra_to_change(inbox).dropped += 1;
                 removal.inboxes.insert(inbox);
             }
         }

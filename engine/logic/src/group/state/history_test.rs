@@ -76,7 +76,7 @@ impl Site {
     fn session(&mut self, sender: &str) -> SessionId {
         let key = session_key(sender, "");
         self.apply(RecordBody::OpenSession { sender: sender.into(), key });
-        self.state.forwarded_by(key).unwrap().0
+        self.state.forwarded_by(key).unwrap().session
     }
 
     fn try_send(&mut self, names: &[&str], input: Option<u64>) -> Option<LogIndex> {
@@ -203,12 +203,12 @@ impl Site {
 
     /// A random step.
     pub fn step(&mut self, seed: u64) {
-        let mut noise = session_key(&seed.to_string(), &self.state.applied.to_string());
+        let mut noise = session_key(&seed.to_string(), &self.time_ms.to_string());
         let mut below = |end: u64| {
             noise >>= 12;
             noise as u64 % end
         };
-        self.time_ms += below(900);
+        self.time_ms += 1 + below(900);
         let name = NAMES[below(3) as usize];
         let other = NAMES[below(3) as usize];
         let place = self.state.last_of(self.id(name)).unwrap().0.saturating_sub(below(8)).max(1);
@@ -334,6 +334,7 @@ fn forwards_keep_their_owners_bytes_and_copies_after_its_inbox_is_gone() {
     let forward = site.plan("anna", "pool", 1, "a");
     assert!(site.counts(Forward { finishes: true, ..forward }) && site.forward("bert", "a", 1, "a"));
     assert_eq!(site.show("pool"), "");
+    assert_eq!(site.state.forwarded_by(session_key("anna", "")).unwrap().record, site.find(Query::of("a"))[0].record);
     site.unregister("pool");
     site.receive("a", 1);
     site.lose(record, 2);
@@ -362,6 +363,7 @@ fn session_forwards_each_place_once_in_order_and_waits_for_room() {
     assert!(site.counts(third));
     site.receive("b", 1);
     assert_eq!(site.show("b"), "1r 2r 3w");
+    assert_eq!(site.state.forwarded_by(session_key("ops", "")).unwrap().images, 3);
 }
 
 #[test]

@@ -44,6 +44,7 @@ impl State {
             checkpoints: self.chain.checkpoints().to_vec(),
             is_paged: false,
             retain_ms: self.retain_ms,
+            wall_ms: 0,
             is_new: self.is_new,
             has_own_images_max: self.has_own_images_max,
             has_own_bytes_max: self.has_own_bytes_max,
@@ -83,6 +84,7 @@ impl State {
         self.freeze();
         let frozen = self.frozen.as_mut().expect("it was frozen a line above");
         frozen.head.is_paged = self.enabled >= Version::PAGES;
+        frozen.head.wall_ms = if frozen.head.is_paged { self.wall_ms } else { 0 };
         if frozen.head.is_paged { std::mem::take(&mut frozen.tables) } else { Tables::default() }
     }
 
