@@ -57,6 +57,13 @@ pub fn parse(text: &str, now: &ZonedDateTime) -> Result<i64, String> {
     Ok(moment.as_millisecond())
 }
 
+/// Whether its meaning depends on the present.
+pub fn is_relative(text: &str) -> bool {
+    let [then, now] =
+        [Timestamp::UNIX_EPOCH, Timestamp::now()].map(|moment| parse(text, &moment.to_zoned_datetime(TimeZone::UTC)));
+    then != now
+}
+
 /// In this machine's zone, to the second. `parse` reads it back.
 pub fn show(ms: impl TryInto<i64>) -> String {
     let moment = ms.try_into().ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX);

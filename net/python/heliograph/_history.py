@@ -182,6 +182,8 @@ def filter_pairs(wanted: Mapping[str, Any]) -> list[tuple[str, str]]:
             pairs.append((name, names_of(value)))
         elif not name.endswith(("since", "until")):
             pairs.append(("sender" if name == "sent_by" else name, value))
+        elif isinstance(value, (int, float)) and value > 1e11:
+            raise ValueError(f"`{name}` is in seconds since 1970, and {value} looks like milliseconds")
         elif isinstance(value, (datetime, int, float)):
             pairs.append((name, moment_of(ns_of(value))))
         else:

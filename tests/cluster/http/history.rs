@@ -252,3 +252,21 @@ fn deleting_over_http_needs_proof_and_retains_nothing() {
     site.call("GET /v1/inboxes/other/2").fails(410, "erased");
     assert_eq!(site.all("/v1/inboxes/other?limit=3", "is_erased"), json!([false, true, false]));
 }
+
+#[test]
+fn replay_that_begins_again_does_not_count_what_was_passed_over() {
+    let site = Gallery::new();
+    for bytes in ["a", "bb"] {
+        succeeded(&site.ask(SEND, &[], bytes.as_bytes()));
+    }
+    let inbox = site.inbox("gallery");
+    site.ok(&format!("DELETE {GALLERY}/history/1?{inbox}"));
+    let line = format!("POST {GALLERY}/replay?from=anna&to=gallery&{inbox}");
+    let step = |next: &Value| {
+        site.ask(&line, &[("Idempotency-Key", "k")], json!({ "places": [1, 2], "next": next }).to_string().as_bytes())
+    };
+    let first = succeeded(&step(&Value::Null));
+    assert_eq!(fields(&succeeded(&step(&first["next"])), ["replayed", "missed"]), json!([1, 1]));
+    step(&Value::Null).fails(409, "passed over 1");
+    site.call(&format!("POST {GALLERY}/replay?from=anna&to=nobody&dry_run=true")).fails(404, "nobody");
+}

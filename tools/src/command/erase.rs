@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use client::file_name::printable;
-use client::{Client, ClientError, FoundImage, Query, Whereabouts};
+use client::{Client, ClientError, Fate, FoundImage, Query, Whereabouts};
 use proto::error::Refusal;
 use proto::finding::RELATED_MAX;
 use proto::grants::Grant;
@@ -13,7 +13,7 @@ use proto::inboxes::InboxStatus;
 use proto::links::is_remote;
 use serde_json::json;
 
-use super::reference::{ReferenceArguments, at_records};
+use super::reference::{Reference, ReferenceArguments, at_records};
 use super::tightening::need_consent;
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
@@ -85,6 +85,9 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
             at.fate
         );
     }
+    if matches!(reference, Reference::Path(_)) {
+        note!("Sealing hides paths, so no sealed image is among these: name those by their ids.");
+    }
     let originals = named.iter().map(|image| image.original).collect::<BTreeSet<_>>().len() as u64;
     if originals > 1 && !arguments.all {
         return Err(Failure::new(
@@ -135,7 +138,11 @@ fn sharing_bytes(client: &mut Client, named: &[FoundImage]) -> Result<Vec<FoundI
 /// Where they wait or are retained; with a grant, only in its inboxes.
 fn places_of<'a>(images: &'a [FoundImage], grant: Option<&Grant>) -> Vec<(&'a FoundImage, &'a Whereabouts)> {
     let all = images.iter().flat_map(|image| image.receivers.iter().map(move |at| (image, at)));
-    all.filter(|(_, at)| at.place.0 > 0 && grant.is_none_or(|grant| grant.may_read(&at.name))).collect()
+    all.filter(|(_, at)| match grant {
+        Some(grant) => at.place.0 > 0 && grant.may_read(&at.name),
+        None => at.place.0 > 0 || at.fate == Fate::Waiting,
+    })
+    .collect()
 }
 
 /// Returns whether the inbox is rid of the image.
@@ -194,7 +201,7 @@ impl Report {
         self.linked
             .iter()
             .for_each(|name| say!("  the copy for {name}, if it has crossed the link: erase it in that cluster"));
-        say!("  whatever senders, receivers and workers have saved");
+        say!("  whatever senders, receivers, workers and linked clusters have got");
         say!(
             "  its bytes in freed disk blocks, and its path and labels in logs and snapshots, until those are overwritten"
         );

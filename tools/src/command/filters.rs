@@ -59,6 +59,15 @@ enum State {
 }
 
 impl Filters {
+    /// One of the times that means something else next week.
+    pub fn relative_time(&self) -> Option<&str> {
+        [&self.since, &self.until, &self.modified_since, &self.modified_until]
+            .into_iter()
+            .flatten()
+            .map(String::as_str)
+            .find(|text| when::is_relative(text))
+    }
+
     /// What they mean now, for this inbox.
     pub fn query(&self, name: &str) -> Result<Query, Failure> {
         check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;

@@ -78,6 +78,12 @@ pub struct ReplayArguments {
 /// Plans or continues the replay, and carries it out.
 pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
     let mut query = arguments.filters.query(&arguments.name)?;
+    if let Some(time) = arguments.filters.relative_time().filter(|_| arguments.idempotency_key.is_some()) {
+        let text = format!(
+            "with --idempotency-key, each run must mean the same images: write '{time}' as a date, like 2026-12-26T08:00"
+        );
+        return Err(Failure::new(Cause::Usage, text));
+    }
     let mut replayer = Replayer::connect(arguments)?;
     query.inbox = replayer.source.inbox;
     if arguments.dry_run {
@@ -85,7 +91,7 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
     }
     let homeless = || Failure::new(Cause::File, "you have no home folder for the journal: set XDG_STATE_HOME");
     let folder = connect::own_folder("XDG_STATE_HOME", ".local/state").ok_or_else(homeless)?.join("replays");
-    let mut journal = Journal::lock(&folder, &replayer.identity())?;
+    let mut journal = Journal::lock(&folder, &replayer.identity(&query))?;
     let unfinished = if arguments.restart { None } else { journal.load()? };
     let plan = match unfinished {
         Some(plan) => {
@@ -96,6 +102,11 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
             plan
         }
         None => {
+            if journal.has_sibling(&replayer.route()) {
+                note!(
+                    "Another replay to these receivers is unfinished, with other filters or another key. Images that fit both arrive twice."
+                );
+            }
             let plan = replayer.plan(query)?;
             journal.begin(&plan)?;
             plan
@@ -107,7 +118,7 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
         let left = counted(replay.left().len() as u64, "image");
         return Err(Failure::new(failure.cause, format!("{failure}; {left} left: the same command continues")));
     }
-    let outcome = replayer.report(images, replay.forwarded(), journal.missing());
+    let outcome = replayer.report(images, replay.forwarded(), plan.skipped, journal.missing());
     journal.remove().and(outcome)
 }
 
@@ -118,6 +129,7 @@ struct Replayer<'a> {
     source: InboxStatus,
     sender: String,
     receivers: Vec<String>, // sorted, each once
+    inboxes: Vec<u64>,      // theirs, as far as the key may know: one that is registered anew has got nothing yet
 }
 
 impl Replayer<'_> {
@@ -134,16 +146,25 @@ impl Replayer<'_> {
         }
         let (watch, mut client) = connect::watched(&arguments.nodes)?;
         let source = client.inbox(&arguments.name)?;
-        check_receivers(&mut client, &source.name, &receivers)?;
-        Ok(Replayer { arguments, client, watch, source, sender, receivers })
+        let inboxes = check_receivers(&mut client, &source.name, &receivers)?;
+        Ok(Replayer { arguments, client, watch, source, sender, receivers, inboxes })
     }
 
-    /// Equal for the same command in the same cluster, whenever it runs.
-    fn identity(&self) -> String {
-        let ReplayArguments { filters, idempotency_key, .. } = self.arguments;
-        let command =
-            json!([self.client.cluster().to_string(), self.source.inbox.0, self.receivers, filters, idempotency_key]);
-        format!("{:032x}", session_key(&self.sender, &command.to_string()))
+    /// Equal for all replays between the same inboxes.
+    fn route(&self) -> String {
+        let ends = json!([self.client.cluster().to_string(), self.source.inbox.0, self.receivers, self.inboxes]);
+        format!("{:032x}", session_key("", &ends.to_string()))
+    }
+
+    /// Equal for the same command, whenever it runs. With a key, also for other spellings of its filters.
+    fn identity(&self, query: &Query) -> String {
+        let times = [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms];
+        let Query { first, last, sender, path, details, fates, .. } = query;
+        let command = match &self.arguments.idempotency_key {
+            Some(key) => json!([key, times, first, last, sender, path, details.to_fields(), details.origin(), fates]),
+            None => json!(self.arguments.filters),
+        };
+        format!("{}-{:032x}", self.route(), session_key(&self.sender, &command.to_string()))
     }
 
     fn forward(&self, key: &str) -> Forward {
@@ -172,17 +193,21 @@ impl Replayer<'_> {
 
     fn plan(&mut self, mut query: Query) -> Result<Plan, Failure> {
         // The user's key alone would share its progress with other filters, and skip their images.
-        let key = if self.arguments.idempotency_key.is_some() { self.identity() } else { random_key()? };
+        let key = if self.arguments.idempotency_key.is_some() { self.identity(&query) } else { random_key()? };
         // A session's id is the record that opened it. So the end stays the same if this key is used again.
-        let session = self.client.forward(&self.forward(&key), &[])?.session.0;
+        let earlier = self.client.forward(&self.forward(&key), &[])?;
+        let session = earlier.session.0;
         query.before = Some(LogIndex(session));
         let (places, _) = self.select(query)?;
-        Ok(Plan { cluster: self.client.cluster().to_string(), key, session, began_ms: now_ms(), places })
+        let passed = places.iter().take_while(|place| *place <= earlier.upto.0).count() as u64;
+        let skipped = passed.saturating_sub(earlier.images);
+        Ok(Plan { cluster: self.client.cluster().to_string(), key, session, began_ms: now_ms(), places, skipped })
     }
 
     /// The places and the bytes of the images that fit. Warns of those that a receiver may get twice.
     fn select(&mut self, query: Query) -> Result<(Places, u64), Failure> {
         filters::explain(&mut self.client, &query)?;
+        let named = query.last.map_or(0, |last| last - query.first + 1);
         let mut search = Search::new(query);
         let mut places = Places::default();
         let mut bytes = 0;
@@ -197,6 +222,9 @@ impl Replayer<'_> {
             }
         }
         let name = &self.source.name;
+        if let absent @ 1.. = named.saturating_sub(places.iter().count() as u64) {
+            note!("{name}: {} of these places have no image that fits.", grouped(absent));
+        }
         if unreceived > 0 && self.receivers.contains(name) {
             note!(
                 "{name}: this includes {} not received yet; --state received leaves those out.",
@@ -262,13 +290,13 @@ impl Replayer<'_> {
     }
 
     /// Of so many planned images, this run has sent `sent`.
-    fn report(&self, images: u64, sent: u64, missing: &BTreeSet<u64>) -> Result<(), Failure> {
+    fn report(&self, images: u64, sent: u64, skipped: u64, missing: &BTreeSet<u64>) -> Result<(), Failure> {
         let name = &self.source.name;
-        let replayed = images - missing.len() as u64;
+        let replayed = images - skipped - missing.len() as u64;
         let earlier = replayed - sent;
         if self.arguments.json {
             let line = json!({ "name": name, "to": self.receivers, "dry_run": false, "images": images, "replayed": replayed,
-                "earlier": earlier, "missing": missing });
+                "earlier": earlier, "skipped": skipped, "missing": missing });
             say!("{line}");
         } else {
             let part = (earlier > 0).then(|| format!(", {} of them by an earlier run", grouped(earlier)));
@@ -287,6 +315,13 @@ impl Replayer<'_> {
                 );
             }
         }
+        if skipped > 0 {
+            let count = counted(skipped, "image");
+            let text = format!(
+                "{count} not replayed: an earlier run with this key passed over them, since they did not fit then. Use --place for them"
+            );
+            return Err(Failure::new(Cause::Damaged, text));
+        }
         if missing.is_empty() {
             return Ok(());
         }
@@ -298,13 +333,15 @@ impl Replayer<'_> {
     }
 }
 
-/// The cluster checks this for each image. But a dry run should show it, and a mistake should leave no journal.
-fn check_receivers(client: &mut Client, source: &str, receivers: &[String]) -> Result<(), Failure> {
+/// The cluster checks this for each image. But a dry run should show it, and a mistake should leave no journal. Returns their inboxes.
+fn check_receivers(client: &mut Client, source: &str, receivers: &[String]) -> Result<Vec<u64>, Failure> {
+    let mut inboxes = Vec::new();
     let seal = client.seals(&[source.to_owned()])?;
     for name in receivers {
         check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
         match client.inbox(name) {
-            Ok(_) | Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => {} // The key may only send there.
+            Ok(found) => inboxes.push(found.inbox.0),
+            Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => {} // The key may only send there.
             Err(error) => return Err(error.into()),
         }
         if client.seals(std::slice::from_ref(name))? != seal {
@@ -314,7 +351,7 @@ fn check_receivers(client: &mut Client, source: &str, receivers: &[String]) -> R
             return Err(Failure::new(Cause::Refused, text));
         }
     }
-    Ok(())
+    Ok(inboxes)
 }
 
 fn random_key() -> Result<String, Failure> {

@@ -80,6 +80,10 @@ impl RetentionArguments {
 
 /// Milliseconds; 0 for `off`.
 pub fn parse_time(text: &str) -> Result<u64, String> {
+    // Read as seconds or minutes, these would delete what was meant to stay for days or months.
+    if text.trim_end().ends_with('M') || text.trim().parse::<f64>().is_ok_and(|number| number > 0.0) {
+        return Err("its unit is unclear: write 30min, 12h, 7d or 365d".to_owned());
+    }
     if text.eq_ignore_ascii_case("off") { Ok(0) } else { milliseconds(1000, KEEP_MS_MAX)(text) }
 }
 

@@ -78,3 +78,21 @@ fn receiver_that_stays_full_ends_a_replay_and_is_explained_once_to_a_sender() {
     user.helio("register gallery --max-images 0; helio replay pool --to gallery --restart").ok();
     assert_eq!(user.finds("gallery"), "a a b c");
 }
+
+#[test]
+fn keyed_replay_counts_only_what_its_receiver_has_got() {
+    const REPLAY: &str = "replay pool --state received --to gallery --idempotency-key k --since";
+    let user = User::new();
+    user.helio("register pool --attempts 1; helio send a b --to pool; helio work pool -- grep -q b");
+    user.helio(&format!("{REPLAY} today")).fails(2, "as a date");
+    user.hears(&format!("{REPLAY} 2020-01-01T00:00Z"), &["1 image replayed"]);
+    user.helio("retry pool --all; helio work pool -- true").ok();
+    user.helio(&format!("{REPLAY} 2020-01-01T01:00+01:00")).fails(16, "1 image not replayed");
+    assert_eq!(user.finds("gallery"), "b");
+    user.helio(&format!("unregister gallery --yes; helio register gallery; helio {REPLAY} 2020-01-01T00:00Z")).ok();
+    assert_eq!(user.finds("gallery"), "a b");
+    assert!(user.helio("replay pool --place 2-4 --to gallery --dry-run").stderr.contains("2 of these places"));
+    for time in ["7", "12M"] {
+        user.helio(&format!("register pool --retain-for {time}")).fails(2, "unclear");
+    }
+}

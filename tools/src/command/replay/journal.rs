@@ -1,8 +1,8 @@
 //! What an unfinished replay keeps on this machine, so that the same command continues it.
 //!
 //! ```text
-//! {"cluster":"..","key":"..","session":9,"began_ms":1,"places":[[1,500],[502,900]]}   the plan
-//! {"upto":256,"missing":[300]}                                                        one line after each step
+//! {"cluster":"..","key":"..","session":9,"began_ms":1,"places":[[1,500],[502,900]],"skipped":0}   the plan
+//! {"upto":256,"missing":[300]}                                                                    one line after each step
 //! ```
 //! Each line is durable before the next request. So a torn last line can be cut off: the cluster answers that step again. The cluster
 //! alone prevents duplicates, by the key. Only the journal knows which images were meant, and which were missing.
@@ -45,6 +45,8 @@ pub struct Plan {
     pub session: u64,
     pub began_ms: u64,
     pub places: Places,
+    /// So many of them did not fit when an earlier run under this key passed their places.
+    pub skipped: u64,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -77,6 +79,12 @@ impl Journal {
             }
             Err(TryLockError::Error(error)) => Err(unusable(&path)(error)),
         }
+    }
+
+    /// Whether another journal's name begins with this.
+    pub fn has_sibling(&self, prefix: &str) -> bool {
+        let mut all = self.path.parent().into_iter().flat_map(fs::read_dir).flatten().flatten();
+        all.any(|other| other.path() != self.path && other.file_name().to_string_lossy().starts_with(prefix))
     }
 
     /// Reads the plan and the progress, if a replay has begun.

@@ -15,9 +15,11 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use client::Forward;
+use client::{ClientError, Forward};
+use proto::error::Refusal;
 use proto::history::FORWARD_RECEIVERS_MAX;
 use proto::ids::LogIndex;
+use proto::inboxes::InboxStatus;
 use proto::limits::SEQUENCE_MAX;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -137,7 +139,8 @@ async fn replay(
     if places.is_some() && (!names_inbox || target.dry_run || query != client::Query::of(&viewer.name)) {
         return Err(Problem::bad("places need the `inbox` of their list, and take no filter and no dry run"));
     }
-    let key = key_of_selection(&key, &query, places.as_ref());
+    let inboxes = inboxes_of(&viewer, &source, &receivers).await?;
+    let key = json!([key_of_selection(&key, &query, places.as_ref()), inboxes]).to_string();
     let request = json!([key, viewer.meant.inbox, target.from, receivers, target.dry_run]).to_string();
     let forward = Forward::new(&source, &target.from, receivers, &key);
     let plan = match (next, &places) {
@@ -197,6 +200,14 @@ impl Step {
                 Err(error) => return Err(Problem::of_history(error)),
             };
             self.plan.pass(forwarded.upto.0);
+            let skipped = self.plan.found.saturating_sub(self.plan.missed + forwarded.images);
+            if skipped > 0 && self.plan.left() == 0 {
+                let text = format!(
+                    "the replay has ended with {} images. An earlier run with this key passed over {skipped} more, which were gone or did not fit then",
+                    forwarded.images
+                );
+                return Err(Problem::new(StatusCode::CONFLICT, text));
+            }
             for place in forwarded.missing {
                 self.plan.miss(place.0);
                 self.missing.push(place.0);
@@ -271,6 +282,25 @@ fn key_of_selection(key: &str, query: &client::Query, places: Option<&BTreeSet<u
         places
     ])
     .to_string()
+}
+
+/// Those of the receivers, as far as the key may know: one that is registered anew has got nothing yet. It also checks a dry run.
+async fn inboxes_of(viewer: &Viewer, source: &InboxStatus, receivers: &[String]) -> Result<BTreeSet<u64>, Problem> {
+    let mut client = viewer.caller.client()?;
+    let mut inboxes = BTreeSet::new();
+    for name in receivers.iter().filter(|name| **name != source.name) {
+        match client.inbox(name).await {
+            Ok(found) if found.seal == source.seal => _ = inboxes.insert(found.inbox.0),
+            Ok(_) => {
+                let text =
+                    format!("'{}' and '{name}' do not have the same public key: send the images anew", source.name);
+                return Err(Problem::of_history(ClientError::Refused { refusal: Refusal::WrongSeal, text }));
+            }
+            Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => {} // The key may only send there.
+            Err(error) => return Err(Problem::of_history(error)),
+        }
+    }
+    Ok(inboxes)
 }
 
 fn plan_of(places: &BTreeSet<u64>) -> Result<Plan, Problem> {
