@@ -131,7 +131,9 @@ export class ReplayDialog {
     } catch (error) {
       const { status = 500, message } = refusal(error);
       if (this.signal.aborted) return say("The replay is stopped. Replay the same images to continue it.");
-      if (!isBegun && status < 500) localStorage.removeItem(slot);
+      // A conflict ends a replay that has begun: its key would give the same answer for ever.
+      this.#isDone = isBegun && status === 409;
+      if (this.#isDone || (!isBegun && status < 500)) localStorage.removeItem(slot);
       this.#offer();
       this.#fail(message);
       if (localStorage.getItem(slot)) this.#status.append(" Some images may have arrived. Continuing sends none twice.");
