@@ -61,6 +61,18 @@ fn check_bytes(bytes: &[u8]) {
             body: RecordBody::Register { name: name.to_owned(), seal: String::new() },
         });
     }
+    use RecordBody::{Capacity, ChangeInbox, ChangeLink, Postpone, Restrict, SignIn, Slow};
+    if matches!(
+        record.body,
+        Capacity(_) | ChangeInbox(..) | ChangeLink(_) | Postpone(_) | Restrict(_) | SignIn(_) | Slow { .. }
+    ) {
+        // The model does not follow these.
+        let [one, other] = &mut model.states;
+        for index in [model.index + 1, model.index + 2].map(LogIndex) {
+            assert_eq!(one.apply(index, &record), other.apply(index, &record), "two nodes differ");
+        }
+        return;
+    }
     model.apply(record.clone());
     model.apply(record);
 }
