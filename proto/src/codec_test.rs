@@ -325,6 +325,7 @@ fn table_without_its_required_fields_is_refused() {
         Kind::RequestInboxEnd,
         Kind::RequestLinks,
         Kind::RequestPostponed,
+        Kind::RequestHistories,
         Kind::ReplyCredit,
         Kind::ReplyProbeDone,
         Kind::ReplyPong,

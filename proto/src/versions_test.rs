@@ -17,7 +17,7 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 25] = [
+const LATER_KINDS: [(Kind, &str); 32] = [
     (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSlip, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSearch, "nothing: a client sends it only to a node of version 8"),
@@ -27,11 +27,18 @@ const LATER_KINDS: [(Kind, &str); 25] = [
     (Kind::RequestGiveUp, "nothing: a client sends it only to a node of version 9"),
     (Kind::RequestRestrict, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::RequestSignIn, "nothing: a client sends it only once version 9 is enabled"),
+    (Kind::RequestQuery, "nothing: a client sends it only once version 9 is enabled"),
+    (Kind::RequestHistories, "nothing: a client sends it only once version 9 is enabled"),
+    (Kind::RequestChangeHistory, "nothing: a client sends it only once version 9 is enabled"),
+    (Kind::RequestForward, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::ReplyInboxChanged, "nothing: it answers `ChangeInbox`"),
     (Kind::ReplySlip, "nothing: it answers `Slip`"),
     (Kind::ReplyFound, "nothing: it answers `Search`"),
     (Kind::ReplyPreviewed, "nothing: it answers `Preview`"),
     (Kind::ReplyPostponed, "nothing: it answers `Postponed`"),
+    (Kind::ReplyFindings, "nothing: it answers `Query`"),
+    (Kind::ReplyHistories, "nothing: it answers `Histories`"),
+    (Kind::ReplyForwarded, "nothing: it answers `Forward`"),
     (Kind::LinkKept, "nothing: bodies are sent whole again"),
     (Kind::PeerLag, "nothing: it is sent only once version 8 is enabled"),
     (Kind::PeerReceiving, "nothing: it is sent only once version 8 is enabled"),
@@ -82,6 +89,9 @@ fn every_reply_reaches_protocol_7_in_a_frame_and_with_codes_that_it_knows() {
                 | ClientReply::Found { .. }
                 | ClientReply::Previewed { .. }
                 | ClientReply::Postponed { .. }
+                | ClientReply::Findings { .. }
+                | ClientReply::Histories { .. }
+                | ClientReply::Forwarded { .. }
         ) {
             continue; // Protocol 7 cannot ask for it.
         }
