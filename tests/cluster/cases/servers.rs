@@ -55,6 +55,7 @@ fn images_are_spread_over_added_drives_and_a_lost_drive_is_filled_from_other_nod
     let mut cluster = prepare(3, &["copies = 3"]);
     cluster.start_all().unwrap();
     cluster.wait_ready(PATIENCE).unwrap();
+    cluster.stop_retaining().unwrap();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();

@@ -30,6 +30,7 @@ fn held(cluster: &Cluster) -> Result<Vec<u64>, Problem> {
 fn exactly_copies_nodes_hold_the_bytes_and_the_log_takes_less_than_a_kibibyte_an_image() {
     let images = if is_full() { 200 } else { 12 };
     let mut cluster = cluster();
+    cluster.stop_retaining().unwrap();
     register(&cluster, &["gallery"]);
     let sender = Sender::connect(cluster.options(Routing::Rotate, PATIENCE), "camera").unwrap();
     let mut ledger = Ledger::new();
@@ -69,6 +70,7 @@ fn exactly_copies_nodes_hold_the_bytes_and_the_log_takes_less_than_a_kibibyte_an
 #[test]
 fn freed_bytes_stay_freed_when_the_nodes_start_again() {
     let mut cluster = cluster();
+    cluster.stop_retaining().unwrap();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     let is_free = |cluster: &mut Cluster| {

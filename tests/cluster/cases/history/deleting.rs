@@ -13,7 +13,7 @@ fn retained_images_go_only_with_consent_and_one_limit_leaves_the_other() {
     user.helio("cluster set --retain-for off").fails(3, "--yes");
     user.helio("register gallery --retain-for 7d; helio register gallery --retain-bytes 2K; helio register gallery --max-images 9").ok();
     user.hears("cluster set --retain-for off", &["retain-for       off"]);
-    for (change, count) in [("for 6M", 3), ("for off", 3), ("for default", 3), ("bytes 2", 1)] {
+    for (change, count) in [("for 6m", 3), ("for off", 3), ("for default", 3), ("bytes 2", 1)] {
         let refused = user.helio(&format!("register gallery --retain-{change}")).fails(3, "--yes");
         assert!(refused.stderr.contains(&format!("up to {count} of 3 retained")), "{refused:?}");
     }

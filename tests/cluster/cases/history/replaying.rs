@@ -93,6 +93,7 @@ fn keyed_replay_counts_only_what_its_receiver_has_got() {
     assert_eq!(user.finds("gallery"), "a b");
     assert!(user.helio("replay pool --place 2-4 --to gallery --dry-run").stderr.contains("2 of these places"));
     for time in ["7", "12M"] {
-        user.helio(&format!("register pool --retain-for {time}")).fails(2, "unclear");
+        let refused = user.helio(&format!("register pool --retain-for {time}"));
+        assert!(refused.code == 2 && refused.stderr.contains("unclear"), "{refused:?}");
     }
 }
