@@ -54,6 +54,11 @@ has_mode 640 opened/cat.png
 has_mode 640 opened/.heliograph-inbox
 helio drop gallery 1 --yes
 helio inbox gallery --out pictures --wait 0
+helio find detect --since yesterday --out found
+has_mode 640 found/*cat.png
+XDG_STATE_HOME="$PWD/state" helio replay detect --to detect
+helio where detect 1
+helio erase detect 1 --yes
 helio unregister detect --yes
 await helio status
 await grep -q sign-in console.log
