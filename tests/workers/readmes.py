@@ -73,14 +73,17 @@ def check_worker(stage, command, code, picture):
 
 
 def check_client(stage, command, code, picture):
-    assert ".send(" in code or ".receive(" in code, f"what should this example do?\n{code}"
+    sent = code.count(".send(") + code.count(".replay(")
+    assert sent or ".receive(" in code, f"what should this example do?\n{code}"
     shutil.rmtree(stage.folder / "pictures", ignore_errors=True)
     before = arrivals(stage, "gallery")
     process = stage.spawn(command)
     equal(process.exit_code(), 0)
-    equal(arrivals(stage, "gallery"), before + code.count(".send("))
+    equal(arrivals(stage, "gallery"), before + sent)
     if ".waiting(" in code:
         process.says("trip/cat.png")
+    if ".where(" in code:
+        process.says("waiting")
     if ".receive(" in code:
         equal(stage.cluster.images("gallery"), [])
         assert {path.read_bytes() for path in stage.folder.glob("pictures/*cat.png")} == {picture}
