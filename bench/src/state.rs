@@ -69,7 +69,7 @@ pub fn run(arguments: &StateArguments) -> Result<(), String> {
         image_bytes_max: 64 << 20,
         is_new: false,
     });
-    growing.apply(RecordBody::Enable { version: Version::OWN, is_new: true });
+    growing.apply(RecordBody::Enable { version: Version::OWN, is_new: false });
     let mut snapshots = Snapshots::new(&arguments.dir).map_err(failed("--dir"))?;
     let mut rows = Vec::new();
     let mut inboxes = measured(&mut rows, "clients", arguments.clients.max(1), |count| {
