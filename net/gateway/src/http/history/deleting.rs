@@ -8,7 +8,6 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use proto::ids::{ImageId, InboxSeq, LogIndex};
-use proto::inboxes::InboxStatus;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -92,7 +91,7 @@ async fn delete_waiting(
         return Err(Problem::new(StatusCode::CONFLICT, text));
     }
     let images =
-        viewer.caller.client()?.delete_waiting(&inbox, end.within(&inbox)).await.map_err(Problem::of_history)?;
+        viewer.caller.client()?.delete_waiting(&inbox, InboxSeq(end.upto)).await.map_err(Problem::of_history)?;
     Ok(Json(Deleted::of(images, &notes)))
 }
 
@@ -113,7 +112,7 @@ async fn delete_retained(
     let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
     let inbox = viewer.status().await?;
     let images =
-        viewer.caller.client()?.delete_retained(&inbox, end.within(&inbox)).await.map_err(Problem::of_history)?;
+        viewer.caller.client()?.delete_retained(&inbox, InboxSeq(end.upto)).await.map_err(Problem::of_history)?;
     Ok(Json(Deleted::of(images, &notes)))
 }
 
@@ -185,13 +184,6 @@ async fn erase(
 impl From<Known> for Meant {
     fn from(known: Known) -> Meant {
         Meant { inbox: Some(known.inbox) }
-    }
-}
-
-impl End {
-    /// Images that come later are not meant.
-    fn within(&self, inbox: &InboxStatus) -> InboxSeq {
-        InboxSeq(self.upto.min(inbox.acked.0 + inbox.images))
     }
 }
 
