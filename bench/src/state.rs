@@ -162,6 +162,7 @@ fn accept(
         origin: None,
         after: None,
         input: None,
+        routed: None,
     };
     match growing.apply(RecordBody::Ready(ready)) {
         Outcome::Ready(_) => Ok(()),

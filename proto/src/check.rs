@@ -9,6 +9,7 @@ mod history;
 mod peer;
 mod pools;
 mod record;
+mod routes;
 mod snapshot;
 
 use crate::description::Details;

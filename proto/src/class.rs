@@ -110,6 +110,8 @@ impl ClientRequest {
                 (Some(request), query(asked.seen.0 == 0, CommittedIfAbsent), right)
             }
             Self::Histories { request, .. } => (Some(request), Query(Applied), Right::Any),
+            Self::Routes { request, is_fresh, .. } => (Some(request), query(*is_fresh, Applied), Right::Any),
+            Self::ChangeRoute { request, .. } => (Some(request), Leader, Right::Administer),
             Self::Forward { request, forwarding } => (Some(request), Leader, Right::Forward(forwarding)),
             Self::ChangeHistory { request, change } => match change.body {
                 _ if change.name.is_empty() => (Some(request), Leader, Right::Administer),

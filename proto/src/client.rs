@@ -36,6 +36,7 @@ use crate::members::{ClusterChange, Settings};
 use crate::pools::{InboxChange, InboxChanged, PoolPlace};
 use crate::postponing::{PostponedPage, Postponement, Tally};
 use crate::ring::Ring;
+use crate::routes::{RouteChange, RoutePage};
 use crate::rules::Rules;
 use crate::terms::{Secret, SignInStep, Terms};
 use crate::versions::Version;
@@ -384,6 +385,24 @@ pub enum ClientRequest {
         /// Which, and to whom.
         forwarding: Forwarding,
     },
+    /// Lists routes. Needs `Version::ROUTES`.
+    #[wire(kind = 0x0126)]
+    Routes {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// From this name on.
+        first: String,
+        /// The node first applies everything that was committed before the question. It needs a leader for that.
+        is_fresh: bool,
+    },
+    /// Changes a route. Needs `Version::ROUTES`. Answered by `InboxChanged`.
+    #[wire(kind = 0x0127)]
+    ChangeRoute {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// What.
+        change: RouteChange,
+    },
 }
 
 /// See `ClientRequest::Begin`.
@@ -421,6 +440,8 @@ pub struct Begin {
     /// The image of a pool whose result this is. One record accepts the result and removes that image; if it is gone, the result
     /// is refused with `NotWaiting`. Needs `Version::POOLS`.
     pub input: Option<Box<PoolPlace>>,
+    /// The result shares the bytes of its `input`, so none follow. Needs `Version::ROUTES`.
+    pub passes: bool,
 }
 
 /// What accompanies a chunk's bytes.
@@ -746,6 +767,14 @@ pub enum ClientReply {
         /// How far it has come.
         forwarded: Forwarded,
     },
+    /// Answers `Routes`.
+    #[wire(kind = 0x0223)]
+    Routes {
+        /// From the request.
+        request: RequestId,
+        /// The routes.
+        page: RoutePage,
+    },
 }
 
 impl ClientReply {
@@ -787,6 +816,7 @@ impl ClientReply {
             | ClientReply::Findings { .. }
             | ClientReply::Histories { .. }
             | ClientReply::Forwarded { .. }
+            | ClientReply::Routes { .. }
             | ClientReply::Previewed { .. }
             | ClientReply::Postponed { .. }
             | ClientReply::Peeked { .. }

@@ -258,6 +258,7 @@ fn broken_rules_of_other_peer_messages_are_named() {
             seals: 0,
             after: None,
             input: None,
+            passes: false,
         }))
     };
     refuse(intent(0, &["a"]), "fingerprint.length is 0, expected 1 to 1073741824");

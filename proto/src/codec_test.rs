@@ -441,6 +441,7 @@ fn list_that_refers_to_one_long_string_many_times_is_refused_before_it_takes_mem
         origin: None,
         seals: 0,
         details: None,
+        passes: false,
     };
     let root = request::Begin::create(&mut builder, &args);
     builder.finish_minimal(root);

@@ -115,6 +115,11 @@ impl<'a> Packed<'a> {
         self.text(b'm')?.parse().ok()
     }
 
+    /// See `Details::content_type`.
+    pub fn content_type(self) -> Option<&'a str> {
+        self.text(b't')
+    }
+
     /// See `Details::origin`.
     pub fn origin(self) -> Option<&'a str> {
         self.text(b'o')
@@ -286,7 +291,7 @@ impl Details {
         Ok(self.change(|fields| fields.etag = Some(text.to_owned())))
     }
 
-    /// The first sender of an image that was forwarded. Like a label, a sender may also state it.
+    /// The first sender of an image that was forwarded, or of the input of a result. Like a label, a sender may also state it.
     pub fn origin(&self) -> Option<&str> {
         self.0.as_ref()?.origin.as_deref()
     }
@@ -315,7 +320,8 @@ impl Details {
 
     /// Whether each label of `wanted` is here, with the same value.
     pub fn has_labels_of(&self, wanted: &Details) -> bool {
-        wanted.labels().all(|(key, value)| self.label(key) == Some(value))
+        let own = self.0.as_ref().map_or(&[][..], |fields| &fields.labels);
+        wanted.0.iter().flat_map(|fields| &fields.labels).all(|label| own.contains(label))
     }
 
     /// With one more label.
@@ -380,6 +386,7 @@ impl Details {
         fields.extend(self.path().map(|path| ("path".to_owned(), path.to_owned())));
         fields.extend(self.modified_ns().map(|ns| ("modified_ns".to_owned(), ns.to_string())));
         fields.extend(self.content_type().map(|text| ("content_type".to_owned(), text.to_owned())));
+        fields.extend(self.origin().map(|sender| ("origin".to_owned(), sender.to_owned())));
         fields.extend(self.labels().map(|(key, value)| (format!("label.{key}"), value.to_owned())));
         fields
     }
@@ -390,6 +397,7 @@ impl Details {
             "path" => details.with_path(text),
             "modified_ns" => Ok(details.with_modified_ns(text.parse().map_err(|_| DetailsError::Time)?)),
             "content_type" => details.with_content_type(text),
+            "origin" => details.with_origin(text),
             key if let Some(key) = key.strip_prefix("label.") => details.with_label(key, text),
             _ => Ok(details),
         })

@@ -56,6 +56,9 @@ pub struct Query {
     pub details: Details,
     /// A sum of `Fate::bit`. Only for one inbox.
     pub fates: u8,
+    /// A pattern for its content type: see `routes::has_type`.
+    #[wire(with = sparse)]
+    pub content_type: String,
 }
 
 impl Query {

@@ -152,8 +152,6 @@ pub struct Forwarding {
     pub places: Vec<InboxSeq>,
     /// Who gets them.
     pub receivers: Vec<String>,
-    /// They wait in a pool, and each forward is the result that finishes its image.
-    pub finishes: bool,
 }
 
 /// How far a session has forwarded.
@@ -185,6 +183,4 @@ pub struct Forward {
     pub previous: InboxSeq,
     /// Who gets it.
     pub receivers: Vec<String>,
-    /// See `Forwarding::finishes`.
-    pub finishes: bool,
 }

@@ -33,6 +33,7 @@ pub mod pools;
 pub mod postponing;
 pub mod record;
 pub mod ring;
+pub mod routes;
 pub mod rules;
 #[cfg(any(test, feature = "samples"))]
 pub mod samples;

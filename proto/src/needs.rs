@@ -16,6 +16,8 @@ impl RecordBody {
     pub fn needs(&self) -> Version {
         match self {
             RecordBody::ChangeHistory(_) | RecordBody::Forward(_) => Version::HISTORY,
+            RecordBody::ChangeRoute(_) => Version::ROUTES,
+            RecordBody::Ready(ready) if ready.routed.is_some() || ready.passes() => Version::ROUTES,
             RecordBody::Capacity(_) => Version::PAGES,
             RecordBody::Enable { version, is_new: _ } => *version,
             RecordBody::ChangeInbox(_, None) => Version::POOLS,
@@ -61,6 +63,8 @@ impl LeaderRequest {
             // The leader leaves the worker out until it may record it.
             LeaderRequest::ChangeInbox(..) => Version::POOLS,
             LeaderRequest::ChangeHistory(_) | LeaderRequest::Forward(_) => Version::HISTORY,
+            LeaderRequest::ChangeRoute(_) => Version::ROUTES,
+            LeaderRequest::Intent(intent) if intent.passes => Version::ROUTES,
             LeaderRequest::Postpone(_) => Version::EVIDENCE,
             LeaderRequest::Intent(intent) if intent.input.is_some() => Version::POOLS,
             LeaderRequest::Intent(intent) => intent.description.details().needs().max(needs_of_order(intent.after)),

@@ -27,6 +27,7 @@ use crate::pages::PageRef;
 use crate::pools::{InboxChange, InboxChanged, PoolPlace};
 use crate::postponing::Postponement;
 use crate::record::Copies;
+use crate::routes::RouteChange;
 use crate::terms::SignIn;
 use crate::versions::{Span, Version};
 use crate::workers::WorkerFacts;
@@ -558,6 +559,8 @@ pub enum LeaderRequest {
     ChangeHistory(#[wire(name = change)] HistoryChange),
     /// See `ClientRequest::Forward`.
     Forward(#[wire(name = forwarding)] Forwarding),
+    /// See `ClientRequest::ChangeRoute`.
+    ChangeRoute(#[wire(name = change)] RouteChange),
 }
 
 /// See `LeaderRequest::Intent`.
@@ -586,6 +589,8 @@ pub struct Intent {
     pub after: Option<ImageId>,
     /// See `Begin::input`.
     pub input: Option<Box<PoolPlace>>,
+    /// See `Begin::passes`.
+    pub passes: bool,
 }
 
 /// An answer of the leader.

@@ -15,6 +15,7 @@ use crate::members::{Leaving, Seat, Settings};
 use crate::pools::InboxChange;
 use crate::postponing::Postponement;
 use crate::ring::Member;
+use crate::routes::{RouteChange, Routed};
 use crate::terms::SignIn;
 use crate::versions::Version;
 use crate::workers::WorkerFacts;
@@ -226,6 +227,8 @@ pub enum RecordBody {
     ChangeHistory(#[wire(name = change)] HistoryChange),
     /// An image is accepted that has the bytes and the description of another one.
     Forward(Forward),
+    /// A route is made, replaced or removed.
+    ChangeRoute(#[wire(name = change)] RouteChange),
 }
 
 impl RecordBody {
@@ -254,10 +257,10 @@ pub struct Ready {
     pub low_water: Sequence,
     /// Length and checksum of the bytes.
     pub fingerprint: Fingerprint,
-    /// Its receivers, as the sender named them. Those in other clusters are followed by the outboxes in which the image
+    /// Its receivers, as the sender or its routes named them. Those in other clusters are followed by the outboxes in which the image
     /// waits for them.
     pub receivers: Vec<InboxId>,
-    /// Who has the bytes.
+    /// Who has the bytes; nobody if it `passes`.
     pub holders: Vec<Holder>,
     /// What its sender says about it.
     #[wire(parts(name, details))]
@@ -269,4 +272,13 @@ pub struct Ready {
     pub after: Option<ImageId>,
     /// The image of a pool whose result this is. It goes with this record; if it is gone already, the record refuses its result.
     pub input: Option<(InboxId, InboxSeq)>,
+    /// If the sender named a route.
+    pub routed: Option<Box<Routed>>,
+}
+
+impl Ready {
+    /// Whether it is a result that shares the bytes of its input.
+    pub fn passes(&self) -> bool {
+        self.input.is_some() && self.holders.is_empty()
+    }
 }

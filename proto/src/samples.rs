@@ -7,6 +7,7 @@ mod health;
 mod history;
 mod pages;
 mod pools;
+mod routes;
 
 use crate::condition::Condition;
 use crate::description::{Description, Details};
@@ -267,6 +268,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
             seals: 0xfeed,
             after: None,
             input: None,
+            passes: false,
         }),
         ClientRequest::Begin(Begin {
             key: 5,
@@ -282,6 +284,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
             seals: 0,
             after: None,
             input: None,
+            passes: false,
         }),
         ClientRequest::Chunk(ChunkHead { image: IMAGE, offset: CHUNK_OFFSET, crc32: 0x89ab_cdef }),
         ClientRequest::OpenInbox {
@@ -335,6 +338,10 @@ pub fn client_requests() -> Vec<ClientRequest> {
     ]
     .into_iter()
     .chain(history::requests(REQUEST))
+    .chain([
+        ClientRequest::Routes { request: REQUEST, first: "line".into(), is_fresh: true },
+        ClientRequest::ChangeRoute { request: REQUEST, change: routes::change() },
+    ])
     .chain(pools::changes(INBOX, SEAL).map(|change| ClientRequest::ChangeInbox {
         request: REQUEST,
         change,
@@ -519,7 +526,7 @@ pub fn client_replies() -> Vec<ClientReply> {
             accepted: Sequence(2),
         },
     ];
-    [all, history::replies(REQUEST)].concat()
+    [all, history::replies(REQUEST), vec![ClientReply::Routes { request: REQUEST, page: routes::page() }]].concat()
 }
 
 fn slip() -> crate::slips::Slip {
@@ -840,6 +847,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
             seals: 0xfeed,
             after: None,
             input: None,
+            passes: false,
         }),
         LeaderRequest::Withdraw {
             image: IMAGE,
@@ -876,6 +884,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::SignIn(SIGN_IN),
         LeaderRequest::ChangeHistory(history::change(crate::history::HistoryAction::Retain { retention: None })),
         LeaderRequest::Forward(history::forwarding()),
+        LeaderRequest::ChangeRoute(routes::change()),
     ]
 }
 
@@ -972,6 +981,15 @@ pub fn records() -> Vec<Record> {
         .chain([RecordBody::ChangeInbox(pools::renewal(INBOX), Some(pools::worker()))])
         .chain([RecordBody::Restrict(grant()), RecordBody::SignIn(SIGN_IN), RecordBody::Capacity(pages::CAPACITY)])
         .chain(history::records())
+        .chain([
+            RecordBody::ChangeRoute(routes::change()),
+            RecordBody::Ready(Ready {
+                routed: Some(routes::routed().into()),
+                holders: Vec::new(),
+                input: Some((INBOX, InboxSeq(6))),
+                ..ready()
+            }),
+        ])
         .enumerate()
         .map(with_time)
         .collect()
@@ -1005,6 +1023,7 @@ pub fn pieces() -> Vec<Piece> {
         removed: vec![(NodeId(7), Incarnation(2))],
         enabled: Version(8),
         reports: vec![(NodeId(2), Reported { time_ms: 1_763_803_310_000, span: SPAN })],
+        routes_revision: LogIndex(0),
     };
     let chained = Head { chain: Some(9), checkpoints: vec![health::CHECKPOINT], ..head.clone() };
     let inbox = InboxItem {
@@ -1062,6 +1081,7 @@ pub fn pieces() -> Vec<Piece> {
             ..Piece::default()
         },
         pages::piece(holders()),
+        Piece { route: routes::page().routes.pop().map(Into::into), ..Piece::default() },
     ]
 }
 
@@ -1077,6 +1097,7 @@ pub fn ready() -> Ready {
         origin: None,
         after: None,
         input: None,
+        routed: None,
     }
 }
 

@@ -1,7 +1,7 @@
 //! The contents of a snapshot of the replicated state, in pieces. Their file: `logic::group::snapshot::layout`.
 //!
 //! ```text
-//! head; grants by key; inboxes by id; sessions by id; images that sessions remember, by id;
+//! head; routes by name; grants by key; inboxes by id; sessions by id; images that sessions remember, by id;
 //! images of pools that are not fresh, by place; spent leases by id; slips by key; undelivered images by record
 //! ```
 //! A piece has items of one or more of these lists. The images that wait in an inbox are not listed again: they are the
@@ -27,6 +27,7 @@ use crate::pages::{DescribedItem, HoldersItem, PageRef, PartiesItem};
 use crate::pools::Work;
 use crate::postponing::Postponed;
 use crate::ring::Ring;
+use crate::routes::RouteStatus;
 use crate::rules::Rules;
 use crate::terms::Terms;
 use crate::versions::{Span, Version};
@@ -82,6 +83,8 @@ pub struct Piece {
     /// Pages of rows; those of each table ascend.
     #[wire(with = sparse)]
     pub pages: Vec<PageRef>,
+    /// A route. It may be large, so it has a piece of its own.
+    pub route: Option<Arc<RouteStatus>>,
 }
 
 /// See `Piece::head`.
@@ -147,6 +150,8 @@ pub struct Head {
     pub retain_ms: u64,
     /// In a root: the leader's wall clock at the last record.
     pub wall_ms: u64,
+    /// See `RoutePage::revision`.
+    pub routes_revision: LogIndex,
 }
 
 /// What a member said last about its version.

@@ -40,6 +40,8 @@ impl Version {
     pub const PAGES: Version = Version(9);
     /// Received images are retained, and can be found, forwarded and erased.
     pub const HISTORY: Version = Version(9);
+    /// Routes, and results that pass their input on.
+    pub const ROUTES: Version = Version(9);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

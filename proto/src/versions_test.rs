@@ -17,7 +17,7 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 32] = [
+const LATER_KINDS: [(Kind, &str); 35] = [
     (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSlip, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSearch, "nothing: a client sends it only to a node of version 8"),
@@ -31,6 +31,8 @@ const LATER_KINDS: [(Kind, &str); 32] = [
     (Kind::RequestHistories, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::RequestChangeHistory, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::RequestForward, "nothing: a client sends it only once version 9 is enabled"),
+    (Kind::RequestRoutes, "nothing: a client sends it only once version 9 is enabled"),
+    (Kind::RequestChangeRoute, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::ReplyInboxChanged, "nothing: it answers `ChangeInbox`"),
     (Kind::ReplySlip, "nothing: it answers `Slip`"),
     (Kind::ReplyFound, "nothing: it answers `Search`"),
@@ -39,6 +41,7 @@ const LATER_KINDS: [(Kind, &str); 32] = [
     (Kind::ReplyFindings, "nothing: it answers `Query`"),
     (Kind::ReplyHistories, "nothing: it answers `Histories`"),
     (Kind::ReplyForwarded, "nothing: it answers `Forward`"),
+    (Kind::ReplyRoutes, "nothing: it answers `Routes`"),
     (Kind::LinkKept, "nothing: bodies are sent whole again"),
     (Kind::PeerLag, "nothing: it is sent only once version 8 is enabled"),
     (Kind::PeerReceiving, "nothing: it is sent only once version 8 is enabled"),
@@ -92,6 +95,7 @@ fn every_reply_reaches_protocol_7_in_a_frame_and_with_codes_that_it_knows() {
                 | ClientReply::Findings { .. }
                 | ClientReply::Histories { .. }
                 | ClientReply::Forwarded { .. }
+                | ClientReply::Routes { .. }
         ) {
             continue; // Protocol 7 cannot ask for it.
         }

@@ -391,6 +391,9 @@ impl Stages {
             ClientRequest::ChangeHistory { request, change } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::ChangeHistory(change));
             }
+            ClientRequest::ChangeRoute { request, change } => {
+                self.clients.ask(cx, conn, request, LeaderRequest::ChangeRoute(change));
+            }
             ClientRequest::Forward { request, forwarding } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::Forward(forwarding));
             }

@@ -117,6 +117,7 @@ fn record(index: u64) -> Option<Record> {
             origin: None,
             after: None,
             input: None,
+            routed: None,
         }),
     };
     Some(Record { time_ms: 1_763_800_000_000 + index, behind_s: 0, body })

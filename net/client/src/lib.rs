@@ -69,6 +69,7 @@ pub use error::{ClientError, SendError};
 pub use proto::description::{Description, Details, DetailsError};
 pub use proto::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
 pub use proto::history::{Forwarded, Histories, InboxHistory, Retention};
+pub use proto::routes::{Route, RouteRule, RouteSender, RouteStatus};
 pub use proto::rules::Rules;
 pub use session::Routing;
 pub use shell::claim::InboxClaim;

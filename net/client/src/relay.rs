@@ -292,6 +292,7 @@ impl RelaySession {
             seals: 0, // It was judged in the own cluster.
             after: None,
             input: None,
+            passes: false,
         };
         actions.push(Action::Send { link: up.link, request: ClientRequest::Begin(begin) });
     }

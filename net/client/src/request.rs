@@ -23,6 +23,7 @@ use proto::members::ClusterChange;
 use proto::name::{NameError, check_inner_name, check_name, check_prefix, check_receiver};
 use proto::pools::{InboxChange, InboxChanged};
 use proto::postponing::{PostponedPage, Postponement, Tally};
+use proto::routes::{RouteChange, RoutePage};
 use proto::rules::Rules;
 use proto::search::{Found, Search};
 use proto::terms::{Secret, SignInStep, Terms};
@@ -96,6 +97,10 @@ pub enum Question {
     Forward(Forwarding),
     /// As `Peek`, of an image that waits or is retained.
     PeekHistory(String, InboxSeq, u64),
+    /// The routes from this name on, and whether the answer must be fresh.
+    Routes(String, bool),
+    /// Changes a route.
+    ChangeRoute(RouteChange),
 }
 
 /// The answer to a question.
@@ -143,6 +148,8 @@ pub enum Answer {
     Histories(Histories, InboxId),
     /// To `Forward`.
     Forwarded(Forwarded),
+    /// To `Routes`.
+    Routes(RoutePage),
 }
 
 /// An input of a request session.
@@ -306,6 +313,7 @@ impl RequestSession {
             (Question::Preview(name, ..), _) => check_name(name).err().map(invalid),
             (Question::Query(query), _) => query.check().err().map(bad),
             (Question::ChangeHistory(change), _) => change.check().err().map(bad),
+            (Question::ChangeRoute(change), _) => change.route.check().err().map(bad),
             (Question::Forward(forwarding), _) => forwarding.check().err().map(bad),
             (Question::Search(search), _) => search.check().err().map(bad),
             (Question::ChangeCluster(change), _) => {
@@ -374,6 +382,7 @@ impl RequestSession {
             ClientReply::Histories { request, histories, next } => {
                 self.on_answer(request, Answer::Histories(histories, next), actions)
             }
+            ClientReply::Routes { request, page } => self.on_answer(request, Answer::Routes(page), actions),
             ClientReply::Forwarded { request, forwarded } => {
                 self.on_answer(request, Answer::Forwarded(forwarded), actions)
             }
@@ -417,7 +426,8 @@ impl RequestSession {
                     | (Question::Peek(..) | Question::PeekHistory(..), Answer::Peeked)
                     | (Question::Query(_), Answer::Findings(_))
                     | (Question::Histories(_), Answer::Histories(..))
-                    | (Question::ChangeHistory(_), Answer::InboxChanged(_))
+                    | (Question::Routes(..), Answer::Routes(_))
+                    | (Question::ChangeHistory(_) | Question::ChangeRoute(_), Answer::InboxChanged(_))
                     | (Question::Forward(_), Answer::Forwarded(_))
                     | (Question::Slip(..), Answer::Slip(_))
                     | (Question::Search(_), Answer::Found(_))
@@ -520,6 +530,10 @@ impl RequestSession {
                 Question::Query(query) => ClientRequest::Query { request, query: query.clone() },
                 Question::Histories(first) => ClientRequest::Histories { request, first: *first },
                 Question::ChangeHistory(change) => ClientRequest::ChangeHistory { request, change: change.clone() },
+                Question::Routes(first, is_fresh) => {
+                    ClientRequest::Routes { request, first: first.clone(), is_fresh: *is_fresh }
+                }
+                Question::ChangeRoute(change) => ClientRequest::ChangeRoute { request, change: change.clone() },
                 Question::Forward(forwarding) => ClientRequest::Forward { request, forwarding: forwarding.clone() },
                 Question::Peek(name, seq, offset) | Question::PeekHistory(name, seq, offset) => {
                     let with_history = matches!(open.question, Question::PeekHistory(..));

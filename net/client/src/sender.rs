@@ -34,6 +34,13 @@ pub struct ImageJob {
     pub seals: u64,
 }
 
+/// The image of a pool that a result finishes.
+#[derive(Clone, Debug)]
+pub(crate) struct Input {
+    pub place: Box<PoolPlace>,
+    pub is_passed: bool, // the result shares its bytes
+}
+
 /// The place of an image in the session of an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keyed {
@@ -67,6 +74,8 @@ pub enum SenderInput {
     SubmitKeyed(ImageJob, Details, Keyed),
     /// Send the result of an image of a pool: see `Begin::input`. Only for a cluster that has enabled `Version::POOLS`.
     SubmitResult(ImageJob, Details, Box<PoolPlace>),
+    /// The same without sending bytes: see `Begin::passes`. Only for a cluster that has enabled `Version::ROUTES`.
+    SubmitPass(ImageJob, Details, Box<PoolPlace>),
     /// A node has said that the cluster has enabled this version.
     Enabled(Version),
     /// Forget this image: its bytes cannot be read any more. No later event names it.

@@ -10,7 +10,7 @@ use crate::frame::Kept;
 use crate::inboxes::{InboxStatus, WaitingImage};
 use crate::limits::{
     CORES_MAX, CREDENTIALS_BYTES_MAX, DRIVES_MAX, FRAME_BODY_BYTES_MAX, GRANTS_PAGE, HOLDERS_MAX, INBOXES_MAX,
-    LINKS_MAX, NODES_MAX, PROBE_BYTES_MAX, RECEIVERS_MAX, WAITING_PAGE,
+    LINKS_MAX, NAME_BYTES_MAX, NODES_MAX, PROBE_BYTES_MAX, RECEIVERS_MAX, WAITING_PAGE,
 };
 use crate::links::OUTBOXES;
 use crate::name::check_prefix;
@@ -37,6 +37,8 @@ impl ClientRequest {
             ClientRequest::Search { request: _, search } => search.check(),
             ClientRequest::Query { request: _, query } => query.check(),
             ClientRequest::ChangeHistory { request: _, change } => change.check(),
+            ClientRequest::ChangeRoute { request: _, change } => change.route.check(),
+            ClientRequest::Routes { first, .. } => length("first", first.len(), 0, NAME_BYTES_MAX),
             ClientRequest::Forward { request: _, forwarding } => forwarding.check(),
             ClientRequest::Preview { name, change, .. } => client_name("name", name).and(change.check()),
             ClientRequest::Postpone { request: _, postponement } => postponement.check(),
@@ -109,6 +111,7 @@ impl Begin {
         image(self.image)?;
         client_name("sender", &self.sender)?;
         receiver_names(&self.receivers, self.origin.is_some())?;
+        range("passes", self.passes.into(), 0, self.input.is_some().into())?;
         self.input.iter().try_for_each(|input| input.check())?;
         self.origin.into_iter().chain(self.after).try_for_each(image)?;
         file_name(self.description.name())
@@ -173,6 +176,7 @@ impl ClientReply {
             }
             ClientReply::Slip { request: _, slip } => slip.iter().try_for_each(crate::slips::Slip::check),
             ClientReply::Findings { request: _, findings } => findings.check(),
+            ClientReply::Routes { request: _, page } => page.routes.iter().try_for_each(|status| status.check()),
             ClientReply::Histories { .. } | ClientReply::Forwarded { .. } | ClientReply::Previewed { .. } => Ok(()),
             ClientReply::Postponed { request: _, page } => length("changes", page.changes.len(), 0, POSTPONED_PAGE),
             ClientReply::Found { request: _, found } => {

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::finding::{Findings, Query};
 use crate::history::{FORWARD_RECEIVERS_MAX, Forward, Forwarding, HistoryAction, HistoryChange};
-use crate::limits::{INNER_NAME_BYTES_MAX, PATH_BYTES_MAX, SEQUENCE_MAX, WAITING_PAGE};
+use crate::limits::{CONTENT_TYPE_BYTES_MAX, INNER_NAME_BYTES_MAX, PATH_BYTES_MAX, SEQUENCE_MAX, WAITING_PAGE};
 use crate::pools::PLACES_MAX;
 use crate::rules::KEEP_MS_MAX;
 
@@ -64,6 +64,7 @@ impl Query {
         }
         range("limit", self.limit.into(), 1, WAITING_PAGE as u64)?;
         length("sender", self.sender.len(), 0, INNER_NAME_BYTES_MAX)?;
+        length("content_type", self.content_type.len(), 0, CONTENT_TYPE_BYTES_MAX)?;
         length("path", self.path.len(), 0, PATH_BYTES_MAX)
     }
 }

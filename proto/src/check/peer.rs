@@ -173,11 +173,13 @@ impl LeaderRequest {
             LeaderRequest::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
             LeaderRequest::Postpone(postponement) => postponement.check(),
             LeaderRequest::ChangeHistory(change) => change.check(),
+            LeaderRequest::ChangeRoute(change) => change.route.check(),
             LeaderRequest::Forward(forwarding) => forwarding.check(),
             LeaderRequest::Restrict(wanted) => grant(wanted),
             LeaderRequest::SignIn(_) => Ok(()),
             LeaderRequest::Intent(intent) => {
                 intent.input.iter().try_for_each(|input| input.check())?;
+                range("passes", intent.passes.into(), 0, intent.input.is_some().into())?;
                 image(intent.image)?;
                 intent.after.map_or(Ok(()), image)?;
                 fingerprint(intent.fingerprint)?;

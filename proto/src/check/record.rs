@@ -33,6 +33,7 @@ impl RecordBody {
             RecordBody::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
             RecordBody::Postpone(postponement) => postponement.check(),
             RecordBody::ChangeHistory(change) => change.check(),
+            RecordBody::ChangeRoute(change) => change.route.check(),
             RecordBody::Forward(forward) => forward.check(),
             RecordBody::Ready(ready) => ready.check(),
             RecordBody::Acked { upto } => acknowledgements(upto, 1),
@@ -97,6 +98,7 @@ impl Ready {
         self.receivers.iter().try_for_each(|&id| inbox(id))?;
         distinct("receivers", self.receivers.iter())?;
         origin(self.origin.as_ref())?;
-        holders(&self.holders, 1, HOLDERS_MAX)
+        self.routed.iter().try_for_each(|routed| routed.check())?;
+        holders(&self.holders, self.input.is_none().into(), HOLDERS_MAX)
     }
 }

@@ -28,12 +28,14 @@ impl Piece {
             + self.slips.len()
             + of_pools
             + of_root
+            + usize::from(self.route.is_some())
     }
 
     /// Whether each item keeps the rules.
     pub fn check(&self) -> Result<(), CheckError> {
         length("items", self.items(), 0, PIECE_ITEMS_MAX)?;
         self.head.iter().try_for_each(Head::check)?;
+        self.route.iter().try_for_each(|status| status.check())?;
         length("terms", self.terms.len(), 0, self.grants.len())?;
         self.grants.iter().try_for_each(|item| grant(item))?;
         self.inboxes.iter().try_for_each(InboxItem::check)?;

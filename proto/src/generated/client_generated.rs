@@ -617,6 +617,7 @@ impl<'a> Begin<'a> {
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 26;
   pub const VT_AFTER: ::flatbuffers::VOffsetT = 28;
   pub const VT_INPUT: ::flatbuffers::VOffsetT = 30;
+  pub const VT_PASSES: ::flatbuffers::VOffsetT = 32;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -641,6 +642,7 @@ impl<'a> Begin<'a> {
     if let Some(x) = args.receivers { builder.add_receivers(x); }
     if let Some(x) = args.image { builder.add_image(x); }
     if let Some(x) = args.cluster { builder.add_cluster(x); }
+    builder.add_passes(args.passes);
     builder.add_resumes(args.resumes);
     builder.finish()
   }
@@ -744,6 +746,13 @@ impl<'a> Begin<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>(Begin::VT_INPUT, None)}
   }
+  #[inline]
+  pub fn passes(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Begin::VT_PASSES, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Begin<'_> {
@@ -766,6 +775,7 @@ impl ::flatbuffers::Verifiable for Begin<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
      .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>("input", Self::VT_INPUT, false)?
+     .visit_field::<bool>("passes", Self::VT_PASSES, false)?
      .finish();
     Ok(())
   }
@@ -785,6 +795,7 @@ pub struct BeginArgs<'a> {
     pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
     pub after: Option<&'a super::ids::ImageId>,
     pub input: Option<::flatbuffers::WIPOffset<super::ids::PoolPlace<'a>>>,
+    pub passes: bool,
 }
 impl<'a> Default for BeginArgs<'a> {
   #[inline]
@@ -804,6 +815,7 @@ impl<'a> Default for BeginArgs<'a> {
       details: None,
       after: None,
       input: None,
+      passes: false,
     }
   }
 }
@@ -870,6 +882,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BeginBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::PoolPlace>>(Begin::VT_INPUT, input);
   }
   #[inline]
+  pub fn add_passes(&mut self, passes: bool) {
+    self.fbb_.push_slot::<bool>(Begin::VT_PASSES, passes, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BeginBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     BeginBuilder {
@@ -908,6 +924,7 @@ impl ::core::fmt::Debug for Begin<'_> {
       ds.field("details", &self.details());
       ds.field("after", &self.after());
       ds.field("input", &self.input());
+      ds.field("passes", &self.passes());
       ds.finish()
   }
 }
@@ -4529,6 +4546,251 @@ impl ::core::fmt::Debug for Histories<'_> {
     let mut ds = f.debug_struct("Histories");
       ds.field("request", &self.request());
       ds.field("first", &self.first());
+      ds.finish()
+  }
+}
+pub enum RoutesOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Routes<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Routes<'a> {
+  type Inner = Routes<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Routes<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_FIRST: ::flatbuffers::VOffsetT = 6;
+  pub const VT_FRESH: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Routes { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RoutesArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Routes<'bldr>> {
+    let mut builder = RoutesBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.first { builder.add_first(x); }
+    builder.add_fresh(args.fresh);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Routes::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn first(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Routes::VT_FIRST, None).unwrap()}
+  }
+  #[inline]
+  pub fn fresh(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Routes::VT_FRESH, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Routes<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("first", Self::VT_FIRST, true)?
+     .visit_field::<bool>("fresh", Self::VT_FRESH, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RoutesArgs<'a> {
+    pub request: u64,
+    pub first: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub fresh: bool,
+}
+impl<'a> Default for RoutesArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RoutesArgs {
+      request: 0,
+      first: None, // required field
+      fresh: false,
+    }
+  }
+}
+
+pub struct RoutesBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RoutesBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Routes::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_first(&mut self, first: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Routes::VT_FIRST, first);
+  }
+  #[inline]
+  pub fn add_fresh(&mut self, fresh: bool) {
+    self.fbb_.push_slot::<bool>(Routes::VT_FRESH, fresh, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RoutesBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RoutesBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Routes<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Routes::VT_FIRST,"first");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Routes<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Routes");
+      ds.field("request", &self.request());
+      ds.field("first", &self.first());
+      ds.field("fresh", &self.fresh());
+      ds.finish()
+  }
+}
+pub enum ChangeRouteOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ChangeRoute<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ChangeRoute<'a> {
+  type Inner = ChangeRoute<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ChangeRoute<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ChangeRoute { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ChangeRouteArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<ChangeRoute<'bldr>> {
+    let mut builder = ChangeRouteBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.change { builder.add_change(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(ChangeRoute::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn change(&self) -> super::ids::RouteChange<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::RouteChange>>(ChangeRoute::VT_CHANGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ChangeRoute<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::RouteChange>>("change", Self::VT_CHANGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ChangeRouteArgs<'a> {
+    pub request: u64,
+    pub change: Option<::flatbuffers::WIPOffset<super::ids::RouteChange<'a>>>,
+}
+impl<'a> Default for ChangeRouteArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ChangeRouteArgs {
+      request: 0,
+      change: None, // required field
+    }
+  }
+}
+
+pub struct ChangeRouteBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeRouteBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(ChangeRoute::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::RouteChange<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::RouteChange>>(ChangeRoute::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ChangeRouteBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ChangeRouteBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ChangeRoute<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, ChangeRoute::VT_CHANGE,"change");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ChangeRoute<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ChangeRoute");
+      ds.field("request", &self.request());
+      ds.field("change", &self.change());
       ds.finish()
   }
 }
@@ -11624,6 +11886,120 @@ impl ::core::fmt::Debug for Forwarded<'_> {
     let mut ds = f.debug_struct("Forwarded");
       ds.field("request", &self.request());
       ds.field("forwarded", &self.forwarded());
+      ds.finish()
+  }
+}
+pub enum RoutesOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Routes<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Routes<'a> {
+  type Inner = Routes<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Routes<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PAGE: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Routes { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RoutesArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Routes<'bldr>> {
+    let mut builder = RoutesBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.page { builder.add_page(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Routes::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn page(&self) -> super::ids::RoutePage<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::RoutePage>>(Routes::VT_PAGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Routes<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::RoutePage>>("page", Self::VT_PAGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RoutesArgs<'a> {
+    pub request: u64,
+    pub page: Option<::flatbuffers::WIPOffset<super::ids::RoutePage<'a>>>,
+}
+impl<'a> Default for RoutesArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RoutesArgs {
+      request: 0,
+      page: None, // required field
+    }
+  }
+}
+
+pub struct RoutesBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RoutesBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Routes::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_page(&mut self, page: ::flatbuffers::WIPOffset<super::ids::RoutePage<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::RoutePage>>(Routes::VT_PAGE, page);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RoutesBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RoutesBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Routes<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Routes::VT_PAGE,"page");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Routes<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Routes");
+      ds.field("request", &self.request());
+      ds.field("page", &self.page());
       ds.finish()
   }
 }

@@ -9099,7 +9099,6 @@ impl<'a> Forwarding<'a> {
   pub const VT_INBOX: ::flatbuffers::VOffsetT = 10;
   pub const VT_PLACES: ::flatbuffers::VOffsetT = 12;
   pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 14;
-  pub const VT_FINISHES: ::flatbuffers::VOffsetT = 16;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -9117,7 +9116,6 @@ impl<'a> Forwarding<'a> {
     if let Some(x) = args.name { builder.add_name(x); }
     if let Some(x) = args.key { builder.add_key(x); }
     if let Some(x) = args.sender { builder.add_sender(x); }
-    builder.add_finishes(args.finishes);
     builder.finish()
   }
 
@@ -9164,13 +9162,6 @@ impl<'a> Forwarding<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Forwarding::VT_RECEIVERS, None).unwrap()}
   }
-  #[inline]
-  pub fn finishes(&self) -> bool {
-    // Safety:
-    // Created from valid Table for this object
-    // which contains a valid value in this slot
-    unsafe { self._tab.get::<bool>(Forwarding::VT_FINISHES, Some(false)).unwrap()}
-  }
 }
 
 impl ::flatbuffers::Verifiable for Forwarding<'_> {
@@ -9185,7 +9176,6 @@ impl ::flatbuffers::Verifiable for Forwarding<'_> {
      .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("places", Self::VT_PLACES, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("receivers", Self::VT_RECEIVERS, true)?
-     .visit_field::<bool>("finishes", Self::VT_FINISHES, false)?
      .finish();
     Ok(())
   }
@@ -9197,7 +9187,6 @@ pub struct ForwardingArgs<'a> {
     pub inbox: u64,
     pub places: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
     pub receivers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
-    pub finishes: bool,
 }
 impl<'a> Default for ForwardingArgs<'a> {
   #[inline]
@@ -9209,7 +9198,6 @@ impl<'a> Default for ForwardingArgs<'a> {
       inbox: 0,
       places: None, // required field
       receivers: None, // required field
-      finishes: false,
     }
   }
 }
@@ -9244,10 +9232,6 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardingBuilder<'a, 'b, A> 
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Forwarding::VT_RECEIVERS, receivers);
   }
   #[inline]
-  pub fn add_finishes(&mut self, finishes: bool) {
-    self.fbb_.push_slot::<bool>(Forwarding::VT_FINISHES, finishes, false);
-  }
-  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardingBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ForwardingBuilder {
@@ -9276,7 +9260,6 @@ impl ::core::fmt::Debug for Forwarding<'_> {
       ds.field("inbox", &self.inbox());
       ds.field("places", &self.places());
       ds.field("receivers", &self.receivers());
-      ds.field("finishes", &self.finishes());
       ds.finish()
   }
 }
@@ -9479,6 +9462,7 @@ impl<'a> Query<'a> {
   pub const VT_EXACT: ::flatbuffers::VOffsetT = 34;
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 36;
   pub const VT_FATES: ::flatbuffers::VOffsetT = 38;
+  pub const VT_CONTENT_TYPE: ::flatbuffers::VOffsetT = 40;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -9499,6 +9483,7 @@ impl<'a> Query<'a> {
     if let Some(x) = args.last { builder.add_last(x); }
     builder.add_first(args.first);
     builder.add_inbox(args.inbox);
+    if let Some(x) = args.content_type { builder.add_content_type(x); }
     if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.path { builder.add_path(x); }
     if let Some(x) = args.sender { builder.add_sender(x); }
@@ -9638,6 +9623,13 @@ impl<'a> Query<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u8>(Query::VT_FATES, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn content_type(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Query::VT_CONTENT_TYPE, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Query<'_> {
@@ -9664,6 +9656,7 @@ impl ::flatbuffers::Verifiable for Query<'_> {
      .visit_field::<bool>("exact", Self::VT_EXACT, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Details>>("details", Self::VT_DETAILS, false)?
      .visit_field::<u8>("fates", Self::VT_FATES, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("content_type", Self::VT_CONTENT_TYPE, false)?
      .finish();
     Ok(())
   }
@@ -9687,6 +9680,7 @@ pub struct QueryArgs<'a> {
     pub exact: bool,
     pub details: Option<::flatbuffers::WIPOffset<Details<'a>>>,
     pub fates: u8,
+    pub content_type: Option<::flatbuffers::WIPOffset<&'a str>>,
 }
 impl<'a> Default for QueryArgs<'a> {
   #[inline]
@@ -9710,6 +9704,7 @@ impl<'a> Default for QueryArgs<'a> {
       exact: false,
       details: None,
       fates: 0,
+      content_type: None,
     }
   }
 }
@@ -9792,6 +9787,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QueryBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u8>(Query::VT_FATES, fates, 0);
   }
   #[inline]
+  pub fn add_content_type(&mut self, content_type: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Query::VT_CONTENT_TYPE, content_type);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> QueryBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     QueryBuilder {
@@ -9830,6 +9829,7 @@ impl ::core::fmt::Debug for Query<'_> {
       ds.field("exact", &self.exact());
       ds.field("details", &self.details());
       ds.field("fates", &self.fates());
+      ds.field("content_type", &self.content_type());
       ds.finish()
   }
 }
@@ -10536,6 +10536,1005 @@ impl ::core::fmt::Debug for Findings<'_> {
       ds.field("next", &self.next());
       ds.field("applied", &self.applied());
       ds.field("history", &self.history());
+      ds.finish()
+  }
+}
+pub enum RouteRuleOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct RouteRule<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for RouteRule<'a> {
+  type Inner = RouteRule<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> RouteRule<'a> {
+  pub const VT_NUMBER: ::flatbuffers::VOffsetT = 4;
+  pub const VT_SENDER: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ORIGIN: ::flatbuffers::VOffsetT = 8;
+  pub const VT_PATH: ::flatbuffers::VOffsetT = 10;
+  pub const VT_CONTENT_TYPE: ::flatbuffers::VOffsetT = 12;
+  pub const VT_LABELS: ::flatbuffers::VOffsetT = 14;
+  pub const VT_MODIFIED_SINCE_MS: ::flatbuffers::VOffsetT = 16;
+  pub const VT_MODIFIED_UNTIL_MS: ::flatbuffers::VOffsetT = 18;
+  pub const VT_TO: ::flatbuffers::VOffsetT = 20;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    RouteRule { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RouteRuleArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<RouteRule<'bldr>> {
+    let mut builder = RouteRuleBuilder::new(_fbb);
+    if let Some(x) = args.modified_until_ms { builder.add_modified_until_ms(x); }
+    if let Some(x) = args.modified_since_ms { builder.add_modified_since_ms(x); }
+    if let Some(x) = args.to { builder.add_to(x); }
+    if let Some(x) = args.labels { builder.add_labels(x); }
+    if let Some(x) = args.content_type { builder.add_content_type(x); }
+    if let Some(x) = args.path { builder.add_path(x); }
+    if let Some(x) = args.origin { builder.add_origin(x); }
+    if let Some(x) = args.sender { builder.add_sender(x); }
+    builder.add_number(args.number);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn number(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(RouteRule::VT_NUMBER, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn sender(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(RouteRule::VT_SENDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn origin(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(RouteRule::VT_ORIGIN, None).unwrap()}
+  }
+  #[inline]
+  pub fn path(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(RouteRule::VT_PATH, None).unwrap()}
+  }
+  #[inline]
+  pub fn content_type(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(RouteRule::VT_CONTENT_TYPE, None).unwrap()}
+  }
+  #[inline]
+  pub fn labels(&self) -> Option<Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Details>>(RouteRule::VT_LABELS, None)}
+  }
+  #[inline]
+  pub fn modified_since_ms(&self) -> Option<i64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(RouteRule::VT_MODIFIED_SINCE_MS, None)}
+  }
+  #[inline]
+  pub fn modified_until_ms(&self) -> Option<i64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<i64>(RouteRule::VT_MODIFIED_UNTIL_MS, None)}
+  }
+  #[inline]
+  pub fn to(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(RouteRule::VT_TO, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for RouteRule<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u32>("number", Self::VT_NUMBER, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("sender", Self::VT_SENDER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("origin", Self::VT_ORIGIN, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("path", Self::VT_PATH, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("content_type", Self::VT_CONTENT_TYPE, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Details>>("labels", Self::VT_LABELS, false)?
+     .visit_field::<i64>("modified_since_ms", Self::VT_MODIFIED_SINCE_MS, false)?
+     .visit_field::<i64>("modified_until_ms", Self::VT_MODIFIED_UNTIL_MS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("to", Self::VT_TO, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RouteRuleArgs<'a> {
+    pub number: u32,
+    pub sender: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub origin: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub path: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub content_type: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub labels: Option<::flatbuffers::WIPOffset<Details<'a>>>,
+    pub modified_since_ms: Option<i64>,
+    pub modified_until_ms: Option<i64>,
+    pub to: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+}
+impl<'a> Default for RouteRuleArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RouteRuleArgs {
+      number: 0,
+      sender: None, // required field
+      origin: None, // required field
+      path: None, // required field
+      content_type: None, // required field
+      labels: None,
+      modified_since_ms: None,
+      modified_until_ms: None,
+      to: None, // required field
+    }
+  }
+}
+
+pub struct RouteRuleBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RouteRuleBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_number(&mut self, number: u32) {
+    self.fbb_.push_slot::<u32>(RouteRule::VT_NUMBER, number, 0);
+  }
+  #[inline]
+  pub fn add_sender(&mut self, sender: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(RouteRule::VT_SENDER, sender);
+  }
+  #[inline]
+  pub fn add_origin(&mut self, origin: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(RouteRule::VT_ORIGIN, origin);
+  }
+  #[inline]
+  pub fn add_path(&mut self, path: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(RouteRule::VT_PATH, path);
+  }
+  #[inline]
+  pub fn add_content_type(&mut self, content_type: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(RouteRule::VT_CONTENT_TYPE, content_type);
+  }
+  #[inline]
+  pub fn add_labels(&mut self, labels: ::flatbuffers::WIPOffset<Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Details>>(RouteRule::VT_LABELS, labels);
+  }
+  #[inline]
+  pub fn add_modified_since_ms(&mut self, modified_since_ms: i64) {
+    self.fbb_.push_slot_always::<i64>(RouteRule::VT_MODIFIED_SINCE_MS, modified_since_ms);
+  }
+  #[inline]
+  pub fn add_modified_until_ms(&mut self, modified_until_ms: i64) {
+    self.fbb_.push_slot_always::<i64>(RouteRule::VT_MODIFIED_UNTIL_MS, modified_until_ms);
+  }
+  #[inline]
+  pub fn add_to(&mut self, to: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<&'b  str>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(RouteRule::VT_TO, to);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RouteRuleBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RouteRuleBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<RouteRule<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, RouteRule::VT_SENDER,"sender");
+    self.fbb_.required(o, RouteRule::VT_ORIGIN,"origin");
+    self.fbb_.required(o, RouteRule::VT_PATH,"path");
+    self.fbb_.required(o, RouteRule::VT_CONTENT_TYPE,"content_type");
+    self.fbb_.required(o, RouteRule::VT_TO,"to");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for RouteRule<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("RouteRule");
+      ds.field("number", &self.number());
+      ds.field("sender", &self.sender());
+      ds.field("origin", &self.origin());
+      ds.field("path", &self.path());
+      ds.field("content_type", &self.content_type());
+      ds.field("labels", &self.labels());
+      ds.field("modified_since_ms", &self.modified_since_ms());
+      ds.field("modified_until_ms", &self.modified_until_ms());
+      ds.field("to", &self.to());
+      ds.finish()
+  }
+}
+pub enum RouteOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Route<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Route<'a> {
+  type Inner = Route<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Route<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RULES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_OTHERWISE: ::flatbuffers::VOffsetT = 8;
+  pub const VT_LAST_NUMBER: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Route { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RouteArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Route<'bldr>> {
+    let mut builder = RouteBuilder::new(_fbb);
+    builder.add_last_number(args.last_number);
+    if let Some(x) = args.otherwise { builder.add_otherwise(x); }
+    if let Some(x) = args.rules { builder.add_rules(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Route::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn rules(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<RouteRule<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<RouteRule>>>>(Route::VT_RULES, None).unwrap()}
+  }
+  #[inline]
+  pub fn otherwise(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Route::VT_OTHERWISE, None).unwrap()}
+  }
+  #[inline]
+  pub fn last_number(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Route::VT_LAST_NUMBER, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Route<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<RouteRule>>>>("rules", Self::VT_RULES, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("otherwise", Self::VT_OTHERWISE, true)?
+     .visit_field::<u32>("last_number", Self::VT_LAST_NUMBER, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RouteArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub rules: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<RouteRule<'a>>>>>,
+    pub otherwise: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub last_number: u32,
+}
+impl<'a> Default for RouteArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RouteArgs {
+      name: None, // required field
+      rules: None, // required field
+      otherwise: None, // required field
+      last_number: 0,
+    }
+  }
+}
+
+pub struct RouteBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RouteBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Route::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_rules(&mut self, rules: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<RouteRule<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Route::VT_RULES, rules);
+  }
+  #[inline]
+  pub fn add_otherwise(&mut self, otherwise: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<&'b  str>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Route::VT_OTHERWISE, otherwise);
+  }
+  #[inline]
+  pub fn add_last_number(&mut self, last_number: u32) {
+    self.fbb_.push_slot::<u32>(Route::VT_LAST_NUMBER, last_number, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RouteBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RouteBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Route<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Route::VT_NAME,"name");
+    self.fbb_.required(o, Route::VT_RULES,"rules");
+    self.fbb_.required(o, Route::VT_OTHERWISE,"otherwise");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Route<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Route");
+      ds.field("name", &self.name());
+      ds.field("rules", &self.rules());
+      ds.field("otherwise", &self.otherwise());
+      ds.field("last_number", &self.last_number());
+      ds.finish()
+  }
+}
+pub enum RouteSenderOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct RouteSender<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for RouteSender<'a> {
+  type Inner = RouteSender<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> RouteSender<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_LAST_MS: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    RouteSender { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RouteSenderArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<RouteSender<'bldr>> {
+    let mut builder = RouteSenderBuilder::new(_fbb);
+    builder.add_last_ms(args.last_ms);
+    builder.add_images(args.images);
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(RouteSender::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn images(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RouteSender::VT_IMAGES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn last_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RouteSender::VT_LAST_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for RouteSender<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("images", Self::VT_IMAGES, false)?
+     .visit_field::<u64>("last_ms", Self::VT_LAST_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RouteSenderArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub images: u64,
+    pub last_ms: u64,
+}
+impl<'a> Default for RouteSenderArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RouteSenderArgs {
+      name: None, // required field
+      images: 0,
+      last_ms: 0,
+    }
+  }
+}
+
+pub struct RouteSenderBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RouteSenderBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(RouteSender::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_images(&mut self, images: u64) {
+    self.fbb_.push_slot::<u64>(RouteSender::VT_IMAGES, images, 0);
+  }
+  #[inline]
+  pub fn add_last_ms(&mut self, last_ms: u64) {
+    self.fbb_.push_slot::<u64>(RouteSender::VT_LAST_MS, last_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RouteSenderBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RouteSenderBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<RouteSender<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, RouteSender::VT_NAME,"name");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for RouteSender<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("RouteSender");
+      ds.field("name", &self.name());
+      ds.field("images", &self.images());
+      ds.field("last_ms", &self.last_ms());
+      ds.finish()
+  }
+}
+pub enum RouteStatusOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct RouteStatus<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for RouteStatus<'a> {
+  type Inner = RouteStatus<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> RouteStatus<'a> {
+  pub const VT_ROUTE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_ID: ::flatbuffers::VOffsetT = 6;
+  pub const VT_REVISION: ::flatbuffers::VOffsetT = 8;
+  pub const VT_MATCHED: ::flatbuffers::VOffsetT = 10;
+  pub const VT_DEFAULTED: ::flatbuffers::VOffsetT = 12;
+  pub const VT_SENDERS: ::flatbuffers::VOffsetT = 14;
+  pub const VT_HAS_INBOX: ::flatbuffers::VOffsetT = 16;
+  pub const VT_HIDDEN: ::flatbuffers::VOffsetT = 18;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    RouteStatus { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RouteStatusArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<RouteStatus<'bldr>> {
+    let mut builder = RouteStatusBuilder::new(_fbb);
+    builder.add_defaulted(args.defaulted);
+    builder.add_revision(args.revision);
+    builder.add_id(args.id);
+    if let Some(x) = args.senders { builder.add_senders(x); }
+    if let Some(x) = args.matched { builder.add_matched(x); }
+    if let Some(x) = args.route { builder.add_route(x); }
+    builder.add_hidden(args.hidden);
+    builder.add_has_inbox(args.has_inbox);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn route(&self) -> Route<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Route>>(RouteStatus::VT_ROUTE, None).unwrap()}
+  }
+  #[inline]
+  pub fn id(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RouteStatus::VT_ID, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn revision(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RouteStatus::VT_REVISION, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn matched(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(RouteStatus::VT_MATCHED, None).unwrap()}
+  }
+  #[inline]
+  pub fn defaulted(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RouteStatus::VT_DEFAULTED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn senders(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<RouteSender<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<RouteSender>>>>(RouteStatus::VT_SENDERS, None).unwrap()}
+  }
+  #[inline]
+  pub fn has_inbox(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(RouteStatus::VT_HAS_INBOX, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn hidden(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(RouteStatus::VT_HIDDEN, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for RouteStatus<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Route>>("route", Self::VT_ROUTE, true)?
+     .visit_field::<u64>("id", Self::VT_ID, false)?
+     .visit_field::<u64>("revision", Self::VT_REVISION, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("matched", Self::VT_MATCHED, true)?
+     .visit_field::<u64>("defaulted", Self::VT_DEFAULTED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<RouteSender>>>>("senders", Self::VT_SENDERS, true)?
+     .visit_field::<bool>("has_inbox", Self::VT_HAS_INBOX, false)?
+     .visit_field::<bool>("hidden", Self::VT_HIDDEN, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RouteStatusArgs<'a> {
+    pub route: Option<::flatbuffers::WIPOffset<Route<'a>>>,
+    pub id: u64,
+    pub revision: u64,
+    pub matched: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub defaulted: u64,
+    pub senders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<RouteSender<'a>>>>>,
+    pub has_inbox: bool,
+    pub hidden: bool,
+}
+impl<'a> Default for RouteStatusArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RouteStatusArgs {
+      route: None, // required field
+      id: 0,
+      revision: 0,
+      matched: None, // required field
+      defaulted: 0,
+      senders: None, // required field
+      has_inbox: false,
+      hidden: false,
+    }
+  }
+}
+
+pub struct RouteStatusBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RouteStatusBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_route(&mut self, route: ::flatbuffers::WIPOffset<Route<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Route>>(RouteStatus::VT_ROUTE, route);
+  }
+  #[inline]
+  pub fn add_id(&mut self, id: u64) {
+    self.fbb_.push_slot::<u64>(RouteStatus::VT_ID, id, 0);
+  }
+  #[inline]
+  pub fn add_revision(&mut self, revision: u64) {
+    self.fbb_.push_slot::<u64>(RouteStatus::VT_REVISION, revision, 0);
+  }
+  #[inline]
+  pub fn add_matched(&mut self, matched: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(RouteStatus::VT_MATCHED, matched);
+  }
+  #[inline]
+  pub fn add_defaulted(&mut self, defaulted: u64) {
+    self.fbb_.push_slot::<u64>(RouteStatus::VT_DEFAULTED, defaulted, 0);
+  }
+  #[inline]
+  pub fn add_senders(&mut self, senders: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<RouteSender<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(RouteStatus::VT_SENDERS, senders);
+  }
+  #[inline]
+  pub fn add_has_inbox(&mut self, has_inbox: bool) {
+    self.fbb_.push_slot::<bool>(RouteStatus::VT_HAS_INBOX, has_inbox, false);
+  }
+  #[inline]
+  pub fn add_hidden(&mut self, hidden: bool) {
+    self.fbb_.push_slot::<bool>(RouteStatus::VT_HIDDEN, hidden, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RouteStatusBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RouteStatusBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<RouteStatus<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, RouteStatus::VT_ROUTE,"route");
+    self.fbb_.required(o, RouteStatus::VT_MATCHED,"matched");
+    self.fbb_.required(o, RouteStatus::VT_SENDERS,"senders");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for RouteStatus<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("RouteStatus");
+      ds.field("route", &self.route());
+      ds.field("id", &self.id());
+      ds.field("revision", &self.revision());
+      ds.field("matched", &self.matched());
+      ds.field("defaulted", &self.defaulted());
+      ds.field("senders", &self.senders());
+      ds.field("has_inbox", &self.has_inbox());
+      ds.field("hidden", &self.hidden());
+      ds.finish()
+  }
+}
+pub enum RoutePageOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct RoutePage<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for RoutePage<'a> {
+  type Inner = RoutePage<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> RoutePage<'a> {
+  pub const VT_REVISION: ::flatbuffers::VOffsetT = 4;
+  pub const VT_ROUTES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_NEXT: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    RoutePage { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RoutePageArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<RoutePage<'bldr>> {
+    let mut builder = RoutePageBuilder::new(_fbb);
+    builder.add_revision(args.revision);
+    if let Some(x) = args.next { builder.add_next(x); }
+    if let Some(x) = args.routes { builder.add_routes(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn revision(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RoutePage::VT_REVISION, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn routes(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<RouteStatus<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<RouteStatus>>>>(RoutePage::VT_ROUTES, None).unwrap()}
+  }
+  #[inline]
+  pub fn next(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(RoutePage::VT_NEXT, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for RoutePage<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("revision", Self::VT_REVISION, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<RouteStatus>>>>("routes", Self::VT_ROUTES, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("next", Self::VT_NEXT, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RoutePageArgs<'a> {
+    pub revision: u64,
+    pub routes: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<RouteStatus<'a>>>>>,
+    pub next: Option<::flatbuffers::WIPOffset<&'a str>>,
+}
+impl<'a> Default for RoutePageArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RoutePageArgs {
+      revision: 0,
+      routes: None, // required field
+      next: None, // required field
+    }
+  }
+}
+
+pub struct RoutePageBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RoutePageBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_revision(&mut self, revision: u64) {
+    self.fbb_.push_slot::<u64>(RoutePage::VT_REVISION, revision, 0);
+  }
+  #[inline]
+  pub fn add_routes(&mut self, routes: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<RouteStatus<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(RoutePage::VT_ROUTES, routes);
+  }
+  #[inline]
+  pub fn add_next(&mut self, next: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(RoutePage::VT_NEXT, next);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RoutePageBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RoutePageBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<RoutePage<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, RoutePage::VT_ROUTES,"routes");
+    self.fbb_.required(o, RoutePage::VT_NEXT,"next");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for RoutePage<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("RoutePage");
+      ds.field("revision", &self.revision());
+      ds.field("routes", &self.routes());
+      ds.field("next", &self.next());
+      ds.finish()
+  }
+}
+pub enum RouteChangeOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct RouteChange<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for RouteChange<'a> {
+  type Inner = RouteChange<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> RouteChange<'a> {
+  pub const VT_REVISION: ::flatbuffers::VOffsetT = 4;
+  pub const VT_ROUTE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_REMOVED: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    RouteChange { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RouteChangeArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<RouteChange<'bldr>> {
+    let mut builder = RouteChangeBuilder::new(_fbb);
+    builder.add_revision(args.revision);
+    if let Some(x) = args.route { builder.add_route(x); }
+    builder.add_removed(args.removed);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn revision(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RouteChange::VT_REVISION, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn route(&self) -> Route<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Route>>(RouteChange::VT_ROUTE, None).unwrap()}
+  }
+  #[inline]
+  pub fn removed(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(RouteChange::VT_REMOVED, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for RouteChange<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("revision", Self::VT_REVISION, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Route>>("route", Self::VT_ROUTE, true)?
+     .visit_field::<bool>("removed", Self::VT_REMOVED, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RouteChangeArgs<'a> {
+    pub revision: u64,
+    pub route: Option<::flatbuffers::WIPOffset<Route<'a>>>,
+    pub removed: bool,
+}
+impl<'a> Default for RouteChangeArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RouteChangeArgs {
+      revision: 0,
+      route: None, // required field
+      removed: false,
+    }
+  }
+}
+
+pub struct RouteChangeBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RouteChangeBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_revision(&mut self, revision: u64) {
+    self.fbb_.push_slot::<u64>(RouteChange::VT_REVISION, revision, 0);
+  }
+  #[inline]
+  pub fn add_route(&mut self, route: ::flatbuffers::WIPOffset<Route<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Route>>(RouteChange::VT_ROUTE, route);
+  }
+  #[inline]
+  pub fn add_removed(&mut self, removed: bool) {
+    self.fbb_.push_slot::<bool>(RouteChange::VT_REMOVED, removed, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RouteChangeBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RouteChangeBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<RouteChange<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, RouteChange::VT_ROUTE,"route");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for RouteChange<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("RouteChange");
+      ds.field("revision", &self.revision());
+      ds.field("route", &self.route());
+      ds.field("removed", &self.removed());
       ds.finish()
   }
 }

@@ -726,10 +726,10 @@ pub mod ask {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_REQUEST: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_REQUEST: u8 = 19;
+pub const ENUM_MAX_LEADER_REQUEST: u8 = 20;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 20] = [
+pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 21] = [
   LeaderRequest::NONE,
   LeaderRequest::Register,
   LeaderRequest::OpenSession,
@@ -750,6 +750,7 @@ pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 20] = [
   LeaderRequest::SignIn,
   LeaderRequest::ChangeHistory,
   LeaderRequest::Forward,
+  LeaderRequest::ChangeRoute,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -777,9 +778,10 @@ impl LeaderRequest {
   pub const SignIn: Self = Self(17);
   pub const ChangeHistory: Self = Self(18);
   pub const Forward: Self = Self(19);
+  pub const ChangeRoute: Self = Self(20);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 19;
+  pub const ENUM_MAX: u8 = 20;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Register,
@@ -801,6 +803,7 @@ impl LeaderRequest {
     Self::SignIn,
     Self::ChangeHistory,
     Self::Forward,
+    Self::ChangeRoute,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -825,6 +828,7 @@ impl LeaderRequest {
       Self::SignIn => Some("SignIn"),
       Self::ChangeHistory => Some("ChangeHistory"),
       Self::Forward => Some("Forward"),
+      Self::ChangeRoute => Some("ChangeRoute"),
       _ => None,
     }
   }
@@ -1269,6 +1273,7 @@ impl<'a> Intent<'a> {
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 22;
   pub const VT_AFTER: ::flatbuffers::VOffsetT = 24;
   pub const VT_INPUT: ::flatbuffers::VOffsetT = 26;
+  pub const VT_PASSES: ::flatbuffers::VOffsetT = 28;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1292,6 +1297,7 @@ impl<'a> Intent<'a> {
     if let Some(x) = args.image { builder.add_image(x); }
     if let Some(x) = args.receivers { builder.add_receivers(x); }
     if let Some(x) = args.name { builder.add_name(x); }
+    builder.add_passes(args.passes);
     builder.finish()
   }
 
@@ -1380,6 +1386,13 @@ impl<'a> Intent<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>(Intent::VT_INPUT, None)}
   }
+  #[inline]
+  pub fn passes(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Intent::VT_PASSES, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Intent<'_> {
@@ -1400,6 +1413,7 @@ impl ::flatbuffers::Verifiable for Intent<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
      .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>("input", Self::VT_INPUT, false)?
+     .visit_field::<bool>("passes", Self::VT_PASSES, false)?
      .finish();
     Ok(())
   }
@@ -1417,6 +1431,7 @@ pub struct IntentArgs<'a> {
     pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
     pub after: Option<&'a super::ids::ImageId>,
     pub input: Option<::flatbuffers::WIPOffset<super::ids::PoolPlace<'a>>>,
+    pub passes: bool,
 }
 impl<'a> Default for IntentArgs<'a> {
   #[inline]
@@ -1434,6 +1449,7 @@ impl<'a> Default for IntentArgs<'a> {
       details: None,
       after: None,
       input: None,
+      passes: false,
     }
   }
 }
@@ -1492,6 +1508,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> IntentBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::PoolPlace>>(Intent::VT_INPUT, input);
   }
   #[inline]
+  pub fn add_passes(&mut self, passes: bool) {
+    self.fbb_.push_slot::<bool>(Intent::VT_PASSES, passes, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> IntentBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     IntentBuilder {
@@ -1526,6 +1546,7 @@ impl ::core::fmt::Debug for Intent<'_> {
       ds.field("details", &self.details());
       ds.field("after", &self.after());
       ds.field("input", &self.input());
+      ds.field("passes", &self.passes());
       ds.finish()
   }
 }
@@ -3081,6 +3102,103 @@ impl ::core::fmt::Debug for SignIn<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("SignIn");
       ds.field("sign_in", &self.sign_in());
+      ds.finish()
+  }
+}
+pub enum ChangeRouteOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ChangeRoute<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ChangeRoute<'a> {
+  type Inner = ChangeRoute<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ChangeRoute<'a> {
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ChangeRoute { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ChangeRouteArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<ChangeRoute<'bldr>> {
+    let mut builder = ChangeRouteBuilder::new(_fbb);
+    if let Some(x) = args.change { builder.add_change(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn change(&self) -> super::ids::RouteChange<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::RouteChange>>(ChangeRoute::VT_CHANGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ChangeRoute<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::RouteChange>>("change", Self::VT_CHANGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ChangeRouteArgs<'a> {
+    pub change: Option<::flatbuffers::WIPOffset<super::ids::RouteChange<'a>>>,
+}
+impl<'a> Default for ChangeRouteArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ChangeRouteArgs {
+      change: None, // required field
+    }
+  }
+}
+
+pub struct ChangeRouteBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeRouteBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::RouteChange<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::RouteChange>>(ChangeRoute::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ChangeRouteBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ChangeRouteBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ChangeRoute<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, ChangeRoute::VT_CHANGE,"change");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ChangeRoute<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ChangeRoute");
+      ds.field("change", &self.change());
       ds.finish()
   }
 }
@@ -5125,6 +5243,20 @@ impl<'a> Request<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_change_route(&self) -> Option<super::ask::ChangeRoute<'a>> {
+    if self.body_type() == super::ask::LeaderRequest::ChangeRoute {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::ask::ChangeRoute::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Request<'_> {
@@ -5157,6 +5289,7 @@ impl ::flatbuffers::Verifiable for Request<'_> {
           super::ask::LeaderRequest::SignIn => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::SignIn>>("super::ask::LeaderRequest::SignIn", pos),
           super::ask::LeaderRequest::ChangeHistory => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeHistory>>("super::ask::LeaderRequest::ChangeHistory", pos),
           super::ask::LeaderRequest::Forward => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Forward>>("super::ask::LeaderRequest::Forward", pos),
+          super::ask::LeaderRequest::ChangeRoute => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeRoute>>("super::ask::LeaderRequest::ChangeRoute", pos),
           _ => Ok(()),
         }
      })?
@@ -5362,6 +5495,13 @@ impl ::core::fmt::Debug for Request<'_> {
         },
         super::ask::LeaderRequest::Forward => {
           if let Some(x) = self.body_as_forward() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::ask::LeaderRequest::ChangeRoute => {
+          if let Some(x) = self.body_as_change_route() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 33;
+pub const ENUM_MAX_RECORD_BODY: u8 = 34;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 34] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 35] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -50,6 +50,7 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 34] = [
   RecordBody::Capacity,
   RecordBody::ChangeHistory,
   RecordBody::Forward,
+  RecordBody::ChangeRoute,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -91,9 +92,10 @@ impl RecordBody {
   pub const Capacity: Self = Self(31);
   pub const ChangeHistory: Self = Self(32);
   pub const Forward: Self = Self(33);
+  pub const ChangeRoute: Self = Self(34);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 33;
+  pub const ENUM_MAX: u8 = 34;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -129,6 +131,7 @@ impl RecordBody {
     Self::Capacity,
     Self::ChangeHistory,
     Self::Forward,
+    Self::ChangeRoute,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -167,6 +170,7 @@ impl RecordBody {
       Self::Capacity => Some("Capacity"),
       Self::ChangeHistory => Some("ChangeHistory"),
       Self::Forward => Some("Forward"),
+      Self::ChangeRoute => Some("ChangeRoute"),
       _ => None,
     }
   }
@@ -742,6 +746,7 @@ impl<'a> Ready<'a> {
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 20;
   pub const VT_AFTER: ::flatbuffers::VOffsetT = 22;
   pub const VT_INPUT: ::flatbuffers::VOffsetT = 24;
+  pub const VT_ROUTED: ::flatbuffers::VOffsetT = 26;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -754,6 +759,7 @@ impl<'a> Ready<'a> {
   ) -> ::flatbuffers::WIPOffset<Ready<'bldr>> {
     let mut builder = ReadyBuilder::new(_fbb);
     builder.add_low_water(args.low_water);
+    if let Some(x) = args.routed { builder.add_routed(x); }
     if let Some(x) = args.input { builder.add_input(x); }
     if let Some(x) = args.after { builder.add_after(x); }
     if let Some(x) = args.details { builder.add_details(x); }
@@ -845,6 +851,13 @@ impl<'a> Ready<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<super::ids::InboxPlace>(Ready::VT_INPUT, None)}
   }
+  #[inline]
+  pub fn routed(&self) -> Option<Routed<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Routed>>(Ready::VT_ROUTED, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Ready<'_> {
@@ -864,6 +877,7 @@ impl ::flatbuffers::Verifiable for Ready<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
      .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
      .visit_field::<super::ids::InboxPlace>("input", Self::VT_INPUT, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Routed>>("routed", Self::VT_ROUTED, false)?
      .finish();
     Ok(())
   }
@@ -880,6 +894,7 @@ pub struct ReadyArgs<'a> {
     pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
     pub after: Option<&'a super::ids::ImageId>,
     pub input: Option<&'a super::ids::InboxPlace>,
+    pub routed: Option<::flatbuffers::WIPOffset<Routed<'a>>>,
 }
 impl<'a> Default for ReadyArgs<'a> {
   #[inline]
@@ -896,6 +911,7 @@ impl<'a> Default for ReadyArgs<'a> {
       details: None,
       after: None,
       input: None,
+      routed: None,
     }
   }
 }
@@ -950,6 +966,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReadyBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<&super::ids::InboxPlace>(Ready::VT_INPUT, input);
   }
   #[inline]
+  pub fn add_routed(&mut self, routed: ::flatbuffers::WIPOffset<Routed<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Routed>>(Ready::VT_ROUTED, routed);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReadyBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ReadyBuilder {
@@ -983,6 +1003,7 @@ impl ::core::fmt::Debug for Ready<'_> {
       ds.field("details", &self.details());
       ds.field("after", &self.after());
       ds.field("input", &self.input());
+      ds.field("routed", &self.routed());
       ds.finish()
   }
 }
@@ -3884,6 +3905,235 @@ impl ::core::fmt::Debug for Capacity<'_> {
       ds.finish()
   }
 }
+pub enum RoutedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Routed<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Routed<'a> {
+  type Inner = Routed<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Routed<'a> {
+  pub const VT_REVISION: ::flatbuffers::VOffsetT = 4;
+  pub const VT_NAMES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_MATCHED: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Routed { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RoutedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Routed<'bldr>> {
+    let mut builder = RoutedBuilder::new(_fbb);
+    builder.add_revision(args.revision);
+    if let Some(x) = args.matched { builder.add_matched(x); }
+    if let Some(x) = args.names { builder.add_names(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn revision(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Routed::VT_REVISION, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn names(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Routed::VT_NAMES, None).unwrap()}
+  }
+  #[inline]
+  pub fn matched(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Routed::VT_MATCHED, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Routed<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("revision", Self::VT_REVISION, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("names", Self::VT_NAMES, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("matched", Self::VT_MATCHED, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RoutedArgs<'a> {
+    pub revision: u64,
+    pub names: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub matched: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+}
+impl<'a> Default for RoutedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RoutedArgs {
+      revision: 0,
+      names: None, // required field
+      matched: None, // required field
+    }
+  }
+}
+
+pub struct RoutedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RoutedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_revision(&mut self, revision: u64) {
+    self.fbb_.push_slot::<u64>(Routed::VT_REVISION, revision, 0);
+  }
+  #[inline]
+  pub fn add_names(&mut self, names: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<&'b  str>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Routed::VT_NAMES, names);
+  }
+  #[inline]
+  pub fn add_matched(&mut self, matched: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Routed::VT_MATCHED, matched);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RoutedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RoutedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Routed<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Routed::VT_NAMES,"names");
+    self.fbb_.required(o, Routed::VT_MATCHED,"matched");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Routed<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Routed");
+      ds.field("revision", &self.revision());
+      ds.field("names", &self.names());
+      ds.field("matched", &self.matched());
+      ds.finish()
+  }
+}
+pub enum ChangeRouteOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ChangeRoute<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ChangeRoute<'a> {
+  type Inner = ChangeRoute<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ChangeRoute<'a> {
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ChangeRoute { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ChangeRouteArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<ChangeRoute<'bldr>> {
+    let mut builder = ChangeRouteBuilder::new(_fbb);
+    if let Some(x) = args.change { builder.add_change(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn change(&self) -> super::ids::RouteChange<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::RouteChange>>(ChangeRoute::VT_CHANGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ChangeRoute<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::RouteChange>>("change", Self::VT_CHANGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ChangeRouteArgs<'a> {
+    pub change: Option<::flatbuffers::WIPOffset<super::ids::RouteChange<'a>>>,
+}
+impl<'a> Default for ChangeRouteArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ChangeRouteArgs {
+      change: None, // required field
+    }
+  }
+}
+
+pub struct ChangeRouteBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeRouteBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::RouteChange<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::RouteChange>>(ChangeRoute::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ChangeRouteBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ChangeRouteBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ChangeRoute<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, ChangeRoute::VT_CHANGE,"change");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ChangeRoute<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ChangeRoute");
+      ds.field("change", &self.change());
+      ds.finish()
+  }
+}
 pub enum ChangeHistoryOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -4001,7 +4251,6 @@ impl<'a> Forward<'a> {
   pub const VT_SOURCE: ::flatbuffers::VOffsetT = 6;
   pub const VT_PREVIOUS: ::flatbuffers::VOffsetT = 8;
   pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 10;
-  pub const VT_FINISHES: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -4017,7 +4266,6 @@ impl<'a> Forward<'a> {
     builder.add_session(args.session);
     if let Some(x) = args.receivers { builder.add_receivers(x); }
     if let Some(x) = args.source { builder.add_source(x); }
-    builder.add_finishes(args.finishes);
     builder.finish()
   }
 
@@ -4050,13 +4298,6 @@ impl<'a> Forward<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Forward::VT_RECEIVERS, None).unwrap()}
   }
-  #[inline]
-  pub fn finishes(&self) -> bool {
-    // Safety:
-    // Created from valid Table for this object
-    // which contains a valid value in this slot
-    unsafe { self._tab.get::<bool>(Forward::VT_FINISHES, Some(false)).unwrap()}
-  }
 }
 
 impl ::flatbuffers::Verifiable for Forward<'_> {
@@ -4069,7 +4310,6 @@ impl ::flatbuffers::Verifiable for Forward<'_> {
      .visit_field::<super::ids::InboxPlace>("source", Self::VT_SOURCE, true)?
      .visit_field::<u64>("previous", Self::VT_PREVIOUS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("receivers", Self::VT_RECEIVERS, true)?
-     .visit_field::<bool>("finishes", Self::VT_FINISHES, false)?
      .finish();
     Ok(())
   }
@@ -4079,7 +4319,6 @@ pub struct ForwardArgs<'a> {
     pub source: Option<&'a super::ids::InboxPlace>,
     pub previous: u64,
     pub receivers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
-    pub finishes: bool,
 }
 impl<'a> Default for ForwardArgs<'a> {
   #[inline]
@@ -4089,7 +4328,6 @@ impl<'a> Default for ForwardArgs<'a> {
       source: None, // required field
       previous: 0,
       receivers: None, // required field
-      finishes: false,
     }
   }
 }
@@ -4116,10 +4354,6 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Forward::VT_RECEIVERS, receivers);
   }
   #[inline]
-  pub fn add_finishes(&mut self, finishes: bool) {
-    self.fbb_.push_slot::<bool>(Forward::VT_FINISHES, finishes, false);
-  }
-  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ForwardBuilder {
@@ -4143,7 +4377,6 @@ impl ::core::fmt::Debug for Forward<'_> {
       ds.field("source", &self.source());
       ds.field("previous", &self.previous());
       ds.field("receivers", &self.receivers());
-      ds.field("finishes", &self.finishes());
       ds.finish()
   }
 }
@@ -4676,6 +4909,20 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_change_route(&self) -> Option<ChangeRoute<'a>> {
+    if self.body_type() == RecordBody::ChangeRoute {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { ChangeRoute::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -4720,6 +4967,7 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::Capacity => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Capacity>>("RecordBody::Capacity", pos),
           RecordBody::ChangeHistory => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<ChangeHistory>>("RecordBody::ChangeHistory", pos),
           RecordBody::Forward => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Forward>>("RecordBody::Forward", pos),
+          RecordBody::ChangeRoute => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<ChangeRoute>>("RecordBody::ChangeRoute", pos),
           _ => Ok(()),
         }
      })?
@@ -5015,6 +5263,13 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::Forward => {
           if let Some(x) = self.body_as_forward() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::ChangeRoute => {
+          if let Some(x) = self.body_as_change_route() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

@@ -641,6 +641,7 @@ impl<'a> Head<'a> {
   pub const VT_CAPACITIES: ::flatbuffers::VOffsetT = 48;
   pub const VT_RETAIN_MS: ::flatbuffers::VOffsetT = 50;
   pub const VT_WALL_MS: ::flatbuffers::VOffsetT = 52;
+  pub const VT_ROUTES_REVISION: ::flatbuffers::VOffsetT = 54;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -652,6 +653,7 @@ impl<'a> Head<'a> {
     args: &'args HeadArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Head<'bldr>> {
     let mut builder = HeadBuilder::new(_fbb);
+    builder.add_routes_revision(args.routes_revision);
     builder.add_wall_ms(args.wall_ms);
     builder.add_retain_ms(args.retain_ms);
     builder.add_chain(args.chain);
@@ -856,6 +858,13 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Head::VT_WALL_MS, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn routes_revision(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Head::VT_ROUTES_REVISION, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -889,6 +898,7 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::Capacity>>>>("capacities", Self::VT_CAPACITIES, false)?
      .visit_field::<u64>("retain_ms", Self::VT_RETAIN_MS, false)?
      .visit_field::<u64>("wall_ms", Self::VT_WALL_MS, false)?
+     .visit_field::<u64>("routes_revision", Self::VT_ROUTES_REVISION, false)?
      .finish();
     Ok(())
   }
@@ -919,6 +929,7 @@ pub struct HeadArgs<'a> {
     pub capacities: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::Capacity<'a>>>>>,
     pub retain_ms: u64,
     pub wall_ms: u64,
+    pub routes_revision: u64,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -949,6 +960,7 @@ impl<'a> Default for HeadArgs<'a> {
       capacities: None,
       retain_ms: 0,
       wall_ms: 0,
+      routes_revision: 0,
     }
   }
 }
@@ -1059,6 +1071,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Head::VT_WALL_MS, wall_ms, 0);
   }
   #[inline]
+  pub fn add_routes_revision(&mut self, routes_revision: u64) {
+    self.fbb_.push_slot::<u64>(Head::VT_ROUTES_REVISION, routes_revision, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -1103,6 +1119,7 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("capacities", &self.capacities());
       ds.field("retain_ms", &self.retain_ms());
       ds.field("wall_ms", &self.wall_ms());
+      ds.field("routes_revision", &self.routes_revision());
       ds.finish()
   }
 }
@@ -3132,6 +3149,7 @@ impl<'a> Piece<'a> {
   pub const VT_HOLDERS: ::flatbuffers::VOffsetT = 28;
   pub const VT_DESCRIBED: ::flatbuffers::VOffsetT = 30;
   pub const VT_PAGES: ::flatbuffers::VOffsetT = 32;
+  pub const VT_ROUTE: ::flatbuffers::VOffsetT = 34;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3143,6 +3161,7 @@ impl<'a> Piece<'a> {
     args: &'args PieceArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Piece<'bldr>> {
     let mut builder = PieceBuilder::new(_fbb);
+    if let Some(x) = args.route { builder.add_route(x); }
     if let Some(x) = args.pages { builder.add_pages(x); }
     if let Some(x) = args.described { builder.add_described(x); }
     if let Some(x) = args.holders { builder.add_holders(x); }
@@ -3267,6 +3286,13 @@ impl<'a> Piece<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::PageRef>>>>(Piece::VT_PAGES, None)}
   }
+  #[inline]
+  pub fn route(&self) -> Option<super::ids::RouteStatus<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::RouteStatus>>(Piece::VT_ROUTE, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Piece<'_> {
@@ -3290,6 +3316,7 @@ impl ::flatbuffers::Verifiable for Piece<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Holders>>>>("holders", Self::VT_HOLDERS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Described>>>>("described", Self::VT_DESCRIBED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::PageRef>>>>("pages", Self::VT_PAGES, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::RouteStatus>>("route", Self::VT_ROUTE, false)?
      .finish();
     Ok(())
   }
@@ -3310,6 +3337,7 @@ pub struct PieceArgs<'a> {
     pub holders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Holders<'a>>>>>,
     pub described: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Described<'a>>>>>,
     pub pages: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::PageRef<'a>>>>>,
+    pub route: Option<::flatbuffers::WIPOffset<super::ids::RouteStatus<'a>>>,
 }
 impl<'a> Default for PieceArgs<'a> {
   #[inline]
@@ -3330,6 +3358,7 @@ impl<'a> Default for PieceArgs<'a> {
       holders: None,
       described: None,
       pages: None,
+      route: None,
     }
   }
 }
@@ -3400,6 +3429,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PieceBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_PAGES, pages);
   }
   #[inline]
+  pub fn add_route(&mut self, route: ::flatbuffers::WIPOffset<super::ids::RouteStatus<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::RouteStatus>>(Piece::VT_ROUTE, route);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PieceBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PieceBuilder {
@@ -3432,6 +3465,7 @@ impl ::core::fmt::Debug for Piece<'_> {
       ds.field("holders", &self.holders());
       ds.field("described", &self.described());
       ds.field("pages", &self.pages());
+      ds.field("route", &self.route());
       ds.finish()
   }
 }

@@ -24,7 +24,6 @@ pub(super) fn forwarding() -> Forwarding {
         inbox: InboxId(4),
         places: vec![InboxSeq(6), InboxSeq(8)],
         receivers: vec!["review".into()],
-        finishes: true,
     }
 }
 
@@ -46,7 +45,6 @@ pub(super) fn records() -> impl Iterator<Item = RecordBody> {
         source: (InboxId(4), InboxSeq(8)),
         previous: InboxSeq(6),
         receivers: vec!["review".into()],
-        finishes: true,
     };
     changes.into_iter().map(RecordBody::ChangeHistory).chain([RecordBody::Forward(forward)])
 }

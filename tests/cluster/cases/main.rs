@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod addresses;
+mod archives;
 mod basics;
 mod capacity;
 mod crashes;
@@ -27,6 +28,7 @@ mod majority;
 mod members;
 mod mistakes;
 mod one_address;
+mod outputs;
 mod pauses;
 mod pools;
 mod receiving;
@@ -35,11 +37,13 @@ mod remedies;
 mod repair;
 mod repeats;
 mod retries;
+mod routes;
 mod salvage;
 mod seals;
 mod sending;
 mod servers;
 mod setup;
+mod sidecars;
 mod slow;
 mod snapshots;
 mod stalls;

@@ -83,6 +83,7 @@ fn attempt_on(connection: &mut Connection, id: ClusterId, image: ImageId, receiv
         seals: 0,
         after: None,
         input: None,
+        passes: false,
     };
     connection.send(&ClientRequest::Begin(begin), &[]).unwrap();
     connection.flush().unwrap();
@@ -204,6 +205,7 @@ fn upload_to_a_name_that_is_unregistered_is_refused_at_once_and_stays_refused() 
         seals: 0,
         after: None,
         input: None,
+        passes: false,
     };
     let announce = |connection: &mut Connection| {
         connection.send(&ClientRequest::Begin(begin.clone()), &[]).unwrap();

@@ -187,6 +187,7 @@ fn begin(session: u64, key: u128, sequence: u64, receiver: String, cluster: Clus
         seals: 0,
         after: None,
         input: None,
+        passes: false,
     })
 }
 

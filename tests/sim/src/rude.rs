@@ -177,6 +177,7 @@ impl Rude {
             seals: 0,
             after: None,
             input: None,
+            passes: false,
         })
     }
 

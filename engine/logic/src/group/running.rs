@@ -329,6 +329,7 @@ impl Running {
     /// Applies a committed entry, and tells everyone whom it concerns. Returns whether the view may have changed.
     fn apply_entry(&mut self, cx: &mut Context<'_>, entry: &Committed, audience: &mut Audience) -> bool {
         let pools = self.state.pools().len();
+        let routes = self.state.routes_revision();
         let applied = apply(&mut self.state, entry.index, entry.data()).unwrap_or_else(|error| {
             cx.out.push(Effect::Fatal { text: error.text });
             None
@@ -355,6 +356,7 @@ impl Running {
         self.end_if_outdated(cx);
         matches!(outcome, Outcome::Founded | Outcome::RingChanged | Outcome::Changed | Outcome::Removed(_))
             || self.state.pools().len() != pools
+            || self.state.routes_revision() != routes
     }
 
     /// Adds the nodes that must hear of this commit at once. Of the frequent records, those are only the homes of the
@@ -523,6 +525,7 @@ impl Running {
             && Arc::ptr_eq(&known.links, self.state.links())
             && Arc::ptr_eq(&known.grants, self.state.grants())
             && Arc::ptr_eq(&known.capacities, self.state.capacities())
+            && Arc::ptr_eq(&known.routes, self.state.routes())
             && Arc::ptr_eq(&known.pools, self.state.pools())
             && Arc::ptr_eq(&known.revoking, self.revoking.keys());
         (!is_known).then(|| View {
@@ -541,6 +544,7 @@ impl Running {
             grants: Arc::clone(self.state.grants()),
             terms: Arc::clone(self.state.terms()),
             capacities: Arc::clone(self.state.capacities()),
+            routes: Arc::clone(self.state.routes()),
             pools: Arc::clone(self.state.pools()),
             revoking: Arc::clone(self.revoking.keys()),
             shut_out: known.shut_out.clone(),

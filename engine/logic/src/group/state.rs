@@ -6,6 +6,7 @@
 //!
 //! Images, their places and sessions are rows of packed tables. Descriptions go to disk, and applying a record never reads it.
 
+mod addressing;
 mod attempts;
 mod budget;
 mod chain;
@@ -35,6 +36,7 @@ mod rebuild;
 mod rebuild_pages;
 mod retained_rows;
 mod retention;
+mod routes;
 mod scan;
 mod search;
 mod session_rows;
@@ -61,12 +63,13 @@ use proto::ring::{Member, Ring};
 use proto::snapshot::{Down, Reported};
 use proto::versions::Version;
 
+pub use self::addressing::Addressed;
 pub use self::chain::{Chain, Likeness};
 pub use self::copies::Wanting;
 pub(crate) use self::descriptions::{Descriptions, TextPage};
 use self::frozen::Frozen;
 use self::image_rows::{ImageRows, LEFT};
-use self::items::{Holders, Inbox, Postponements, ReadyState, Receivers, Slips};
+use self::items::{Holders, Inbox, Postponements, ReadyState, Receivers, RouteTable, Slips};
 pub use self::links::text_of_unknown;
 pub use self::memory::{Remembered, StoredImage};
 use self::pool_items::{Deleted, Outs, Place};
@@ -104,7 +107,7 @@ pub enum Outcome {
     Ready(Vec<InboxId>),
     /// The same for a result. Its input is gone, and perhaps nobody waits for that one's record any more.
     Result(Vec<InboxId>, Vec<Freed>),
-    /// What a change of an inbox did or why it could not, and the records that nobody waits for any more.
+    /// What a change of an inbox or a route did or why it could not, and the records that nobody waits for any more.
     Inbox(Result<InboxChanged, (Refusal, String)>, Vec<Freed>),
     /// What a change of history did, the inboxes that have lost waiting images, and the bytes that nobody needs any more.
     History(InboxChanged, Vec<InboxId>, Vec<Freed>),
@@ -204,6 +207,7 @@ pub struct State {
     deleted: Deleted,
     postponed: Postponements,
     outs: Outs,
+    routes: RouteTable,
     slips: Slips,
     sessions: SessionRows,
     readies: ImageRows,
@@ -232,6 +236,10 @@ impl State {
             RecordBody::Genesis { cluster, members, copies, image_bytes_max, is_new } => {
                 self.is_new |= *is_new && self.cluster == ClusterId::UNKNOWN;
                 self.found(index, *cluster, members, *copies, *image_bytes_max)
+            }
+            RecordBody::ChangeRoute(change) => self.change_route(index, change),
+            RecordBody::Register { name, seal } if let Err(fault) = self.check_registration(name, seal) => {
+                Outcome::Inbox(Err(fault), Vec::new())
             }
             RecordBody::Register { name, seal } => Outcome::Registered(self.register(index, name, seal)),
             RecordBody::ChangeInbox(change, worker) => self.change_inbox(index, change, worker.as_deref()),

@@ -79,6 +79,7 @@ impl Feed {
             origin: None,
             after: None,
             input: None,
+            routed: None,
         }));
         match outcome {
             Outcome::Ready(ready) => ready.len(),

@@ -298,6 +298,7 @@ fn image_without_room_is_withdrawn_once() {
         seals: 0,
         after: None,
         input: None,
+        passes: false,
     };
     home.client(ClientRequest::Begin(begin));
     let from = Address { node: NodeId(1), core: CoreId(1) };

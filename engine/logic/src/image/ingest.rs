@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use proto::client::{Begin, ChunkHead, ClientReply};
 use proto::error::Refusal;
 use proto::ids::{Address, ImageId, NodeId, ObjectId, RequestId};
+use proto::limits::RECEIVERS_MAX;
 use proto::links::{self, Origin};
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::ring::Member;
@@ -51,7 +52,8 @@ struct Passing {
     conn: ConnId,
     displaced: Vec<ConnId>, // they announced the same image before; the newest ones hear its outcome, too
     begin: Begin,
-    request: RequestId, // to the leader
+    inboxes: Option<Vec<String>>, // if it names a route
+    request: RequestId,           // to the leader
     targets: Vec<Target>,
     full: Vec<NodeId>,  // nodes without room for it
     received_end: u64,  // what the client has sent in order
@@ -144,9 +146,11 @@ impl Ingest {
             return cx.out.push(Effect::ClientRest { conn });
         }
         // The leader must not hear of an input that this key may not touch.
-        let without_input = fault.as_ref().map(|_| Begin { input: None, ..begin.clone() });
+        let without_input = fault.as_ref().map(|_| Begin { input: None, passes: false, ..begin.clone() });
         let (request, resumes) = (ask_leader(cx, without_input.as_ref().unwrap_or(&begin)), begin.resumes);
-        let is_spread = self.is_spread(cx, &begin);
+        let inboxes = inboxes_of(cx, &begin);
+        let is_spread = self.is_spread(cx, &inboxes.as_ref().unwrap_or(&begin.receivers)[0], &begin.sender);
+        let received_end = if begin.passes { begin.fingerprint.length } else { 0 };
         let mut passing = Passing {
             conn,
             displaced: Vec::new(),
@@ -155,7 +159,8 @@ impl Ingest {
             request,
             targets: Vec::new(),
             full: Vec::new(),
-            received_end: 0,
+            inboxes,
+            received_end,
             told_end: 0,
             owes_answer: false,
             is_withdrawn: false,
@@ -186,7 +191,7 @@ impl Ingest {
             passing.received_end += u64::from(body.length);
             passing.turn_us = cx.now.mono_us;
             let (fingerprint, crc32) = (passing.begin.fingerprint, body.crc32);
-            let leaves = passing.begin.receivers.iter().any(|name| links::is_remote(name));
+            let leaves = passing.receivers().iter().any(|name| links::is_remote(name));
             for target in &mut passing.targets {
                 target.news_us = cx.now.mono_us;
                 if target.stored_end >= offset {
@@ -277,7 +282,10 @@ impl Ingest {
                 let passing = self.uploads.remove(&image).expect("looked at above");
                 passing.note_time(cx, &mut self.rivals);
                 shares.on_good(passing.payer);
-                shares.on_accepted(passing.payer, passing.begin.fingerprint.length);
+                shares.on_accepted(
+                    passing.payer,
+                    if passing.begin.passes { 0 } else { passing.begin.fingerprint.length },
+                );
                 passing.finish(cx, ClientReply::Accepted { image, records: vec![index], holders, full });
             }
             Answer::Other(LeaderAnswer::Refused { refusal, text }) => {
@@ -296,7 +304,7 @@ impl Ingest {
     /// Bytes that each client has under way.
     pub fn under_way(&self) -> BTreeMap<Payer, u64> {
         let mut bytes = BTreeMap::new();
-        self.uploads.values().for_each(|passing| *bytes.entry(passing.payer).or_default() += passing.received_end);
+        self.uploads.values().for_each(|passing| *bytes.entry(passing.payer).or_default() += passing.bytes());
         bytes
     }
 
@@ -311,7 +319,7 @@ impl Ingest {
         self.uploads.retain(|_, passing| {
             passing.displaced.retain(|other| *other != conn);
             if passing.conn == conn {
-                shares.on_abandoned(passing.payer, passing.received_end);
+                shares.on_abandoned(passing.payer, passing.bytes());
                 cx.requests.forget(passing.request);
             }
             passing.conn != conn
@@ -373,8 +381,8 @@ impl Ingest {
     }
 
     /// Whether an image is placed by its id, and not at the home of its first receiver.
-    fn is_spread(&self, cx: &Context<'_>, begin: &Begin) -> bool {
-        let queue = links::queue_of(&begin.receivers[0], &begin.sender);
+    fn is_spread(&self, cx: &Context<'_>, receiver: &str, sender: &str) -> bool {
+        let queue = links::queue_of(receiver, sender);
         let home = cx.view.ring.home(&queue);
         home.is_some_and(|home| {
             fill_of(&cx.view.capacities, home.node) > Fill::Low || self.crowding.is_behind(home.core_for(&queue))
@@ -397,6 +405,16 @@ impl Ingest {
 }
 
 impl Passing {
+    /// Those by whose homes it is placed.
+    fn receivers(&self) -> &[String] {
+        self.inboxes.as_ref().unwrap_or(&self.begin.receivers)
+    }
+
+    /// What the client has uploaded.
+    fn bytes(&self) -> u64 {
+        if self.begin.passes { 0 } else { self.received_end }
+    }
+
     /// Tells the outcome. Otherwise a displaced connection would wait for seconds before it asks again.
     fn finish(self, cx: &mut Context<'_>, outcome: ClientReply) {
         self.displaced.into_iter().for_each(|conn| cx.reply(conn, outcome.clone()));
@@ -406,9 +424,9 @@ impl Passing {
     /// Takes further holders until there are as many as make the image accepted: the homes of the receivers first, then
     /// the next nodes on the ring after the first home. They are in different zones if possible.
     fn recruit(&mut self, cx: &mut Context<'_>, rivals: &Rivals) {
-        let copies = if self.is_withdrawn { 0 } else { usize::from(cx.view.copies) };
+        let copies = if self.is_withdrawn || self.begin.passes { 0 } else { usize::from(cx.view.copies) };
         let ring = &cx.view.ring;
-        for receiver in &self.begin.receivers {
+        for receiver in self.inboxes.as_ref().unwrap_or(&self.begin.receivers) {
             if self.targets.len() >= copies {
                 return;
             }
@@ -456,7 +474,7 @@ impl Passing {
 
     /// Another node beside `holders` that is not known to be slow. Speed is no reason to put two copies into one zone.
     fn next_prompt(&self, cx: &Context<'_>, rivals: &Rivals, holders: &[NodeId]) -> Option<Address> {
-        let (ring, queue) = (&cx.view.ring, self.queue_of(cx, &self.begin.receivers[0]));
+        let (ring, queue) = (&cx.view.ring, self.queue_of(cx, &self.receivers()[0]));
         let is_new = |member: &Member| self.targets.iter().all(|target| target.address.node != member.node);
         let is_good = |member: &Member| member.weight > 0 && is_new(member) && self.is_prompt(cx, rivals, member);
         let member = next_with_room((ring, &cx.view.capacities), &queue, holders, is_good)
@@ -477,7 +495,7 @@ impl Passing {
     }
 
     fn next_holder_of(&self, cx: &Context<'_>, is_free: impl Fn(&Member) -> bool) -> Option<Address> {
-        let queue = self.queue_of(cx, &self.begin.receivers[0]);
+        let queue = self.queue_of(cx, &self.receivers()[0]);
         let member = next_with_room((&cx.view.ring, &cx.view.capacities), &queue, &self.nodes(), is_free)?;
         Some(member.core_for(&queue))
     }
@@ -492,6 +510,12 @@ impl Passing {
 
     /// Asks all holders from where the client is to continue.
     fn resume(&mut self, cx: &mut Context<'_>) {
+        if self.begin.passes {
+            return cx.reply(
+                self.conn,
+                ClientReply::BeginAnswer { image: self.begin.image, resume_from: self.received_end },
+            );
+        }
         self.owes_answer = true;
         (0..self.targets.len()).for_each(|position| self.ask(cx, position));
     }
@@ -609,6 +633,20 @@ impl Passing {
     }
 }
 
+/// The inboxes to which routes will probably send an image. The leader decides, and a wrong guess only costs a hop.
+fn inboxes_of(cx: &Context<'_>, begin: &Begin) -> Option<Vec<String>> {
+    let routes = &cx.view.routes;
+    if begin.passes || !begin.receivers.iter().any(|name| routes.contains_key(name)) {
+        return None;
+    }
+    let all = begin.receivers.iter().flat_map(|name| match routes.get(name) {
+        Some(route) => route.choose(&begin.sender, &begin.description).targets,
+        None => vec![name.as_str()],
+    });
+    let inboxes: Vec<String> = all.take(RECEIVERS_MAX).map(str::to_owned).collect();
+    (!inboxes.is_empty()).then_some(inboxes)
+}
+
 fn ask_leader(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
     let Begin { image, low_water, fingerprint, .. } = *begin;
     let (description, receivers) = (begin.description.clone(), begin.receivers.clone());
@@ -624,6 +662,7 @@ fn ask_leader(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
         seals: begin.seals,
         after: begin.after,
         input: begin.input.clone(),
+        passes: begin.passes,
     });
     cx.requests.ask(cx.me, cx.now, Purpose::Image(ObjectId { image, fingerprint }), intent, cx.out)
 }
@@ -653,6 +692,14 @@ fn check(cx: &Context<'_>, begin: &Begin) -> Option<(Refusal, String)> {
 }
 
 fn is_same(one: &Begin, other: &Begin) -> bool {
-    (one.image, one.fingerprint, &one.description, &one.receivers, one.origin, &one.input)
-        == (other.image, other.fingerprint, &other.description, &other.receivers, other.origin, &other.input)
+    (one.image, one.fingerprint, &one.description, &one.receivers, one.origin, &one.input, one.passes)
+        == (
+            other.image,
+            other.fingerprint,
+            &other.description,
+            &other.receivers,
+            other.origin,
+            &other.input,
+            other.passes,
+        )
 }

@@ -160,7 +160,6 @@ fn forwarding_needs_the_source_and_receivers_may_only_undo() {
             inbox: InboxId(7),
             places: Vec::new(),
             receivers: names(&[to]),
-            finishes: false,
         };
         fault(grant, ClientRequest::Forward { request: RequestId(1), forwarding }.class().right).is_none()
     };

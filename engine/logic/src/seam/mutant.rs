@@ -276,6 +276,20 @@ mutants! {
     TimesAscend = "times-ascend",
     /// A receiver erases an image for all others, too (P10).
     EraseInOtherInboxes = "erase-in-other-inboxes",
+    /// An image follows rules that have changed since the leader read them (P2).
+    OutdatedRoute = "outdated-route",
+    /// An image reaches only an inbox whose name a route has taken meanwhile (P2).
+    TakeOverLags = "take-over-lags",
+    /// A retry is known by the inboxes that a route chose (P2).
+    RetryByTargets = "retry-by-targets",
+    /// A route leaves out a target that is full (P1).
+    FullTargetSkipped = "full-target-skipped",
+    /// The target of a route is unregistered, or gets a public key (P5).
+    TargetUnprotected = "target-unprotected",
+    /// An inbox whose name a route takes does not become its default (P8).
+    TakeOverWithoutDefault = "take-over-without-default",
+    /// A late change of a route undoes a newer one (P8).
+    LateRouteChange = "late-route-change",
     /// The connections of a revoked key stay open.
     RevokedStaysConnected = "revoked-stays-connected",
 }

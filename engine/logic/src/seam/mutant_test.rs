@@ -58,6 +58,7 @@ fn ready(sequence: u64, receivers: &[InboxId]) -> RecordBody {
         origin: None,
         after: None,
         input: None,
+        routed: None,
     })
 }
 
@@ -84,6 +85,7 @@ fn intent(key: u128) -> Intent {
         seals: 0,
         after: None,
         input: None,
+        passes: false,
     }
 }
 

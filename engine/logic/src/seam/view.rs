@@ -9,9 +9,12 @@ use proto::guide::{Contact, Guide};
 use proto::ids::{ClusterId, Incarnation, NodeId};
 use proto::links::Link;
 use proto::ring::{Member, Ring};
+use proto::routes::Route;
 use proto::terms::Terms;
 use proto::versions::Version;
 
+/// The routes, by name.
+pub type Routes = BTreeMap<String, Arc<Route>>;
 /// What each key allows.
 pub type Grants = BTreeMap<KeyId, Arc<Grant>>;
 /// Of the keys that have any. They change only together with the grants.
@@ -45,6 +48,8 @@ pub struct View {
     pub log_growth_bytes: u64,
     /// The clusters to which this one sends images.
     pub links: Arc<Vec<Link>>,
+    /// The routes, by which images are placed.
+    pub routes: Arc<Routes>,
     /// What keys allow.
     pub grants: Arc<Grants>,
     /// Which keys are restricted or derived.

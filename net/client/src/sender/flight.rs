@@ -12,9 +12,8 @@
 use proto::description::Description;
 use proto::ids::ImageId;
 use proto::limits::CHUNK_BYTES_MAX;
-use proto::pools::PoolPlace;
 
-use crate::sender::{ImageJob, Keyed};
+use crate::sender::{ImageJob, Input, Keyed};
 use crate::session::Trouble;
 
 const CHUNK: u64 = CHUNK_BYTES_MAX as u64;
@@ -54,7 +53,7 @@ pub(super) struct Flight {
     pub(super) description: Description,
     pub(super) image: ImageId,
     pub(super) keyed: Option<Keyed>,
-    pub(super) input: Option<Box<PoolPlace>>,
+    pub(super) input: Option<Input>,
     pub(super) is_decided: bool, // before it was begun here, so it gets its answer without its bytes
     stage: Stage,
     sent_end: u64,     // <= length; end of the bytes sent on this link
@@ -100,6 +99,11 @@ impl Flight {
         self.job.fingerprint.length
     }
 
+    /// Whether the cluster has its bytes already.
+    pub(super) fn passes(&self) -> bool {
+        self.input.as_ref().is_some_and(|input| input.is_passed)
+    }
+
     /// Whether it keeps its order by naming the image before it.
     pub(super) fn is_chained(&self) -> bool {
         self.keyed.is_some_and(|keyed| !keyed.is_recall)
@@ -111,7 +115,7 @@ impl Flight {
 
     /// The next piece to send: offset and length.
     pub(super) fn next_chunk(&self) -> Option<(u64, u64)> {
-        if self.stage != Stage::Sending || self.sent_end == self.length() {
+        if self.stage != Stage::Sending || self.sent_end == self.length() || self.passes() {
             return None;
         }
         Some((self.sent_end, (self.length() - self.sent_end).min(CHUNK)))

@@ -24,7 +24,6 @@ use proto::ids::{ClusterId, ImageId, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, RECEIVERS_MAX, SESSION_WINDOW};
 use proto::links::queue_of;
 use proto::name::{NameError, check_file_name, check_name, check_receiver};
-use proto::pools::PoolPlace;
 use proto::versions::Version;
 
 use crate::limits::{
@@ -35,7 +34,7 @@ use crate::line::{Line, LineEvent};
 use crate::replies::replies_of;
 use crate::sender::flight::{Flight, Moved, Stage};
 use crate::sender::openings::{Opening, Openings};
-use crate::sender::{ImageJob, Keyed, SenderEvent, SenderInput};
+use crate::sender::{ImageJob, Input, Keyed, SenderEvent, SenderInput};
 use crate::session::{Action, Key, LinkId, Routing, SessionFailure, SessionOptions, Welcome};
 use crate::troubles::Troubles;
 
@@ -81,7 +80,7 @@ struct Waiting {
     job: ImageJob,
     description: Description,
     keyed: Option<Keyed>,
-    input: Option<Box<PoolPlace>>,
+    input: Option<Input>,
     since: u64,
     is_worth_moving: bool, // to the home of its receiver
 }
@@ -151,8 +150,11 @@ impl SenderSession {
             SenderInput::Tick => self.tick_at = now_us,
             SenderInput::Submit(job) => self.on_submit(now_us, (job, Details::default(), None), None, actions),
             SenderInput::SubmitWith(job, details) => self.on_submit(now_us, (job, details, None), None, actions),
-            SenderInput::SubmitResult(job, details, input) => {
-                self.on_submit(now_us, (job, details, None), Some(input), actions)
+            SenderInput::SubmitPass(job, details, place) => {
+                self.on_submit(now_us, (job, details, None), Some(Input { place, is_passed: true }), actions)
+            }
+            SenderInput::SubmitResult(job, details, place) => {
+                self.on_submit(now_us, (job, details, None), Some(Input { place, is_passed: false }), actions)
             }
             SenderInput::SubmitKeyed(job, details, keyed) => {
                 self.on_submit(now_us, (job, details, Some(keyed)), None, actions)
@@ -274,7 +276,7 @@ impl SenderSession {
         &mut self,
         now_us: u64,
         (job, details, keyed): (ImageJob, Details, Option<Keyed>),
-        input: Option<Box<PoolPlace>>,
+        input: Option<Input>,
         actions: &mut Actions,
     ) {
         if self.keys.contains_key(&job.key) {
@@ -708,7 +710,8 @@ impl SenderSession {
             origin: None,
             seals: job.seals,
             after: flight.is_chained().then(before).flatten().map(|(_, earlier)| earlier.image),
-            input: input.clone(),
+            input: input.as_ref().map(|input| input.place.clone()),
+            passes: flight.passes(),
         };
         actions.push(Action::Send { link: up.link, request: ClientRequest::Begin(begin) });
     }

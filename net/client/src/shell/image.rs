@@ -9,6 +9,7 @@ use proto::pools::PoolPlace;
 
 use crate::error::SendError;
 use crate::file_name::file_hint;
+use crate::sender::Input;
 use crate::shell::identity::{OpenKey, Track};
 use crate::shell::source::{FileSource, ImageSource, MemorySource};
 
@@ -38,7 +39,7 @@ pub(super) enum Identity {
     Key(String),
     OpenKey(OpenKey),
     Track(Track),
-    Result(PoolPlace),
+    Result(Input),
 }
 
 impl Image {
@@ -71,6 +72,13 @@ impl Image {
             tracing::warn!(?path, ?hint, "the file's name is not UTF-8, so it is sent under another");
         }
         Ok(Image::new(Arc::new(source)).description(Description::named(&hint)))
+    }
+
+    /// An image of a pool as its own result, with a new `description`. No bytes are sent or stored, so its receivers must have the pool's
+    /// public key, if any. A `Worker` does that for a program.
+    pub fn passed_on(input: PoolPlace, fingerprint: Fingerprint) -> Image {
+        let input = Input { place: input.into(), is_passed: true };
+        Image::from_bytes(Vec::new(), "").fingerprint(fingerprint).known_by(Identity::Result(input))
     }
 
     /// Adds receivers.
@@ -117,7 +125,7 @@ impl Image {
 
     /// It is the result of an image of a pool, which the same commit finishes. A `Worker` does that for a program.
     pub fn result_of(self, input: PoolPlace) -> Image {
-        self.known_by(Identity::Result(input))
+        self.known_by(Identity::Result(Input { place: input.into(), is_passed: false }))
     }
 
     /// Whether a second try after a refusal would have other bytes and another id.

@@ -34,6 +34,7 @@ mod record;
 mod repeats;
 pub(crate) mod replay;
 mod requests;
+mod routes;
 mod runtime;
 mod sealing;
 pub mod sender;

@@ -39,13 +39,7 @@ impl Forward {
             inbox: source.inbox,
             places: Vec::new(),
             receivers,
-            finishes: false,
         })
-    }
-
-    /// The source is a pool, and each forward is the result that finishes its image. One that is finished already counts as missing.
-    pub fn finishing(self) -> Forward {
-        Forward(Forwarding { finishes: true, key: self.0.key ^ 1, ..self.0 })
     }
 }
 

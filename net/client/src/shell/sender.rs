@@ -20,7 +20,6 @@ use proto::checksum::session_key;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
 use proto::limits::SEQUENCE_MAX;
-use proto::pools::PoolPlace;
 use proto::tracks::track_secret;
 use proto::versions::Version;
 
@@ -28,7 +27,7 @@ use self::driver::{Command, Driver, Upload};
 pub use self::pending::{PendingImage, Receipt};
 use self::shared::Shared;
 use crate::error::{ClientError, SendError};
-use crate::sender::{ImageJob, Keyed, SenderSession, too_large};
+use crate::sender::{ImageJob, Input, Keyed, SenderSession, too_large};
 use crate::session::Key;
 use crate::shell::enabling::Enabling;
 pub use crate::shell::identity::{OpenKey, PendingKey, PendingTrack, Track, TrackState};
@@ -219,6 +218,11 @@ impl AsyncSender {
         Ok(self.has_enabled(Version::DETAILS).await? || !self.sealing().seals_of(receivers).await?.is_empty())
     }
 
+    /// Whether all nodes run a version that takes `Image::passed_on`.
+    pub async fn can_pass(&self) -> Result<bool, SendError> {
+        self.has_enabled(Version::ROUTES).await
+    }
+
     /// A function that tells whether bytes have moved on a slow line since it was last called. There, a whole chunk may take minutes,
     /// and only whole chunks count as progress of an image.
     pub fn watch_line(&self) -> impl FnMut() -> bool + Send + 'static {
@@ -293,7 +297,7 @@ impl AsyncSender {
 
     async fn hand_over(&self, image: Image, numbering: Numbering) -> Result<PendingImage, SendError> {
         let (keyed, secret, input) = match numbering {
-            Numbering::Session(input) => (None, None, input.map(Box::new)),
+            Numbering::Session(input) => (None, None, input),
             Numbering::Key(keyed) => (Some(keyed), Some(keyed.secret), None),
             Numbering::Track(keyed) => (Some(keyed), None, None),
         };
@@ -305,6 +309,12 @@ impl AsyncSender {
         // An older node would accept the result, and leave its input.
         if input.is_some() && !self.has_enabled(Version::POOLS).await? {
             return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text: TEXT_OF_NO_POOLS.to_owned() });
+        }
+        if input.as_ref().is_some_and(|input| input.is_passed) && !self.can_pass().await? {
+            let text =
+                "passing an image on needs a newer version on all nodes: upgrade those that `helio status` names"
+                    .to_owned();
+            return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text });
         }
         self.shared.take_room().await?;
         let Outgoing { fingerprint, seals, .. } = image;
@@ -325,7 +335,7 @@ impl AsyncSender {
 /// Where an image's id comes from.
 enum Numbering {
     /// With the input whose result it is.
-    Session(Option<PoolPlace>),
+    Session(Option<Input>),
     Key(Keyed),
     Track(Keyed),
 }

@@ -414,6 +414,8 @@ impl Connection {
             | ClientRequest::Histories { .. }
             | ClientRequest::ChangeHistory { .. }
             | ClientRequest::Forward { .. }
+            | ClientRequest::Routes { .. }
+            | ClientRequest::ChangeRoute { .. }
             | ClientRequest::Restrict { .. }
             | ClientRequest::SignIn { .. }
             | ClientRequest::GiveUp { .. }

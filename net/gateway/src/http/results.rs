@@ -2,28 +2,22 @@
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
-mod sessions;
-
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use client::shell::worker::description_of_result;
-use client::{ClientError, Description, Details, DetailsError, Forward, Forwarded};
-use proto::error::Refusal;
-use proto::history::FORWARD_RECEIVERS_MAX;
-use proto::ids::{ImageId, InboxSeq, Sequence};
-use proto::inboxes::{InboxStatus, WaitingImage};
+use client::{Description, Details, DetailsError};
+use proto::ids::InboxSeq;
+use proto::inboxes::WaitingImage;
 use proto::pools::PoolPlace;
 use serde::Deserialize;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::sessions::Session;
 use crate::http::pools::Pool;
 use crate::http::send::{Receipt, read_picture};
 use crate::shared::body::content::Content;
@@ -37,7 +31,7 @@ use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::reader::Reader;
 use crate::shared::spool::{self, Spool, Spooled};
 use crate::shared::viewer::{Meant, Viewer};
-use crate::shared::way::{Sending, Way, check_from, receivers_of};
+use crate::shared::way::{Sending, Way};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -128,10 +122,7 @@ async fn forward(
 ) -> Result<(StatusCode, Json<Receipt>), Problem> {
     let caller = door.callers.of(callers::token(&headers)?)?;
     let input = Input::find(caller, path, &address).await?;
-    match input.forward(&address).await? {
-        Some(forwarded) => Ok((StatusCode::CREATED, Json(input.receipt_of_forward(&forwarded, &notes)))),
-        None => copy(&door, input, address, notes).await,
-    }
+    copy(&door, input, address, notes).await
 }
 
 /// Sends the bytes of an image as its result.
@@ -180,45 +171,6 @@ impl Input {
         let mut viewer = Viewer { caller, name: name.clone(), meant };
         let image = viewer.find(place).await?.ok_or_else(|| gone(InboxSeq(place)))?;
         Ok(Input { viewer, place: PoolPlace { name, inbox, place: InboxSeq(place) }, image })
-    }
-
-    /// Makes the image its own result. `None` if its bytes must be copied.
-    async fn forward(&self, address: &Address) -> Result<Option<Forwarded>, Problem> {
-        check_from(&address.from)?;
-        let receivers = receivers_of(&address.to)?;
-        if self.image.is_damaged {
-            return Err(Problem::new(StatusCode::GONE, "no node has the image's bytes any more: delete it"));
-        }
-        if receivers.len() > FORWARD_RECEIVERS_MAX {
-            return Ok(None);
-        }
-        let PoolPlace { name, inbox, place } = self.place.clone();
-        let pool = InboxStatus { name, inbox, ..InboxStatus::default() };
-        let session = Session::take(format!("{} {} {}", address.inbox, address.from, receivers.join(",")), place)?;
-        let forward = Forward::new(&pool, &address.from, receivers, &session.key).finishing();
-        let outcome = self.viewer.caller.client()?.forward(&forward, &[place]).await;
-        match outcome {
-            Err(ClientError::Refused { .. }) => session.give_back_unused(),
-            _ => session.give_back(),
-        }
-        match outcome {
-            Ok(forwarded) if forwarded.upto == place => Ok(Some(forwarded)),
-            Ok(_) => Err(gone(place)),
-            Err(ClientError::Refused { refusal: Refusal::VersionUnsupported | Refusal::WrongSeal, .. }) => Ok(None),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    fn receipt_of_forward(self, forwarded: &Forwarded, notes: &Notes) -> Receipt {
-        let receipt = client::Receipt {
-            image: ImageId { session: forwarded.session, sequence: Sequence(forwarded.upto.0) },
-            fingerprint: self.image.fingerprint,
-            index: forwarded.record,
-            records: vec![forwarded.record],
-            holders: Vec::new(),
-            elapsed: Duration::ZERO,
-        };
-        Receipt::of(&receipt, self.image.name, notes)
     }
 
     /// The cluster takes new bytes only as the result of an image that was leased, and would call any other one gone.

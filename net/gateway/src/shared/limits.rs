@@ -125,8 +125,6 @@ pub const REPLAY_BODY_BYTES_MAX: usize = 1 << 20;
 pub const REPLAY_RUNS_MAX: usize = 100_000;
 /// Places that the body may name, beside their runs.
 pub const REPLAY_PLACES_MAX: usize = 32_768;
-/// Idle sessions for forwarding that this process remembers.
-pub const FORWARD_SESSIONS_MAX: usize = 1024;
 /// Processes that decode pictures at the same time.
 pub const DECODERS_MAX: usize = 2;
 /// One is ended after so long, even if it gets no processor time.

@@ -108,7 +108,6 @@ impl Cluster {
                 source: (inbox, upto),
                 previous: InboxSeq(upto.0.saturating_sub(script.below(16) as u64)),
                 receivers: receivers(script).map(str::to_owned).collect(),
-                finishes: script.below(4) == 0,
             }),
             _ => RecordBody::Ready(self.ready(script)),
         }

@@ -90,6 +90,8 @@ pub enum Kind {
     Forward,
     /// A retention changed, retained images were deleted, or an image was erased.
     History,
+    /// A route changes
+    Route,
     /// The first entry of a term: no record.
     #[value(name = "term", alias = "empty")]
     Empty,
@@ -136,6 +138,7 @@ impl<'a> Entry<'a> {
                 RecordBody::ChangeHistory(HistoryChange { body: HistoryAction::DeleteWaiting { .. }, .. }) => {
                     Kind::Dropped
                 }
+                RecordBody::ChangeRoute(_) => Kind::Route,
                 RecordBody::ChangeHistory(_) => Kind::History,
                 RecordBody::Lost(_) => Kind::Lost,
                 RecordBody::Dropped { .. } => Kind::Dropped,
@@ -244,6 +247,7 @@ impl<'a> Entry<'a> {
             RecordBody::ChangeInbox(change, worker) => changes::text_of(change, worker.as_deref()),
             RecordBody::Postpone(postponement) => changes::text_of_postponement(postponement),
             RecordBody::Forward(forward) => history::text_of_forward(forward),
+            RecordBody::ChangeRoute(change) => super::routes::text_of(change),
             RecordBody::ChangeHistory(change) => history::text_of(change),
             RecordBody::Acked { upto } => format!("acked {}", list(upto, acknowledged)),
             RecordBody::RingChange { node, incarnation, up, rejoin, .. } => {
@@ -352,6 +356,7 @@ impl<'a> Entry<'a> {
             RecordBody::ChangeInbox(change, worker) => changes::json_of(change, worker.as_deref()),
             RecordBody::Postpone(postponement) => changes::json_of_postponement(postponement),
             RecordBody::Forward(forward) => history::json_of_forward(forward),
+            RecordBody::ChangeRoute(change) => super::routes::json_of(change),
             RecordBody::ChangeHistory(change) => history::json_of(change),
             RecordBody::Acked { upto } => json!({
                 "upto": upto.iter().map(|(inbox, seq)| json!({ "inbox": inbox.0, "seq": seq.0 })).collect::<Vec<_>>(),

@@ -114,5 +114,6 @@ pub fn ready(session: u64, sequence: u64, receivers: &[u64]) -> RecordBody {
         origin: None,
         after: None,
         input: None,
+        routed: None,
     })
 }

@@ -10,16 +10,15 @@ pub fn id_of(forward: &Forward) -> ImageId {
 }
 
 pub fn text_of_forward(forward: &Forward) -> String {
-    let Forward { source: (inbox, place), receivers, finishes, .. } = forward;
-    let finishes = if *finishes { ", as its result" } else { "" };
-    format!("forward {} of place {place} in {inbox} for {receivers:?}{finishes}", id_of(forward))
+    let Forward { source: (inbox, place), receivers, .. } = forward;
+    format!("forward {} of place {place} in {inbox} for {receivers:?}", id_of(forward))
 }
 
 pub fn json_of_forward(forward: &Forward) -> Value {
-    let Forward { source: (inbox, place), previous, receivers, finishes, .. } = forward;
+    let Forward { source: (inbox, place), previous, receivers, .. } = forward;
     json!({
         "image": id_of(forward).to_string(), "source": { "inbox": inbox.0, "place": place.0 }, "previous": previous.0,
-        "to": receivers, "finishes": finishes,
+        "to": receivers,
     })
 }
 

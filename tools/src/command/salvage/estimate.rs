@@ -115,9 +115,6 @@ impl Estimate<'_> {
             RecordBody::Forward(forward) => {
                 self.forwards += 1;
                 forward.receivers.iter().for_each(|name| *self.forwards_to.entry(name.clone()).or_default() += 1);
-                if forward.finishes {
-                    self.count(forward.source.0).changed = index;
-                }
             }
             RecordBody::ChangeHistory(change)
                 if matches!(change.body, HistoryAction::DeleteWaiting { .. } | HistoryAction::Erase { .. }) =>

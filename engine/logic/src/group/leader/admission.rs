@@ -9,7 +9,7 @@ use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{Address, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, SessionId, Term};
-use proto::inboxes::{InboxDrop, InboxDropped, InboxRequest};
+use proto::inboxes::{InboxDrop, InboxDropped, InboxRequest, InboxStatus};
 use proto::links::{self, LinkAction, LinkChange, OUTBOXES, link_of};
 use proto::members::ClusterChange;
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
@@ -24,7 +24,7 @@ use crate::group::consensus::{Desk, LogRoom, ProposeError, Request, group_addres
 use crate::group::leader::full_there::FullThere;
 use crate::group::leader::tidying::Tidying;
 use crate::group::leader::trimming::Trimming;
-use crate::group::leader::undecided::{Asker, Undecided, answer_to, input_of};
+use crate::group::leader::undecided::{Asker, Undecided, answer_to};
 use crate::group::leader::workers::Workers;
 use crate::group::membership::revoking::revoked_by;
 use crate::group::state::{Outcome, State, text_of_pool, text_of_unknown};
@@ -160,6 +160,7 @@ impl Desk for LeaderDesk<'_> {
                     seals: 0,
                     after: None,
                     input: None,
+                    passes: false,
                 };
                 if key.is_none() && (self.admission.undecided.is_wanted(image) || self.is_of_link(image)) {
                     return answer(self.out, asker, LeaderAnswer::Noted);
@@ -195,6 +196,7 @@ impl Desk for LeaderDesk<'_> {
                     refuse(self.out, asker, refusal, &text);
                 }
             }
+            LeaderRequest::ChangeRoute(change) => self.admission.propose(Some(asker), RecordBody::ChangeRoute(change)),
             LeaderRequest::Postpone(change) => self.admission.propose(Some(asker), RecordBody::Postpone(change)),
             LeaderRequest::ChangeLink(change) => self.change_link(asker, change),
             LeaderRequest::Return { node, incarnation, cores, client_address, peer_address, applied, heals } => {
@@ -254,13 +256,15 @@ impl LeaderDesk<'_> {
             let text = format!("this cluster accepts images up to {} bytes", state.image_bytes_max());
             return self.refuse_image(asker, intent, Refusal::ImageTooLarge, text);
         }
-        let Intent { ref receivers, fingerprint, seals, .. } = intent;
-        let inboxes = state.inboxes_for(image.session, receivers, (fingerprint.length, input_of(&intent)), seals);
-        if let Some((refusal, text)) = inboxes.map_or_else(Some, |inboxes| self.fault_of_inboxes(&intent, &inboxes)) {
+        let addressed = match state.address(&intent) {
+            Ok(addressed) => addressed,
+            Err((refusal, text)) => return self.refuse_image(asker, intent, refusal, text),
+        };
+        if let Some((refusal, text)) = self.fault_of_inboxes(&intent, &addressed.inboxes) {
             return self.refuse_image(asker, intent, refusal, text);
         }
         if !self.admission.undecided.is_wanted(image)
-            && let Some(name) = self.admission.full_there.find(&intent.receivers, self.now.mono_us)
+            && let Some(name) = self.admission.full_there.find(&addressed.names, self.now.mono_us)
         {
             let text = format!("too much waits for {name:?} in its cluster: it must receive some");
             return self.refuse_image(asker, intent, Refusal::NoSpace, text);
@@ -374,6 +378,13 @@ impl LeaderDesk<'_> {
                 left.receivers = left.pool.map_or(0, |pool| pool.leased + idle());
                 (left, false)
             }
+            // Senders and other clusters ask whether they can send to a name.
+            (InboxRequest::LookUp(_), None) if let Some(inbox) = self.state.id_for_senders(name) => {
+                (InboxStatus { name: name.clone(), inbox, ..InboxStatus::default() }, false)
+            }
+            (InboxRequest::Drop(_), None) if self.state.routes().contains_key(name) => {
+                return refuse(self.out, asker, Refusal::UnknownReceiver, &self.state.text_of_no_inbox(name));
+            }
             (InboxRequest::LookUp(_), None) => {
                 return refuse(self.out, asker, Refusal::UnknownReceiver, &text_of_unknown(name));
             }
@@ -396,6 +407,8 @@ impl LeaderDesk<'_> {
         if unregister && name.contains('@') {
             let text = "clients of other clusters and outboxes stay registered: their places must never be used again";
             refuse(self.out, asker, Refusal::BadRequest, text);
+        } else if unregister && let Err((refusal, text)) = self.state.check_unregistration(name) {
+            refuse(self.out, asker, refusal, &text);
         } else if is_news {
             self.admission.propose(Some(asker), RecordBody::Dropped { inbox, upto, unregister });
         } else {
@@ -677,6 +690,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::RingChange { .. }
         | RecordBody::Postpone(_)
         | RecordBody::ChangeHistory(_)
+        | RecordBody::ChangeRoute(_)
         | RecordBody::Enable { .. }
         | RecordBody::Genesis { .. } => true,
         RecordBody::ChangeInbox(change, _) => !matches!(change.body, InboxAction::Configure { is_pool: true, .. }),

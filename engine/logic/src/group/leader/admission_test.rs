@@ -43,6 +43,7 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
         seals: 0,
         after: None,
         input: None,
+        passes: false,
     };
     let withdraw = |if_abandoned: bool| LeaderRequest::Withdraw {
         image,
@@ -113,6 +114,7 @@ fn image_in_the_session_of_somebody_else_is_refused() {
         seals: 0,
         after: None,
         input: None,
+        passes: false,
     };
     let is_refused = |key: u128| admit(LeaderRequest::Intent(intent(key))) == (Vec::new(), 1);
     assert!(!is_refused(1) && is_refused(2));

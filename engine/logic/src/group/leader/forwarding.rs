@@ -13,7 +13,7 @@ use crate::seam::mutant::Mutant;
 impl LeaderDesk<'_> {
     /// Proposes the places that the session has not passed. Opening it once more after them tells how far they have come.
     pub(super) fn forward_images(&mut self, asker: Asker, forwarding: Forwarding) -> Result<(), (Refusal, String)> {
-        let Forwarding { sender, key, name, inbox, mut places, receivers, finishes } = forwarding;
+        let Forwarding { sender, key, name, inbox, mut places, receivers } = forwarding;
         let state = self.state;
         let Some(mut forwarded) = state.forwarded_by(key) else {
             state.check_session(&sender, true)?;
@@ -26,8 +26,7 @@ impl LeaderDesk<'_> {
         let Forwarded { session, upto, .. } = forwarded;
         // First: the source of an accepted forward may be gone by now.
         places.retain(|place| {
-            *place > upto
-                || Mutant::SourceBeforeSession.is_planted() && state.source_at((inbox, *place), finishes).is_none()
+            *place > upto || Mutant::SourceBeforeSession.is_planted() && state.source_at((inbox, *place)).is_none()
         });
         if let Some(&first) = places.first() {
             state.check_inbox(&name, inbox)?;
@@ -37,12 +36,12 @@ impl LeaderDesk<'_> {
             }
 
             forwarded.missing =
-                places.iter().copied().filter(|&place| state.source_at((inbox, place), finishes).is_none()).collect();
+                places.iter().copied().filter(|&place| state.source_at((inbox, place)).is_none()).collect();
             if !forwarded.missing.is_empty() {
                 answer(self.out, asker, LeaderAnswer::Forwarded(forwarded));
                 return Ok(());
             }
-            let mut forward = Forward { session, source: (inbox, first), previous: InboxSeq(0), receivers, finishes };
+            let mut forward = Forward { session, source: (inbox, first), previous: InboxSeq(0), receivers };
             state.judge_forward(&forward)?;
             if let Some(name) = self.admission.full_there.find(&forward.receivers, self.now.mono_us) {
                 return Err((

@@ -15,9 +15,10 @@ use proto::error::Refusal;
 use proto::ids::{Address, Fingerprint, Holder, ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::peer::{Intent, LeaderAnswer};
 use proto::record::{Ready, RecordBody};
+use proto::routes::TEXT_OF_UNROUTED;
 use proto::versions::Version;
 
-use crate::group::state::{Standing, State, content_of, earlier_content_of, with_input};
+use crate::group::state::{Addressed, Standing, State, content_of, earlier_content_of, with_input};
 use crate::seam::limits::{INTENT_GONE_US, INTENTS_AN_IMAGE, UNDECIDED_MAX, WITHDRAW_AFTER_US};
 use crate::seam::mutant::Mutant;
 
@@ -90,8 +91,9 @@ impl Undecided {
                 origin,
                 seals,
                 input,
+                passes,
             } = &wanted.intent;
-            (fingerprint, description, receivers, origin, seals, input)
+            (fingerprint, description, receivers, origin, seals, input, passes)
                 == (
                     &intent.fingerprint,
                     &intent.description,
@@ -99,6 +101,7 @@ impl Undecided {
                     &intent.origin,
                     &intent.seals,
                     &intent.input,
+                    &intent.passes,
                 )
         };
         let count = open.wanted.len();
@@ -260,22 +263,32 @@ impl Open {
         // Who only wants the image refused names no receivers.
         let mut wanted = self.wanted.iter().filter(|wanted| !wanted.intent.receivers.is_empty());
         wanted.find_map(|wanted| {
-            let Intent { image, fingerprint, ref description, ref receivers, ref origin, seals, after, .. } =
-                wanted.intent;
+            let Intent { image, fingerprint, ref description, ref origin, after, passes, .. } = wanted.intent;
             let is_its =
                 |known: &&(Fingerprint, Holder)| known.0 == fingerprint || Mutant::GatherDifferentBytes.is_planted();
             let mut holders = state.living(self.holders.iter().filter(is_its).map(|(_, holder)| holder));
-            if holders.len() < state.copies_needed() || !after.is_none_or(&may_follow) {
+            let copies = if passes { 0 } else { state.copies_needed() };
+            if holders.len() < copies || !after.is_none_or(&may_follow) {
                 return None;
             }
-            holders.truncate(state.copies_needed()); // The others free theirs.
+            holders.truncate(copies); // The others free theirs.
             let input = input_of(&wanted.intent);
-            match state.inboxes_for(image.session, receivers, (fingerprint.length, input), seals) {
-                Ok(receivers) => {
+            match state.address(&wanted.intent) {
+                Ok(Addressed { inboxes: receivers, routed, .. }) => {
                     let description = kept_of(description, state.enabled());
                     let origin = origin.clone();
-                    let ready =
-                        Ready { image, low_water, fingerprint, description, receivers, holders, origin, after, input };
+                    let ready = Ready {
+                        image,
+                        low_water,
+                        fingerprint,
+                        description,
+                        receivers,
+                        holders,
+                        origin,
+                        after,
+                        input,
+                        routed,
+                    };
                     Some(RecordBody::Ready(ready))
                 }
                 Err(_) if state.is_of_link(image.session) => None, // Its ingest is told when it asks again.
@@ -330,7 +343,7 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
 }
 
 /// The image of a pool whose result is wanted.
-pub(super) fn input_of(intent: &Intent) -> Option<(InboxId, InboxSeq)> {
+fn input_of(intent: &Intent) -> Option<(InboxId, InboxSeq)> {
     intent.input.as_ref().map(|input| (input.inbox, input.place))
 }
 
@@ -357,6 +370,9 @@ fn text_of(refusal: Refusal, image: ImageId) -> String {
             )
         }
         Refusal::NotWaiting => format!("the input of image {image} has another result already, or was deleted"),
+        Refusal::BadRequest => {
+            format!("{TEXT_OF_UNROUTED}: a route refused image {image}; `helio route test` tells where it would go now")
+        }
         Refusal::Repeated => format!("image {image} repeats one that was accepted a short while ago"),
         Refusal::WrongSeal => format!("image {image} was not sealed for the keys of its receivers"),
         Refusal::ImageTooLarge => format!("image {image} is larger than this cluster accepts (image_bytes_max)"),

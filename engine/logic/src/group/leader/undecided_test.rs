@@ -59,6 +59,7 @@ fn intent(session: SessionId, sequence: u64, low_water: u64, receivers: &[&str])
         seals: 0,
         after: None,
         input: None,
+        passes: false,
     }
 }
 

@@ -101,6 +101,7 @@ impl Gate {
                 | LeaderRequest::Postpone(_)
                 | LeaderRequest::ChangeHistory(_)
                 | LeaderRequest::Forward(_)
+                | LeaderRequest::ChangeRoute(_)
         ) {
             return Some((Refusal::Busy, text));
         }

@@ -40,7 +40,7 @@ impl Queries {
                             page,
                         );
                     }
-                    None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(name)),
+                    None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(state, name)),
                 })
             }
             ClientRequest::Peek { request, ref name, seq, offset, with_history } => state
@@ -50,7 +50,7 @@ impl Queries {
                         cx.tell(asker.core, CoreNote::Peek { conn: asker.conn, request, piece: Box::new(piece) })
                     }
                     Err(refusal @ Refusal::UnknownReceiver) => {
-                        asker.refuse(cx, request, refusal, &text_of_unregistered(name))
+                        asker.refuse(cx, request, refusal, &text_of_unregistered(state, name))
                     }
                     Err(refusal) if with_history => asker.refuse(
                         cx,
@@ -63,7 +63,9 @@ impl Queries {
             ClientRequest::Search { request, ref search } => {
                 state.read(&fetched, |reader| reader.search(search)).map(|found| match found {
                     Some(found) => asker.tell(cx, ClientReply::Found { request, found }),
-                    None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(&search.name)),
+                    None => {
+                        asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(state, &search.name))
+                    }
                 })
             }
             ClientRequest::Query { request, query } => {

@@ -215,11 +215,15 @@ impl Queries {
             }
             ClientRequest::Preview { request, name, change, counted } => match state.preview(&name, change, counted) {
                 Some(tally) => asker.tell(cx, ClientReply::Previewed { request, tally }),
-                None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(&name)),
+                None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(state, &name)),
             },
             ClientRequest::Histories { request, first } => {
                 let (histories, next) = state.histories_from(first, asker.grant.as_deref());
                 asker.tell(cx, ClientReply::Histories { request, histories, next });
+            }
+            ClientRequest::Routes { request, first, .. } => {
+                asker
+                    .tell(cx, ClientReply::Routes { request, page: state.routes_from(&first, asker.grant.as_deref()) });
             }
             ClientRequest::Postponed { request, first } => {
                 let page = state.postponed_from(first, asker.grant.as_deref());
@@ -227,7 +231,7 @@ impl Queries {
             }
             ClientRequest::Slip { request, sender, name, path } => match state.slip(&sender, &name, &path) {
                 Ok(slip) => asker.tell(cx, ClientReply::Slip { request, slip }),
-                Err(refusal) => asker.refuse(cx, request, refusal, &text_of_unregistered(&name)),
+                Err(refusal) => asker.refuse(cx, request, refusal, &text_of_unregistered(state, &name)),
             },
             ClientRequest::Seals { request, names } => {
                 let seals = names.iter().map(|name| state.seal_of(name).to_owned()).collect();
@@ -304,7 +308,10 @@ fn answer_watch(cx: &mut Context<'_>, watch: &Watch, page: WaitingPage, is_news:
     if is_news && !watch.is_fresh { watch.asker.tell_news(cx, message) } else { watch.asker.tell(cx, message) }
 }
 
-fn text_of_unregistered(name: &str) -> String {
+fn text_of_unregistered(state: &State, name: &str) -> String {
+    if state.routes().contains_key(name) {
+        return state.text_of_no_inbox(name);
+    }
     format!("client '{name}' is not registered; register it first")
 }
 

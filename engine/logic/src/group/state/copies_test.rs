@@ -38,6 +38,7 @@ fn with_image() -> State {
             origin: None,
             after: None,
             input: None,
+            routed: None,
         }),
     );
     state

@@ -49,10 +49,6 @@ impl State {
         if details.origin().is_none() {
             details = details.clone().with_origin(&self.first_sender(ready)).unwrap_or(details);
         }
-        if let Some(input) = ready.passed {
-            // As any result has it, if there is room for another label.
-            details = details.clone().without_label("input").with_label("input", &input.to_string()).unwrap_or(details);
-        }
         Description::new(stored.name(), details).expect("its path is the same")
     }
 

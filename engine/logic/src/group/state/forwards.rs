@@ -12,7 +12,7 @@ use proto::seals::number_of;
 use proto::snapshot::{ImageItem, SessionItem};
 
 use super::pool_items::Place;
-use super::{Outcome, ReadyState, Receivers, State, text_of_unknown};
+use super::{Outcome, ReadyState, Receivers, State};
 use crate::seam::mutant::Mutant;
 
 impl State {
@@ -30,39 +30,41 @@ impl State {
         Some(forwarded)
     }
 
-    /// The record of an image that can be forwarded. One that is to be finished must wait.
-    pub fn source_at(&self, place: Place, finishes: bool) -> Option<LogIndex> {
-        let record = self.record_at(place).or_else(|| self.retained.record_at(place).filter(|_| !finishes))?;
+    /// The record of an image that can be forwarded.
+    pub fn source_at(&self, place: Place) -> Option<LogIndex> {
+        let record = self.record_at(place).or_else(|| self.retained.record_at(place))?;
         (self.inboxes.contains_key(&place.0) && !self.is_damaged(record)).then_some(record)
     }
 
     /// The source of a forward and the inboxes that it names, or why it does not count now.
     pub fn judge_forward(&self, forward: &Forward) -> Result<(LogIndex, Vec<InboxId>), (Refusal, String)> {
-        let Forward { session, source, ref receivers, finishes, .. } = *forward;
-        let record =
-            self.source_at(source, finishes).ok_or_else(|| (Refusal::NotWaiting, "the image is gone".to_owned()))?;
+        let Forward { session, source, ref receivers, .. } = *forward;
+        let record = self.source_at(source).ok_or_else(|| (Refusal::NotWaiting, "the image is gone".to_owned()))?;
         let name = &self.inboxes[&source.0].name;
-        if finishes && !self.is_pool(source.0) {
-            return Err((Refusal::BadRequest, super::pools::text_of_no_pool(name)));
-        }
         let length = self.readies.at(record).fingerprint.length;
-        let seal = self.seal_of(name);
+        let seals = self.seals_to_share(name, receivers)?;
         for receiver in receivers {
             let (inbox, _) =
-                self.inbox_of(receiver).ok_or_else(|| (Refusal::UnknownReceiver, text_of_unknown(receiver)))?;
-            if self.seal_of(receiver) != seal {
-                let text = format!(
-                    "{name:?} and {receiver:?} do not have the same public key: save the images, and send them anew"
-                );
-                return Err((Refusal::WrongSeal, text));
-            }
+                self.inbox_of(receiver).ok_or_else(|| (Refusal::UnknownReceiver, self.text_of_no_inbox(receiver)))?;
             // Old images must not push unread ones out of an inbox that drops its oldest.
-            if let Some(fault) = self.why_full(inbox, length, None).filter(|_| !finishes) {
+            if let Some(fault) = self.why_full(inbox, length, None) {
                 return Err(fault);
             }
         }
-        let seals = number_of(receivers.iter().map(|_| seal));
-        Ok((record, self.inboxes_for(session, receivers, (length, finishes.then_some(source)), seals)?))
+        Ok((record, self.inboxes_for(session, receivers, (length, None), seals)?))
+    }
+
+    /// The number of the receivers' seals, if all can open an image of that inbox.
+    pub(super) fn seals_to_share(&self, name: &str, receivers: &[String]) -> Result<u64, (Refusal, String)> {
+        let seal = self.seal_of(name);
+        if let Some(other) =
+            receivers.iter().find(|other| self.inbox_of(other).is_some() && self.seal_of(other) != seal)
+        {
+            let text =
+                format!("{name:?} and {other:?} do not have the same public key: save the images, and send them anew");
+            return Err((Refusal::WrongSeal, text));
+        }
+        Ok(number_of(receivers.iter().map(|_| seal)))
     }
 
     /// Applies `RecordBody::Forward`.
@@ -86,8 +88,7 @@ impl State {
             kept: 0,
             accepted_s: u32::try_from(self.wall_ms / 1000).unwrap_or(u32::MAX),
             log_ms: self.log_time_ms,
-            input: forward.finishes.then_some(source),
-            passed: forward.finishes.then_some(original.image).or(original.passed),
+            input: None,
             ..original
         };
         // Only the last decision is kept. Its content is the count.
@@ -100,16 +101,9 @@ impl State {
             refusal: None,
         });
         self.sessions.update(SessionItem { low_water: sequence, used_ms: self.log_time_ms, ..session });
-        // Before the source is finished, which would free the bytes.
         self.readies.insert(index, &ready);
         self.descriptions.hold(&[ready.described]).expect("the source has it");
         inboxes.iter().for_each(|&inbox| self.enter_inbox(inbox, index, ready.fingerprint.length));
-        if !forward.finishes {
-            return Outcome::Ready(inboxes);
-        }
-        let mut freed = Vec::new();
-        self.take_out(forward.source);
-        self.finish(forward.source, &mut freed);
-        Outcome::Result(inboxes, freed)
+        Outcome::Ready(inboxes)
     }
 }

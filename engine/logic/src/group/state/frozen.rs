@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use proto::grants::KeyId;
 use proto::ids::{ImageId, InboxId, LogIndex, SessionId};
+use proto::routes::RouteStatus;
 use proto::snapshot::{ExtraItem, Head, InboxItem, OutItem, SlipItem, SpentItem};
 
 use super::items::{Extra, Inbox};
@@ -42,6 +43,7 @@ pub(super) struct Frozen {
     pub head: Head,
     pub is_torn: bool, // a mutant: no copies are kept
     pub cursor: Cursor,
+    pub routes: BTreeMap<String, Arc<RouteStatus>>, // that are still to be handed out
     pub grants: Arc<Grants>,
     pub terms: Arc<KeyTerms>,
     pub tables: Tables, // empty for a root

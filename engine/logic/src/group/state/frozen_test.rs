@@ -151,6 +151,7 @@ impl Life {
             origin: None,
             after: None,
             input: None,
+            routed: None,
         }));
         if self.noise.below(30) == 0 {
             let (image, fingerprint) =

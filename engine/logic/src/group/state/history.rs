@@ -11,7 +11,7 @@ use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::pools::InboxChanged;
 
 use super::pool_items::{Deletion, Place};
-use super::{Freed, Outcome, State, text_of_pool, text_of_unknown};
+use super::{Freed, Outcome, State, text_of_pool};
 use crate::seam::limits::TRIM_IMAGES_MAX;
 use crate::seam::mutant::{Mutant, sized};
 
@@ -43,7 +43,7 @@ impl State {
             Some(_) => {
                 Err((Refusal::UnknownReceiver, format!("{name:?} was registered anew, and has another inbox now")))
             }
-            None => Err((Refusal::UnknownReceiver, text_of_unknown(name))),
+            None => Err((Refusal::UnknownReceiver, self.text_of_no_inbox(name))),
         }
     }
 

@@ -79,7 +79,7 @@ impl Site {
         self.state.forwarded_by(key).unwrap().session
     }
 
-    fn try_send(&mut self, names: &[&str], input: Option<u64>) -> Option<LogIndex> {
+    fn ready(&mut self, names: &[&str], input: Option<u64>) -> Ready {
         let session = self.session("cam");
         let sequence = self.state.next_of(session).unwrap();
         let number = sequence.0;
@@ -88,7 +88,7 @@ impl Site {
             .unwrap()
             .with_label("odd", &(number % 2).to_string());
         let details = details.unwrap().with_modified_ns((number as i64 * 37 % 50 - 5) * 1_000_000_000);
-        let ready = Ready {
+        Ready {
             image: ImageId { session, sequence },
             low_water: sequence,
             fingerprint: Fingerprint { length: 10, checksum: number },
@@ -98,7 +98,23 @@ impl Site {
             origin: None,
             after: None,
             input: input.map(|place| (self.id("pool"), InboxSeq(place))),
+            routed: None,
+        }
+    }
+
+    fn pass(&mut self, place: u64, to: &str) -> bool {
+        let input =
+            self.state.record_at((self.id("pool"), InboxSeq(place))).map(|record| self.state.readies.at(record));
+        let ready = Ready {
+            holders: Vec::new(),
+            fingerprint: input.unwrap_or_default().fingerprint,
+            ..self.ready(&[to], Some(place))
         };
+        self.apply(RecordBody::Ready(ready)).accepted().is_some()
+    }
+
+    fn try_send(&mut self, names: &[&str], input: Option<u64>) -> Option<LogIndex> {
+        let ready = self.ready(names, input);
         self.apply(RecordBody::Ready(ready)).accepted()?;
         self.stored.insert(self.state.applied);
         Some(self.state.applied)
@@ -152,7 +168,6 @@ impl Site {
             source: (self.id(name), InboxSeq(place)),
             previous: InboxSeq(0),
             receivers: vec![to.into()],
-            finishes: false,
         }
     }
 
@@ -212,7 +227,7 @@ impl Site {
         let name = NAMES[below(3) as usize];
         let other = NAMES[below(3) as usize];
         let place = self.state.last_of(self.id(name)).unwrap().0.saturating_sub(below(8)).max(1);
-        let record = self.state.source_at((self.id(name), InboxSeq(place)), false).unwrap_or_default();
+        let record = self.state.source_at((self.id(name), InboxSeq(place))).unwrap_or_default();
         match below(40) {
             0 => self.ahead_ms = below(60) * 1000,
             1 => self.retain(name, Some(below(200) * 1000), Some(below(500))),
@@ -230,9 +245,10 @@ impl Site {
                 self.lease(place);
                 self.try_send(&[other], Some(place));
             }
-            11..20 => {
+            11..14 => _ = self.pass(place, other),
+            14..20 => {
                 let forward = self.plan(&format!("ops-{}", below(99)), name, place, other);
-                self.counts(Forward { finishes: below(4) == 0, ..forward });
+                self.counts(forward);
             }
             20..29 => self.receive(name, place),
             _ => _ = self.send(&Vec::from_iter(BTreeSet::from([name, other]))),
@@ -331,10 +347,9 @@ fn only_the_default_history_gives_way() {
 fn forwards_keep_their_owners_bytes_and_copies_after_its_inbox_is_gone() {
     let mut site = Site::formed(false);
     let record = site.send(&["pool"]);
-    let forward = site.plan("anna", "pool", 1, "a");
-    assert!(site.counts(Forward { finishes: true, ..forward }) && site.forward("bert", "a", 1, "a"));
+    assert!(site.pass(1, "a") && !site.pass(1, "a") && site.forward("bert", "a", 1, "a"));
     assert_eq!(site.show("pool"), "");
-    assert_eq!(site.state.forwarded_by(session_key("anna", "")).unwrap().record, site.find(Query::of("a"))[0].record);
+    assert_eq!(site.state.forwarded_by(session_key("bert", "")).unwrap().record, site.find(Query::of("a"))[1].record);
     site.unregister("pool");
     site.receive("a", 1);
     site.lose(record, 2);
@@ -343,7 +358,7 @@ fn forwards_keep_their_owners_bytes_and_copies_after_its_inbox_is_gone() {
     assert_eq!((entry.seq.0, entry.owner, entry.holders, site.stored.len()), (2, record, vec![holder(1)], 1));
     assert_eq!(
         (&*entry.sender, entry.description.shown(), entry.description.details().origin()),
-        ("bert", "Day/1.png", Some("cam"))
+        ("bert", "Day/2.png", Some("cam"))
     );
     site.receive("a", 2);
     assert!(site.stored.is_empty());

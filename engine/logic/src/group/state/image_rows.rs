@@ -11,7 +11,7 @@ use super::interned::Interned;
 use super::items::{Holders, ReadyState, Receivers};
 use crate::seam::table::Table;
 
-pub(super) const COLUMNS: usize = 19;
+pub(super) const COLUMNS: usize = 17;
 pub(super) type ImageRow = [u64; COLUMNS];
 
 pub(super) const RECORD: usize = 0;
@@ -33,8 +33,6 @@ const INPUT: usize = 14;
 /// The file's time in seconds; 1 if it has none, and 0 if only the description tells.
 pub(super) const MODIFIED: usize = 15;
 const ERASED: usize = 16;
-/// Session and sequence of `ReadyState::passed`.
-const PASSED: [usize; 2] = [17, 18];
 
 /// The sender of an image, and its receivers if it has several.
 pub(super) type Parties = (Arc<str>, Arc<[InboxId]>);
@@ -253,8 +251,6 @@ impl ImageRows {
             ready.input.map_or(0, |input| index.0 - input.0),
             ready.modified,
             ready.is_erased.into(),
-            ready.passed.map_or(0, |input| input.session.0),
-            ready.passed.map_or(0, |input| input.sequence.0),
         ]
     }
 
@@ -281,8 +277,6 @@ pub(super) fn decode(row: ImageRow, (sender, several): &Parties, holders: Arc<Ho
         input: (row[INPUT] != 0).then(|| LogIndex(index.saturating_sub(row[INPUT]))),
         modified: row[MODIFIED],
         is_erased: row[ERASED] != 0,
-        passed: (row[PASSED[0]] != 0)
-            .then_some(ImageId { session: SessionId(row[PASSED[0]]), sequence: Sequence(row[PASSED[1]]) }),
     }
 }
 

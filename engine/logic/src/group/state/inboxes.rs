@@ -126,6 +126,9 @@ impl State {
     /// Applies `RecordBody::Dropped`.
     pub(super) fn drop_images(&mut self, inbox: InboxId, upto: InboxSeq, unregister: bool) -> Outcome {
         let Some(before) = self.inbox_status(inbox) else { return Outcome::Dropped(None, Vec::new()) };
+        if unregister && let Err(fault) = self.check_unregistration(&before.name) {
+            return Outcome::Inbox(Err(fault), Vec::new());
+        }
         let mut freed = Vec::new();
         let most = InboxSeq(before.acked.0.saturating_add(DROP_IMAGES_MAX));
         if unregister && before.pool.is_none() {

@@ -1,4 +1,4 @@
-//! The items of which the state has many: inboxes, undelivered images, and slips.
+//! The items of which the state has many: inboxes, undelivered images, slips and routes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,8 +8,11 @@ use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex};
 use proto::links::is_remote;
 use proto::pools::{PoolStatus, Stage};
 use proto::postponing::Postponed;
+use proto::routes::RouteStatus;
 use proto::rules::Rules;
 use proto::snapshot::SlipItem;
+
+use crate::seam::view::Routes;
 
 /// A receiver's inbox.
 #[derive(Clone, Debug, Default)]
@@ -108,7 +111,6 @@ pub(super) struct ReadyState {
     pub input: Option<LogIndex>, // whose result it is
     pub modified: u64,           // see `image_rows::MODIFIED`
     pub is_erased: bool,
-    pub passed: Option<ImageId>, // the image of a pool that a forward has passed on: its label `input`
 }
 
 /// A single receiver needs no allocation.
@@ -146,4 +148,24 @@ pub(super) struct Slips {
     pub items: BTreeMap<u128, SlipItem>,
     pub times: BTreeSet<(u64, u128)>,
     pub places: BTreeSet<(InboxId, InboxSeq, u128)>,
+}
+
+/// The routes, by name.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RouteTable {
+    pub all: BTreeMap<String, Arc<RouteStatus>>,
+    pub rules: Arc<Routes>, // of the same ones; counting leaves it as it is
+    pub revision: LogIndex,
+}
+
+impl RouteTable {
+    pub fn insert(&mut self, status: Arc<RouteStatus>) {
+        Arc::make_mut(&mut self.rules).insert(status.route.name.clone(), status.route.clone());
+        self.all.insert(status.route.name.clone(), status);
+    }
+
+    pub fn remove(&mut self, name: &str) {
+        Arc::make_mut(&mut self.rules).remove(name);
+        self.all.remove(name);
+    }
 }

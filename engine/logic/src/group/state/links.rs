@@ -91,10 +91,13 @@ impl State {
         if !self.is_of_link(session) {
             return Vec::new();
         }
-        let is_full = |name: &&String| {
-            self.clients.get(name.as_str()).is_some_and(|&inbox| self.check_room(inbox, 0, None).is_err())
+        let is_full =
+            |name: &str| self.clients.get(name).is_some_and(|&inbox| self.check_room(inbox, 0, None).is_err());
+        // The other cluster does not know the rules.
+        let has_full = |name: &&String| {
+            self.routes().get(*name).map_or_else(|| is_full(name), |route| route.targets().any(is_full))
         };
-        receivers.iter().filter(is_full).cloned().collect()
+        receivers.iter().filter(has_full).cloned().collect()
     }
 
     /// Images that came over a link are always accepted: they are accepted in their own cluster already.
@@ -121,7 +124,7 @@ impl State {
         Err((Refusal::WrongSeal, text))
     }
 
-    fn check_link(&self, receiver: &str, name: &str, length: u64) -> Result<(), (Refusal, String)> {
+    pub(super) fn check_link(&self, receiver: &str, name: &str, length: u64) -> Result<(), (Refusal, String)> {
         match self.link(name) {
             None => Err((Refusal::UnknownReceiver, text_of_unknown(receiver))),
             Some(link) if !link.is_open => {
@@ -144,7 +147,9 @@ impl State {
         match action {
             LinkAction::Forget => None,
             LinkAction::Remove | LinkAction::Reset if known.is_none() => Some(format!("there is no link {name:?}")),
-            LinkAction::Remove => None,
+            LinkAction::Remove => self.route_to(|target| link_of(target) == Some(name)).map(|route| {
+                format!("the route {route:?} sends over {name:?}: change it first, with `helio route remove`")
+            }),
             _ if *cluster == self.cluster => {
                 Some("a link leads to another cluster, and this address to the same".into())
             }

@@ -68,6 +68,7 @@ impl Feed {
             origin,
             after: None,
             input: None,
+            routed: None,
         }))
     }
 }

@@ -186,6 +186,7 @@ mod tests {
                     origin: None,
                     after: None,
                     input: None,
+                    routed: None,
                 }),
             );
         }

@@ -43,6 +43,7 @@ impl State {
             chain: self.chain.last(),
             checkpoints: self.chain.checkpoints().to_vec(),
             is_paged: false,
+            routes_revision: self.routes.revision,
             retain_ms: self.retain_ms,
             wall_ms: 0,
             is_new: self.is_new,
@@ -69,6 +70,7 @@ impl State {
             head,
             is_torn: Mutant::SnapshotTorn.is_planted(),
             cursor: Cursor::Nothing,
+            routes: self.routes.all.clone(),
             grants: Arc::clone(&self.grants),
             terms: Arc::clone(&self.terms),
             inboxes: BTreeMap::new(),
@@ -158,6 +160,7 @@ impl State {
         let mut piece = Piece::default();
         match frozen.cursor {
             Cursor::Nothing => (piece.head, frozen.cursor) = (Some(frozen.head.clone()), Cursor::Grants(None)),
+            _ if let Some((_, route)) = frozen.routes.pop_first() => piece.route = Some(route),
             Cursor::Grants(after) => take_grants(frozen, after, &mut piece),
             Cursor::Inboxes(after) => self.take_inboxes(frozen, after, &mut piece),
             Cursor::Sessions(after) => take_sessions(frozen, after, &mut piece),

@@ -64,6 +64,9 @@ impl State {
     pub fn fault_of_inbox_change(&self, change: &InboxChange) -> Option<(Refusal, String)> {
         let name = &change.name;
         match (&change.body, self.clients.get(name.as_str())) {
+            (InboxAction::Configure { seal, .. }, _) if let Err(fault) = self.check_registration(name, seal) => {
+                Some(fault)
+            }
             (InboxAction::Configure { is_pool, rules, .. }, found) => {
                 self.fault_of_rules(name, found.copied(), *is_pool, rules).map(|text| (Refusal::BadRequest, text))
             }

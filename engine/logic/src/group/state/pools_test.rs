@@ -72,6 +72,7 @@ impl Feed {
             origin: None,
             after: None,
             input: input.map(|place| (self.inbox, InboxSeq(place))),
+            routed: None,
         }
     }
 

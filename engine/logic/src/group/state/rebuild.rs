@@ -96,6 +96,7 @@ impl Rebuild {
         if let Some(paged) = &self.paged {
             paged.add(&mut self.state, &mut piece).ok_or(BadSnapshot::Pages)?;
         }
+        piece.route.into_iter().for_each(|route| self.state.routes.insert(route));
         piece.grants.into_iter().try_for_each(|grant| self.add_grant(grant))?;
         piece.terms.into_iter().try_for_each(|terms| self.add_terms(terms))?;
         piece.inboxes.into_iter().try_for_each(|item| self.add_inbox(item))?;
@@ -148,6 +149,7 @@ impl Rebuild {
             has_own_images_max,
             has_own_bytes_max,
             capacities,
+            routes_revision,
         } = head;
         let own = self.own.take();
         self.paged = is_paged.then(|| PagedRebuild::new(&mut self.state, self.upto, own));
@@ -186,6 +188,7 @@ impl Rebuild {
             capacities: Arc::new(capacities.into_iter().map(|capacity| (capacity.node, capacity)).collect()),
             ..before
         };
+        self.state.routes.revision = routes_revision;
         self.state.find_smallest();
         self.state.set_postponed(ALL_INBOXES, postponed);
     }
@@ -373,6 +376,7 @@ pub(crate) fn picture(state: &State) -> String {
         &readies.erasing,
         state.counts(),
         state.damaged(),
+        &state.routes,
     );
     format!(
         "{cluster:?} {copies} {image_bytes_max} {ring:?} {rejoined:?} {links:?} {grants:?} {terms:?} {down:?} {gone_s} {voters} {removed:?} {inbox_images_max} {inbox_bytes_max} {clients:?} {inboxes:?} {sessions:?} {readies:?} \

@@ -8,9 +8,10 @@ use std::ops::RangeInclusive;
 
 use proto::description::{Description, Packed};
 use proto::finding::{Fate, Findings, Query};
-use proto::grants::{Grant, matches};
+use proto::grants::Grant;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::WAITING_PAGE;
+use proto::routes::{has_path, has_type};
 
 use super::image_rows::{ACCEPTED, ImageRow, MODIFIED, RECORD, SEQUENCE, SESSION};
 use super::{ReadyState, State};
@@ -95,7 +96,7 @@ impl Scan {
                 return if self.reads > SCAN_READS_MAX { Ok(Some(position)) } else { Err(ready.described) };
             };
             bytes += packed.0.len();
-            if self.fits(state, record, &ready, packed) {
+            if self.fits(state, &ready, packed) {
                 self.receivers += if self.inbox.is_some() { 1 } else { ready.receivers.as_slice().len() };
                 if self.receivers > WAITING_PAGE && !self.hits.is_empty() {
                     return Ok(Some(position));
@@ -178,7 +179,7 @@ impl Scan {
             && (self.query.fates == 0 || self.inbox.is_none_or(has_fate))
     }
 
-    fn fits(&self, state: &State, record: LogIndex, ready: &ReadyState, packed: Packed<'_>) -> bool {
+    fn fits(&self, state: &State, ready: &ReadyState, packed: Packed<'_>) -> bool {
         let query = &self.query;
         let is_from = |wanted: &str| {
             packed.origin().map_or_else(|| *state.first_sender(ready) == *wanted, |origin| origin == wanted)
@@ -186,10 +187,8 @@ impl Scan {
         let was_modified = |wanted: RangeInclusive<i64>| {
             packed.modified_ns().is_some_and(|ns| wanted.contains(&ns.div_euclid(1_000_000_000)))
         };
-        let shown =
-            ready.passed.and_then(|_| Some(state.shown_description(record, ready, Description::unpack(packed.0)?)));
-        shown
-            .map_or_else(|| packed.has_labels_of(&query.details), |shown| shown.details().has_labels_of(&query.details))
+        packed.has_labels_of(&query.details)
+            && (query.content_type.is_empty() || has_type(&query.content_type, packed.content_type()))
             && query.details.origin().is_none_or(is_from)
             && seconds(query.modified_since_ms, query.modified_until_ms).is_none_or(was_modified)
             && (query.path.is_empty() || self.has_path(packed.shown()))
@@ -202,7 +201,7 @@ impl Scan {
         }
         let path = path.to_lowercase();
         match wanted.contains('*') {
-            true => matches(wanted, &path) || path.rsplit_once('/').is_some_and(|(_, name)| matches(wanted, name)),
+            true => has_path(wanted, &path),
             false => path.contains(wanted),
         }
     }

@@ -12,7 +12,7 @@ use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
 use proto::limits::SESSION_WINDOW;
-use proto::links::{Origin, is_outbox};
+use proto::links::Origin;
 use proto::record::Ready;
 use proto::snapshot::{ImageItem, SessionItem};
 use proto::tracks::{TRACKS_MAX, is_track};
@@ -20,6 +20,7 @@ use proto::versions::Version;
 
 use super::image_rows::modified_of;
 use super::links::sender_of;
+use super::pool_items::Place;
 use super::session_rows::Retention;
 use super::{Holders, Inbox, Outcome, ReadyState, Receivers, State};
 use crate::seam::limits::EXPIRED_ROWS_MAX;
@@ -34,7 +35,7 @@ pub enum Standing {
     Ready {
         /// The record.
         index: LogIndex,
-        /// Who has the bytes; nobody once all receivers have acknowledged it.
+        /// Who has the bytes; nobody once they are freed, or if they are those of another image.
         holders: Vec<Holder>,
     },
     /// It will never be accepted, or this is not what was accepted under its id.
@@ -129,7 +130,12 @@ impl State {
                 Standing::Refused(Refusal::DifferentBytes)
             }
             Some(known) => match self.readies.get(known.index) {
-                Some(ready) if ready.holders.whole.is_empty() && ready.left > 0 && !ready.is_erased => {
+                Some(ready)
+                    if ready.holders.whole.is_empty()
+                        && ready.left > 0
+                        && self.is_damaged(known.index)
+                        && !self.is_erased(known.index) =>
+                {
                     Standing::Refused(Refusal::Damaged)
                 }
                 Some(ready) => Standing::Ready { index: known.index, holders: ready.holders.whole.clone() },
@@ -196,7 +202,7 @@ impl State {
         Outcome::SessionOpened(session, Sequence(1), Sequence(0))
     }
 
-    /// Applies `RecordBody::Ready`. It counts only for the next image of an open session, if all receivers exist and enough
+    /// Applies `RecordBody::Ready`. It counts only for the next image of an open session, if all receivers exist, no route has changed, and enough
     /// holders are members in their present life. Otherwise nothing is accepted, and the leader tries again.
     pub(super) fn make_ready(&mut self, index: LogIndex, record: &Ready, wall_ms: u64) -> Outcome {
         let ImageId { session: id, sequence } = record.image;
@@ -207,7 +213,8 @@ impl State {
             || Mutant::ReadyOutOfTurn.is_planted();
         let is_open = self.standing(record.image, record.low_water, record.fingerprint, None) == Standing::Open;
         let inboxes = record.receivers.iter().map(|inbox| self.inboxes.get(inbox)).collect::<Option<Vec<&Inbox>>>();
-        let has_copies = self.living(record.holders.iter()).len() >= self.copies_needed();
+        let inboxes = inboxes.filter(|_| self.is_routed_as_now(record));
+        let has_copies = record.passes() || self.living(record.holders.iter()).len() >= self.copies_needed();
         let (Some(inboxes), true, true, true) = (inboxes, is_next, has_copies, is_open) else {
             if let Some(input) =
                 record.input.filter(|input| Mutant::InputWithoutResult.is_planted() && self.is_out(*input))
@@ -216,13 +223,26 @@ impl State {
             }
             return Outcome::Ignored;
         };
-        let input = record.input.and_then(|input| self.outs.images.get(&input)).map(|out| out.record);
+        // Nothing is lost if an image is passed on that no worker has seen.
+        let may_finish = |input: &Place| self.is_out(*input) || record.passes() && self.is_pool(input.0);
+        let input = record.input.filter(may_finish).and_then(|input| self.record_at(input));
         let is_input_gone = record.input.is_some() && input.is_none_or(|input| self.is_erased(input));
-        let named = inboxes.iter().map(|inbox| &*inbox.name).filter(|name| !is_outbox(name));
+        let source = input.filter(|_| record.passes()).map(|input| self.readies.at(input));
+        let named = self.names_given(record);
         let content = with_input(content_of(&record.description, named, record.origin.as_ref()), record.input);
         let slip = self.slip_of(record, content, wall_ms);
         let refusal = match &slip {
             _ if is_input_gone && !Mutant::SecondResult.is_planted() => Some(Refusal::NotWaiting),
+            _ if let Some(source) = &source
+                && source.fingerprint != record.fingerprint =>
+            {
+                Some(Refusal::DifferentBytes)
+            }
+            _ if let Some(source) = &source
+                && self.is_damaged(source.owner) =>
+            {
+                Some(Refusal::Damaged)
+            }
             Some(slip) if self.first_attempt(slip).is_some() => Some(Refusal::Repeated),
             _ => None,
         };
@@ -259,12 +279,15 @@ impl State {
             accepted_s: u32::try_from(wall_ms / 1000).unwrap_or(u32::MAX),
             log_ms: self.acceptance_ms(),
             kept: 0,
-            owner: index,
+            owner: source.map_or(index, |source| source.owner),
             input: input.filter(|_| has_history),
             modified: if has_history { modified_of(&record.description) } else { 0 },
             is_erased: false,
-            passed: None,
         };
+        if let Some(routed) = &record.routed {
+            self.count_routed(routed, &self.shown_sender(&state.sender));
+        }
+        // Before the input is finished, which would free the bytes that it may share.
         self.readies.insert(index, &state);
         self.descriptions.push(index, &record.description);
         slip.iter().for_each(|slip| self.leave_slip(slip));
@@ -272,6 +295,7 @@ impl State {
         let Some(input) = record.input else { return Outcome::Ready(queues) };
         let mut freed = Vec::new();
         if !is_input_gone {
+            self.take_out(input);
             self.finish(input, &mut freed);
         }
         Outcome::Result(queues, freed)

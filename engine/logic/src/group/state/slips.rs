@@ -7,7 +7,6 @@ use proto::checksum::session_key;
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};
-use proto::links::is_outbox;
 use proto::record::Ready;
 use proto::slips::{REPEAT_MS, SLIP_MS, SLIPS_MAX, Slip, replaced_under, stable_details};
 use proto::snapshot::SlipItem;
@@ -51,23 +50,29 @@ fn key_of(sender: &str, inbox: InboxId, path: &str) -> u128 {
 impl State {
     /// The slip of the last image from `sender` to `name` under that path.
     pub fn slip(&self, sender: &str, name: &str, path: &str) -> Result<Option<Slip>, Refusal> {
-        let inbox = *self.clients.get(name).ok_or(Refusal::UnknownReceiver)?;
-        Ok(self.slip_within(key_of(sender, inbox, path), SLIP_MS).map(|item| item.slip.clone()))
+        let id = self.id_for_senders(name).ok_or(Refusal::UnknownReceiver)?;
+        // A route may have put the image into an inbox of another name.
+        let place_of =
+            |item: &SlipItem| if item.inbox.0 == 0 || item.inbox == id { item.slip.place } else { InboxSeq(0) };
+        Ok(self
+            .slip_within(key_of(sender, id, path), SLIP_MS)
+            .map(|item| Slip { place: place_of(item), ..item.slip.clone() }))
     }
 
     /// The slip that the image of a valid record is to get, by its first receiver. One from another cluster has its slip there.
     pub(super) fn slip_of(&self, record: &Ready, content: u64, accepted_ms: u64) -> Option<NewSlip> {
         let etag = record.description.details().etag().filter(|_| record.origin.is_none())?.to_owned();
-        let (id, inbox) =
-            record.receivers.iter().map(|id| (*id, &self.inboxes[id])).find(|(_, inbox)| !is_outbox(&inbox.name))?;
+        let named = self.id_for_senders(self.names_given(record).next()?)?;
+        let id = if record.receivers.contains(&named) { named } else { *record.receivers.first()? };
+        let inbox = &self.inboxes[&id];
         let sender = self.sessions.get(record.image.session)?.sender.to_string();
-        let key = key_of(&sender, id, record.description.shown());
+        let key = key_of(&sender, named, record.description.shown());
         let content = self.stable_content(record).unwrap_or(content);
         let place = InboxSeq(if inbox.is_queue() { inbox.last.0 + 1 } else { 0 });
         let slip = Slip { place, fingerprint: record.fingerprint, etag, accepted_ms };
         let inbox = if self.enabled >= Version::PAGES { id } else { InboxId(0) };
         let item = SlipItem { key, content, log_ms: self.log_time_ms, slip, inbox };
-        Some(NewSlip { item, sender, inbox: id, description: record.description.clone() })
+        Some(NewSlip { item, sender, inbox: named, description: record.description.clone() })
     }
 
     /// The checksum of an upload's description without what tools change by themselves.
@@ -76,8 +81,7 @@ impl State {
             return None;
         }
         let stable = Description::new(record.description.name(), stable_details(record.description.details())).ok()?;
-        let names = record.receivers.iter().map(|id| &*self.inboxes[id].name).filter(|name| !is_outbox(name));
-        Some(content_of(&stable, names, None))
+        Some(content_of(&stable, self.names_given(record), None))
     }
 
     /// The slip of this very image, if it was accepted a short while ago.

@@ -90,6 +90,7 @@ impl Feed {
             origin: None,
             after: None,
             input: None,
+            routed: None,
         }));
         assert_eq!(self.state.next_of(session), Some(Sequence(2)), "it is decided");
         outcome.accepted().is_some()

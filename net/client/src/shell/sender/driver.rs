@@ -12,14 +12,13 @@ use proto::client::{ChunkHead, ClientRequest};
 use proto::error::Refusal;
 use proto::ids::{ImageId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
-use proto::pools::PoolPlace;
 use proto::versions::Version;
 
 use super::pending::{Receipt, Slot};
 use super::shared::Shared;
 use crate::error::{ClientError, SendError};
 use crate::limits::SENDER_TURN_INPUTS_MAX;
-use crate::sender::{ImageJob, Keyed, SenderEvent, SenderInput, SenderSession};
+use crate::sender::{ImageJob, Input, Keyed, SenderEvent, SenderInput, SenderSession};
 use crate::session::{Action, Key, LinkId, LinkInput, SessionFailure};
 use crate::shell::runtime::Runtime;
 use crate::shell::sealing::Outgoing;
@@ -45,7 +44,7 @@ pub(super) struct Upload {
     pub begun: Instant, // when it was handed over, later when it was begun
     pub slot: Arc<Slot>,
     pub keyed: Option<Keyed>,
-    pub input: Option<Box<PoolPlace>>,
+    pub input: Option<Input>,
 }
 
 impl Upload {
@@ -152,7 +151,8 @@ impl Driver {
                 self.running.insert(job.key, image);
                 self.step(match (keyed, input) {
                     (Some(keyed), _) => SenderInput::SubmitKeyed(job, details, keyed),
-                    (None, Some(input)) => SenderInput::SubmitResult(job, details, input),
+                    (None, Some(input)) if input.is_passed => SenderInput::SubmitPass(job, details, input.place),
+                    (None, Some(input)) => SenderInput::SubmitResult(job, details, input.place),
                     (None, None) => SenderInput::SubmitWith(job, details),
                 })
                 .await;

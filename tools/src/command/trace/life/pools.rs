@@ -15,7 +15,6 @@ impl Life {
         let may_change = match record.map(|record| &record.body) {
             Some(RecordBody::ChangeInbox(..)) => true,
             Some(RecordBody::Ready(ready)) => ready.input.is_some(),
-            Some(RecordBody::Forward(forward)) => forward.finishes,
             _ => false,
         };
         let waiting = self.open.iter().filter(|_| may_change).flat_map(|open| &open.waiting);

@@ -1,0 +1,258 @@
+//! Routes: names to which senders send, and whose rules choose the inboxes. They need `Version::ROUTES`. See
+//! `docs/design/routes.md`.
+
+use std::borrow::Cow;
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use wire_derive::Wire;
+
+use crate::description::{Description, Details};
+use crate::error::Refusal;
+use crate::grants::matches;
+use crate::ids::{InboxId, LogIndex};
+use crate::links::is_remote;
+
+/// Routes of a cluster. Every core knows their rules.
+pub const ROUTES_MAX: usize = 256;
+/// Rules of one route.
+pub const RULES_MAX: usize = 256;
+/// The most that `Route::bytes` may be. One record has a whole route.
+pub const ROUTE_BYTES_MAX: usize = 64 << 10;
+/// Senders that a route remembers. Beyond that, it forgets the one that was silent for the longest.
+pub const ROUTE_SENDERS_MAX: usize = 1024;
+/// With this begins the reason why a route refuses an image.
+pub const TEXT_OF_UNROUTED: &str = "the image cannot be routed";
+
+/// Whether a route has refused an image. That says nothing about the sender's other images.
+pub fn is_unrouted(refusal: Refusal, text: &str) -> bool {
+    refusal == Refusal::BadRequest && text.starts_with(TEXT_OF_UNROUTED)
+}
+
+/// A name to which senders send. An image goes to the targets of all rules that it matches, once to each.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::Route)]
+#[non_exhaustive]
+pub struct Route {
+    /// For senders it hides an inbox of the same name.
+    pub name: String,
+    /// Ascending by number.
+    pub rules: Vec<RouteRule>,
+    /// The inboxes for an image that matches no rule. Without any, it is refused.
+    #[wire(name = otherwise)]
+    pub default: Vec<String>,
+    /// The highest number that a rule has had. None is given twice.
+    pub last_number: u32,
+}
+
+/// Conditions, of which an image must meet all, and its inboxes then. An empty one admits every image. In a pattern, `*` stands for
+/// any text.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::RouteRule)]
+#[non_exhaustive]
+pub struct RouteRule {
+    /// Given by `Route::add`.
+    pub number: u32,
+    /// A pattern for the sender, as receivers see it.
+    pub sender: String,
+    /// A pattern for the origin. An image without one has its sender as that.
+    pub origin: String,
+    /// A pattern for the whole path or the whole file name, in upper or lower case.
+    pub path: String,
+    /// A pattern for the content type: see `has_type`.
+    pub content_type: String,
+    /// The labels that the image has. Other details are not allowed here.
+    pub labels: Details,
+    /// Its file was modified then or later, in milliseconds since 1970. An image without that time does not match.
+    pub modified_since_ms: Option<i64>,
+    /// The same for "before".
+    pub modified_until_ms: Option<i64>,
+    /// Inboxes, never routes.
+    pub to: Vec<String>,
+}
+
+/// Where a route sends one image.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Choice<'a> {
+    /// The positions of the rules that it matches; none if it goes to the default.
+    pub rules: Vec<usize>,
+    /// Each inbox once; none if it is refused.
+    pub targets: Vec<&'a str>,
+}
+
+impl Route {
+    /// Without rules or a default.
+    pub fn new(name: &str) -> Route {
+        Route { name: name.to_owned(), ..Route::default() }
+    }
+
+    /// Adds a rule unless it has the same one. Returns its number.
+    pub fn add(&mut self, rule: &RouteRule) -> u32 {
+        if let Some(same) = self.rules.iter().find(|own| **own == RouteRule { number: own.number, ..rule.clone() }) {
+            return same.number;
+        }
+        self.last_number = self.last_number.saturating_add(1);
+        self.rules.push(RouteRule { number: self.last_number, ..rule.clone() });
+        self.last_number
+    }
+
+    /// All inboxes that it names; not distinct.
+    pub fn targets(&self) -> impl Iterator<Item = &str> {
+        self.rules.iter().flat_map(|rule| &rule.to).chain(&self.default).map(String::as_str)
+    }
+
+    /// At least the room that its rules and targets take in a record.
+    pub fn bytes(&self) -> usize {
+        let of_rule = |rule: &RouteRule| {
+            let labels: usize = rule.labels.labels().map(|(key, value)| key.len() + value.len() + 16).sum();
+            160 + rule.sender.len() + rule.origin.len() + rule.path.len() + rule.content_type.len() + labels
+        };
+        self.rules.iter().map(of_rule).chain(self.targets().map(|name| name.len() + 12)).sum()
+    }
+
+    /// Where an image goes. One from another cluster, whose sender is `NAME@LINK`, reaches only inboxes of this one.
+    pub fn choose(&self, sender: &str, description: &Description) -> Choice<'_> {
+        let is_local = !is_remote(sender);
+        let is_reached = |target: &&String| is_local || !is_remote(target);
+        let path = OnceCell::new();
+        let mut choice = Choice::default();
+        for (position, rule) in self.rules.iter().enumerate() {
+            if rule.admits(sender, description, &path) && rule.to.iter().any(|target| is_reached(&target)) {
+                choice.rules.push(position);
+                for target in rule.to.iter().filter(is_reached) {
+                    if !choice.targets.contains(&target.as_str()) {
+                        choice.targets.push(target);
+                    }
+                }
+            }
+        }
+        if choice.rules.is_empty() {
+            choice.targets.extend(self.default.iter().filter(is_reached).map(String::as_str));
+        }
+        choice
+    }
+}
+
+impl RouteRule {
+    /// Sends every image to these inboxes, until it gets conditions.
+    pub fn to(targets: impl IntoIterator<Item = impl Into<String>>) -> RouteRule {
+        RouteRule { to: targets.into_iter().map(Into::into).collect(), ..RouteRule::default() }
+    }
+
+    fn admits<'a>(&self, sender: &str, description: &'a Description, path: &OnceCell<Cow<'a, str>>) -> bool {
+        let details = description.details();
+        let modified_ms = || details.modified_ns().map(|ns| ns.div_euclid(1_000_000));
+        details.has_labels_of(&self.labels)
+            && (self.sender.is_empty() || matches(&self.sender, sender))
+            && (self.origin.is_empty() || matches(&self.origin, details.origin().unwrap_or(sender)))
+            && has_type(&self.content_type, details.content_type())
+            && self.modified_since_ms.is_none_or(|since| modified_ms().is_some_and(|ms| since <= ms))
+            && self.modified_until_ms.is_none_or(|until| modified_ms().is_some_and(|ms| ms < until))
+            && (self.path.is_empty() || has_path(&lower(&self.path), path.get_or_init(|| lower(description.shown()))))
+    }
+}
+
+/// Whether a pattern is empty, or fits a content type without its parameters, in upper or lower case.
+pub fn has_type(pattern: &str, content_type: Option<&str>) -> bool {
+    pattern.is_empty()
+        || content_type
+            .and_then(|text| text.split(';').next())
+            .is_some_and(|text| matches(&lower(pattern), &lower(text.trim_end())))
+}
+
+/// Whether a pattern fits a whole path or its file name.
+pub fn has_path(pattern: &str, path: &str) -> bool {
+    matches(pattern, path) || path.rsplit_once('/').is_some_and(|(_, name)| matches(pattern, name))
+}
+
+fn lower(text: &str) -> Cow<'_, str> {
+    if text.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
+        text.into()
+    } else {
+        text.to_lowercase().into()
+    }
+}
+
+/// A route, and what it has done.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::RouteStatus)]
+#[non_exhaustive]
+pub struct RouteStatus {
+    /// Its rules.
+    pub route: Arc<Route>,
+    /// What senders see as the id of its inbox: that of the inbox whose name it took, or else the record that made it.
+    pub id: InboxId,
+    /// The record that changed it last.
+    pub revision: LogIndex,
+    /// For each rule, the accepted images that matched it.
+    pub matched: Vec<u64>,
+    /// Those that went to the default.
+    pub defaulted: u64,
+    /// Ascending by name.
+    pub senders: Vec<RouteSender>,
+    /// Whether an inbox has its name.
+    pub has_inbox: bool,
+    /// The key may only send to it, and so sees neither rules nor figures.
+    pub is_hidden: bool,
+}
+
+/// Who has sent to a route.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::RouteSender)]
+#[non_exhaustive]
+pub struct RouteSender {
+    /// As receivers see it.
+    pub name: String,
+    /// Its accepted images.
+    pub images: u64,
+    /// When the last one was accepted, in milliseconds since 1970.
+    pub last_ms: u64,
+}
+
+/// Routes in the order of their names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::RoutePage)]
+pub struct RoutePage {
+    /// The record that last changed any route; 0 if none did.
+    pub revision: LogIndex,
+    /// Those that the key may read, or send to.
+    pub routes: Vec<RouteStatus>,
+    /// The name with which the next page begins; empty after the last page.
+    pub next: String,
+}
+
+/// Makes, replaces or removes a route. It is a request, and then its record.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::RouteChange)]
+pub struct RouteChange {
+    /// It counts only while this is `RoutePage::revision`. So a late repetition undoes nothing. Otherwise it is "unfinished".
+    pub revision: LogIndex,
+    /// The whole route. If a new one takes the name of an inbox and has no default, that inbox becomes its default.
+    pub route: Arc<Route>,
+    /// Only its name counts.
+    pub is_removed: bool,
+}
+
+/// How routes have chosen the receivers of a `Ready` record.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = record::Routed)]
+pub struct Routed {
+    /// The record counts only while this is `RoutePage::revision`.
+    pub revision: LogIndex,
+    /// The names that the sender gave.
+    pub names: Vec<String>,
+    /// For each rule that matched: its route's position in `names` times `RULES_MAX`, plus its own position.
+    pub matched: Vec<u64>,
+}
+
+impl Routed {
+    /// The positions of the rules that matched, in the route at this position of `names`.
+    pub fn rules_of(&self, name: usize) -> impl Iterator<Item = usize> {
+        self.matched
+            .iter()
+            .map(|code| *code as usize)
+            .filter(move |code| code / RULES_MAX == name)
+            .map(|code| code % RULES_MAX)
+    }
+}

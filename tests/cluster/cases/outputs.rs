@@ -1,0 +1,1 @@
+//! What a worker adds to its results.
