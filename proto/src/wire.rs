@@ -15,8 +15,8 @@ use crate::error::Refusal;
 use crate::frame::{FrameHeader, Kind};
 use crate::limits::NODES_MAX;
 
-/// The deepest message nests four tables (a reply, a status, its ring, a member); one more is allowed.
-const TABLE_DEPTH_MAX: usize = 5;
+/// The deepest message nests six tables (a reply, a page, a status, its route, a rule, its labels); one more is allowed.
+const TABLE_DEPTH_MAX: usize = 7;
 /// The message with the most tables is a ring: one for each member.
 const TABLES_MAX: usize = NODES_MAX + 8;
 
