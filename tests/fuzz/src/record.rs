@@ -3,7 +3,7 @@
 //! ```text
 //! input  even, bytes    bytes of a log entry
 //!        odd, script    records with small numbers, so that they refer to each other
-//!        255, script    records about history: see `history`
+//!        255, script    records about history and routes: see `history`
 //! ```
 //! Properties: a decoded record keeps the rules and encodes to the same again; two nodes that apply the same records give
 //! the same answers; the state agrees with a small model of it (`Model`): an image is decided once, those of a session are
@@ -61,10 +61,17 @@ fn check_bytes(bytes: &[u8]) {
             body: RecordBody::Register { name: name.to_owned(), seal: String::new() },
         });
     }
-    use RecordBody::{Capacity, ChangeInbox, ChangeLink, Postpone, Restrict, SignIn, Slow};
+    use RecordBody::{Capacity, ChangeInbox, ChangeLink, ChangeRoute, Postpone, Restrict, SignIn, Slow};
     if matches!(
         record.body,
-        Capacity(_) | ChangeInbox(..) | ChangeLink(_) | Postpone(_) | Restrict(_) | SignIn(_) | Slow { .. }
+        Capacity(_)
+            | ChangeInbox(..)
+            | ChangeLink(_)
+            | ChangeRoute(_)
+            | Postpone(_)
+            | Restrict(_)
+            | SignIn(_)
+            | Slow { .. }
     ) {
         // The model does not follow these.
         let [one, other] = &mut model.states;
@@ -185,6 +192,7 @@ fn ready(script: &mut Script<'_>, model: &Model) -> Ready {
         origin: None,
         after: None,
         input: None,
+        routed: None,
     }
 }
 

@@ -46,6 +46,7 @@ use crate::history::model::Model;
 use crate::key_checks::KeyChecks;
 use crate::pool_checks::PoolChecks;
 use crate::query_checks::QueryChecks;
+use crate::routes::model::RouteModel;
 use crate::setup::CACHE_BYTES;
 use crate::world::Disks;
 
@@ -75,6 +76,7 @@ pub struct Checks {
     /// What is checked about pools.
     pub pools: PoolChecks,
     pub(crate) history: Model,
+    pub(crate) routes: RouteModel,
     pub(crate) keys: KeyChecks,
     pub(crate) queries: QueryChecks,
     leaders: BTreeMap<u64, NodeId>,              // by term
@@ -116,9 +118,10 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         LeaderRequest::Forward(_) => {
             |answer| matches!(answer, LeaderAnswer::SessionOpened { .. } | LeaderAnswer::Forwarded(_))
         }
-        LeaderRequest::ChangeInbox(..) | LeaderRequest::Postpone(_) | LeaderRequest::ChangeHistory(_) => {
-            |answer| matches!(answer, LeaderAnswer::InboxChanged(_))
-        }
+        LeaderRequest::ChangeInbox(..)
+        | LeaderRequest::Postpone(_)
+        | LeaderRequest::ChangeHistory(_)
+        | LeaderRequest::ChangeRoute(_) => |answer| matches!(answer, LeaderAnswer::InboxChanged(_)),
         LeaderRequest::Drop(_) => |answer| matches!(answer, LeaderAnswer::Dropped(_)),
     }
 }
@@ -136,6 +139,7 @@ impl Checks {
             lost: 0,
             pools: PoolChecks::default(),
             history: Model::default(),
+            routes: RouteModel::default(),
             keys: KeyChecks::default(),
             queries: QueryChecks::default(),
             leaders: BTreeMap::new(),
@@ -310,6 +314,7 @@ impl Checks {
             _ => {}
         }
         self.queries.after(&record.body, &self.state);
+        self.routes.after(&record.body, &outcome, &self.state);
         self.keys.after(&record.body, &outcome, &self.state);
         self.pools.after(&record, &outcome, &self.state);
         self.history.after(&record, &outcome, &self.state);
@@ -327,7 +332,7 @@ impl Checks {
             }
         }
         match record.body {
-            RecordBody::Ready(ready) => {
+            RecordBody::Ready(ready) if !ready.passes() && !self.routes.is_outdated(&ready, &self.state) => {
                 let is_alive = |holder: &&Holder| {
                     self.began.get(&holder.address.node).copied().unwrap_or(Incarnation(1)) == holder.incarnation
                 };

@@ -21,6 +21,7 @@ use proto::workers::WorkerFacts;
 
 use crate::caller::Caller;
 use crate::random::Random;
+use crate::routes::administrator::LINE;
 use crate::user::{Outcome, SenderUser, chunk_facts};
 use crate::world::{Heard, World};
 
@@ -113,7 +114,8 @@ impl Crew {
         if !common.is_ending && common.pools[0].0 > 0 && world.now_us >= self.feed_us {
             self.feed_us = world.now_us + common.random.within(1_000, 700_000);
             if self.feeder.is_idle() && common.random.chance(60) {
-                self.feeder.upload(world, CONTENT_FIRST, POOLS[0], common.random.within(1, 5) * 1000);
+                let receiver = common.line_or(POOLS[0], world);
+                self.feeder.upload(world, CONTENT_FIRST, receiver, common.random.within(1, 5) * 1000);
             }
             let (content, length) = common.next_image();
             let count = if common.pools[1].0 > 0 && common.random.chance(20) { 2 } else { 1 };
@@ -133,6 +135,11 @@ pub(crate) fn slip_query(request: RequestId) -> ClientRequest {
 }
 
 impl Common {
+    /// Now and then the route, if it exists.
+    fn line_or(&mut self, pool: &'static str, world: &World) -> &'static str {
+        if world.checks.routes.route(LINE).is_some() && self.random.chance(30) { LINE } else { pool }
+    }
+
     fn next_image(&mut self) -> (u64, u64) {
         self.content += 1;
         let length_max = if self.random.chance(10) { 2 << 20 } else { 50_000 };
@@ -325,15 +332,24 @@ impl Worker {
                 (InboxAction::Discard { places: vec![place], is_received: false, lease }, Doing::Telling)
             }
             8.. if self.pool == 0 && common.pools[1].0 > 0 => {
-                let (content, length) = common.next_image();
-                self.sender.input = Some(PoolPlace { name: POOLS[0].to_owned(), inbox: common.pools[0], place });
-                self.sender.submit(world, content, &[POOLS[1].to_owned()], length);
+                self.send_result(world, common, place);
                 return Some(Doing::Sending(place));
             }
             _ => (InboxAction::Done { places: vec![place] }, Doing::Telling),
         };
         self.change(world, common, action);
         Some(doing)
+    }
+
+    fn send_result(&mut self, world: &mut World, common: &mut Common, place: InboxSeq) {
+        let input = PoolPlace { name: POOLS[0].to_owned(), inbox: common.pools[0], place };
+        let receiver = common.line_or(POOLS[1], world);
+        if world.checks.enabled() >= Version::ROUTES && common.random.chance(50) {
+            return self.sender.pass_on(world, input, receiver);
+        }
+        let (content, length) = common.next_image();
+        self.sender.input = Some(input);
+        self.sender.submit(world, content, &[receiver.to_owned()], length);
     }
 
     fn change(&mut self, world: &mut World, common: &Common, body: InboxAction) {

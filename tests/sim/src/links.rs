@@ -17,6 +17,7 @@ use crate::disk::Facts;
 use crate::faults::{Fault, Phase};
 use crate::random::Random;
 use crate::readers::Readers;
+use crate::routes::administrator::{Administrator, LINE};
 use crate::scenario::{Done, Limits, PHASES_MAX, Run, plan};
 use crate::user::{InboxUser, Links, Outcome, SenderUser, hello, register_as};
 use crate::world::Heard;
@@ -134,11 +135,18 @@ impl Clusters {
     /// Faults in all clusters and between them, then healing and checks.
     pub fn whole(&mut self, seed: u64, limits: Limits) -> Done {
         self.runs[0].readers = limits.visitors.then(|| Readers::new(seed));
+        let count = self.runs.len();
+        for (own, run) in self.runs.iter_mut().enumerate().filter(|_| limits.history) {
+            let inboxes = (0..RECEIVERS).map(receiver_name).collect();
+            let remote = format!("{}@{}", receiver_name(0), link_name((own + 1) % count));
+            run.administrator = Some(Administrator::new(&mut run.world, inboxes, Some(remote)));
+        }
         let drawn = 3 + seed % (PHASES_MAX / 2);
         for _ in 0..drawn.min(limits.phases) {
             self.phase(limits);
         }
         let done = self.settle();
+        self.runs.iter_mut().for_each(|run| run.administrator = None); // The routes stay.
         if self.runs.iter().all(|run| run.world.lost() == 0) {
             match seed % 5 {
                 1 => self.restore_receiving(),
@@ -322,9 +330,12 @@ impl Clusters {
         };
         let all = (0..self.runs.len()).flat_map(|cluster| (0..RECEIVERS).map(move |receiver| (cluster, receiver)));
         let mut to: BTreeSet<(usize, usize)> = all.filter(|_| random.chance(35)).collect();
-        to.insert(((from.0 + 1) % self.runs.len(), 0));
+        let next = ((from.0 + 1) % self.runs.len(), 0);
+        to.insert(next);
+        let has_line = self.runs[cluster].world.checks.routes.route(LINE).is_some_and(|line| !line.default.is_empty());
         let name = |&(cluster, receiver): &(usize, usize)| match cluster == from.0 {
             true => receiver_name(receiver),
+            false if has_line && (cluster, receiver) == next => LINE.to_owned(),
             false => format!("{}@{}", receiver_name(receiver), link_name(cluster)),
         };
         let names: Vec<String> = to.iter().map(name).collect();

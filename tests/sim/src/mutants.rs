@@ -113,7 +113,7 @@ pub fn is_of_visitors(mutant: Mutant) -> bool {
     )
 }
 
-/// The schedule that catches a mutant of history.
+/// The schedule that catches a mutant of history or of routes.
 pub fn history_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
     Some(match mutant {
         Mutant::FreeWhileRetained | Mutant::FreeWhileForwarded => Run::history_outlasts_its_holders,
@@ -122,6 +122,13 @@ pub fn history_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
             Run::replay_is_stopped_and_repeated
         }
         Mutant::EraseInOtherInboxes => Run::forwarded_image_is_erased,
+        Mutant::OutdatedRoute
+        | Mutant::TakeOverLags
+        | Mutant::RetryByTargets
+        | Mutant::FullTargetSkipped
+        | Mutant::TargetUnprotected
+        | Mutant::TakeOverWithoutDefault
+        | Mutant::LateRouteChange => |run| _ = run.route_changes_while_images_are_sent(),
         _ => return None,
     })
 }

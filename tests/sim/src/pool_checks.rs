@@ -172,7 +172,7 @@ impl PoolChecks {
         let (image, rules, now_ms) = (&self.images[&place], state.rules_of(place.0), state.log_time_ms());
         let action = match record {
             RecordBody::Ready(ready) => return ready.input == Some(place) && outcome.accepted().is_some(),
-            RecordBody::Forward(_) | RecordBody::ChangeHistory(_) => return true, // `history::model` judges these.
+            RecordBody::ChangeHistory(_) => return true, // `history::model` judges these.
             RecordBody::ChangeInbox(InboxChange { inbox, body, .. }, _) if *inbox == place.0 => body,
             _ => return false,
         };

@@ -14,13 +14,15 @@ use proto::members::{ClusterChange, Leaving, Seat};
 
 use crate::book::{Book, Want};
 use crate::clerk::{Clerk, Task};
-use crate::crew::Crew;
+use crate::crew::{Crew, POOLS};
 use crate::faults::{Counts, Fault, Mask, Phase, Rates};
+use crate::history::draws::OWN;
 use crate::history::historian::{Historian, Mode};
 use crate::keyholders::Keyholders;
 use crate::mutants::Mutant;
 use crate::random::Random;
 use crate::readers::Readers;
+use crate::routes::administrator::Administrator;
 use crate::rude::Rude;
 use crate::setup::{SEGMENT_BYTES, SESSION_IDLE_MS};
 use crate::user::{InboxUser, SenderUser, ask_once, fingerprint, hello, impostor, register, register_as};
@@ -64,7 +66,7 @@ pub struct Limits {
     pub pools: bool,
     /// Readers, a watched folder and keyholders use the cluster meanwhile.
     pub visitors: bool,
-    /// Somebody changes retentions, and finds, replays and erases images meanwhile.
+    /// Somebody changes routes and retentions, and finds, replays and erases images meanwhile.
     pub history: bool,
 }
 
@@ -105,6 +107,12 @@ pub struct Done {
     pub retained: u64,
     /// Forwards that were accepted.
     pub forwards: u64,
+    /// Images that workers passed on.
+    pub passed: u64,
+    /// Images that went through a route.
+    pub routed: u64,
+    /// Records that a change of a route overtook.
+    pub overtaken: u64,
     /// Images that were erased everywhere.
     pub erased: u64,
     /// Sealed files that arrived over a track.
@@ -157,6 +165,9 @@ impl Done {
         self.answers += done.answers;
         self.retained += done.retained;
         self.forwards += done.forwards;
+        self.passed += done.passed;
+        self.routed += done.routed;
+        self.overtaken += done.overtaken;
         self.erased += done.erased;
         self.files += done.files;
         self.deliveries += done.deliveries;
@@ -195,6 +206,7 @@ pub struct Run {
     rude: Rude,
     crew: Option<Crew>,
     pub(crate) historian: Option<Historian>,
+    pub(crate) administrator: Option<Administrator>,
     pub(crate) weather: Random, // draws faults and work, independently of `World::random`
     pub(crate) restarts: BTreeMap<NodeId, u64>,
     endings: Vec<(u64, Ending)>,
@@ -258,6 +270,7 @@ impl Run {
             rude,
             crew: None,
             historian: None,
+            administrator: None,
             weather,
             restarts,
             endings,
@@ -588,6 +601,9 @@ impl Run {
             answers: self.world.checks.queries.answers,
             retained: history.stays.values().filter(|stay| stay.retained.is_some()).count() as u64,
             forwards: history.forwards(),
+            passed: history.passed,
+            routed: self.world.checks.routes.accepted.len() as u64,
+            overtaken: self.world.checks.routes.outdated,
             erased: history.erased.len() as u64,
             files: self.watcher.as_ref().map_or(0, Watcher::files),
             deliveries,
@@ -627,6 +643,7 @@ impl Run {
         self.world.rates = Rates::default();
         self.crew.iter_mut().for_each(Crew::end);
         self.historian.iter_mut().for_each(|historian| historian.mode = Mode::Ending);
+        self.administrator.iter_mut().for_each(|administrator| administrator.is_ending = true);
         self.watcher.iter_mut().for_each(Watcher::end);
         if let Some(readers) = self.readers.take() {
             readers.leave(&mut self.world);
@@ -697,6 +714,7 @@ impl Run {
             && self.watcher.iter().all(Watcher::is_idle)
             && self.crew.iter().all(|crew| crew.is_idle(&self.world))
             && self.historian.iter().all(|historian| historian.is_settled(&self.world))
+            && self.administrator.iter().all(|administrator| administrator.is_settled(&self.world))
     }
 
     /// Lets the next event happen. Returns what all users heard.
@@ -727,6 +745,7 @@ impl Run {
         self.readers.iter_mut().for_each(|readers| readers.go_on(&mut self.world, &heard));
         self.watcher.iter_mut().for_each(|watcher| watcher.go_on(&mut self.world, &heard));
         self.historian.iter_mut().for_each(|historian| historian.go_on(&mut self.world, &heard));
+        self.administrator.iter_mut().for_each(|administrator| administrator.go_on(&mut self.world, &heard));
         self.check_questions();
         for want in self.book.take_retries(self.world.now_us) {
             self.send(want);
@@ -743,6 +762,7 @@ impl Run {
             let most = self.book.images()
                 + self.rude.images
                 + self.others
+                + self.world.checks.routes.accepted.len() as u64
                 + self.world.checks.history.forwards()
                 + self.historian.as_ref().map_or(0, Historian::images)
                 + self.watcher.as_ref().map_or(0, Watcher::files);
@@ -992,6 +1012,8 @@ impl Run {
         }
         self.crew = limits.pools.then(|| Crew::new(&mut self.world, seed));
         self.historian = limits.history.then(|| Historian::new(&mut self.world, Mode::Drawing));
+        let inboxes = OWN.into_iter().chain(POOLS).map(str::to_owned).collect();
+        self.administrator = limits.history.then(|| Administrator::new(&mut self.world, inboxes, None));
         self.readers = limits.visitors.then(|| Readers::new(seed));
         self.watcher = limits.visitors.then(|| Watcher::new(seed));
         self.keyholders = (limits.visitors && seed % 13 < 4).then(|| Keyholders::new(seed));

@@ -40,12 +40,17 @@ impl SlipChecks {
         }
         let log_ms = state.log_time_ms();
         let wall_ms = record.wall_ms();
-        if let Some(&[inbox]) = outcome.accepted() {
+        if let Some(inboxes) = outcome.accepted() {
+            let route = ready.routed.as_ref().map(|routed| routed.names[0].as_str());
+            let named = inboxes.iter().find(|&&inbox| route.is_none() || state.name_of(inbox) == route);
+            let inbox = *named.unwrap_or(&inboxes[0]);
             let place = state.last_of(inbox).expect("it has just got an image");
             let name = state.name_of(inbox).expect("it has just got an image");
             let sender = state.reader().piece_at(name, place, 0, false).expect("the image waits").placed.image.sender;
-            let slip = state.slip(&sender, name, ready.description.shown()).ok().flatten();
-            assert_eq!(slip.map(|slip| (slip.place, slip.fingerprint)), Some((place, ready.fingerprint)), "its slip");
+            let slip = state.slip(&sender, route.unwrap_or(name), ready.description.shown()).ok().flatten();
+            // The sender is not told a place in an inbox of another name.
+            let told = named.map_or(InboxSeq(0), |_| place);
+            assert_eq!(slip.map(|slip| (slip.place, slip.fingerprint)), Some((told, ready.fingerprint)), "its slip");
             self.accepted.push(Upload {
                 inbox,
                 place,

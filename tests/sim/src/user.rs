@@ -298,6 +298,22 @@ impl SenderUser {
         self.step(world, SenderInput::SubmitWith(job, details));
     }
 
+    /// Passes an image of a pool on, with a new label. Every other one leaves its origin to the cluster.
+    pub fn pass_on(&mut self, world: &mut World, input: PoolPlace, receiver: &str) {
+        self.step(world, SenderInput::Enabled(world.checks.enabled()));
+        let image = world.checks.history.image_at((input.inbox, input.place));
+        let name = image.description.name().to_owned();
+        let key = Key(name.trim_end_matches(".img").parse().expect("a name of this world"));
+        let mut details = details_of(&name).with_label("verdict", &(key.0 % 2).to_string());
+        if input.place.0.is_multiple_of(2) {
+            details = details.and_then(|details| details.with_origin(&image.sender));
+        }
+        self.images.insert(key, image.fingerprint.length);
+        let job =
+            ImageJob { key, receivers: vec![receiver.to_owned()], fingerprint: image.fingerprint, name, seals: 0 };
+        self.step(world, SenderInput::SubmitPass(job, details.expect("both are valid"), Box::new(input)));
+    }
+
     /// Whether no image is under way.
     pub fn is_idle(&self) -> bool {
         self.images.is_empty()
@@ -320,6 +336,7 @@ impl SenderUser {
         }
         self.outcomes.extend(self.images.keys().map(|key| Outcome::Unknown(key.0)));
         self.images.clear();
+        self.begun.clear();
         self.chain.iter_mut().for_each(|chain| *chain = Chain::default());
         self.session = SenderSession::new(options(world, self.routing), &self.name).expect("a valid name");
         self.step(world, SenderInput::Start);
@@ -363,6 +380,10 @@ impl SenderUser {
                     }
                 }
                 Action::Event(SenderEvent::SendChunk { link, key, image, offset, length }) => {
+                    assert!(
+                        self.begun.get(&key).is_none_or(|begin| !begin.passes),
+                        "{image} is passed on, and uploaded"
+                    );
                     let Some(&conn) = self.links.by_link.get(&link) else { continue };
                     let content = if self.changed.contains(&key) { key.0 | 1 << 40 } else { key.0 };
                     let facts = chunk_facts(content, offset, length);
@@ -371,6 +392,7 @@ impl SenderUser {
                 }
                 Action::Event(SenderEvent::Accepted { key, holders, records, .. }) => {
                     records.iter().for_each(|&index| world.checks.accepted(index));
+                    self.begun.remove(&key).inspect(|begin| world.checks.routes.check_answer(begin, Ok(records[0])));
                     self.accepted = Some((key.0, records));
                     let nodes: BTreeSet<NodeId> = holders.iter().map(|holder| holder.address.node).collect();
                     let copies = world.checks.copies_min;
@@ -384,6 +406,7 @@ impl SenderUser {
                     self.outcomes.push(Outcome::Accepted(key.0));
                 }
                 Action::Event(SenderEvent::Refused { key, refusal, .. }) => {
+                    self.begun.remove(&key).inspect(|begin| world.checks.routes.check_answer(begin, Err(refusal)));
                     self.images.remove(&key);
                     self.outcomes.push(Outcome::Refused(key.0, refusal));
                 }

@@ -1,4 +1,4 @@
-//! Lasting cuts, a node that is rolled back, what health says, and history.
+//! Lasting cuts, a node that is rolled back, what health says, history, and routes.
 
 use logic::seam::mutant::with_tiny_pages;
 use sim::cuts::Cut;
@@ -77,4 +77,10 @@ fn repeated_replay_forwards_each_place_once_and_in_order() {
 #[test]
 fn erasing_reaches_one_inbox_or_all_forwards() {
     with_tiny_pages(|| runs(2).for_each(|mut run| run.forwarded_image_is_erased()));
+}
+
+#[test]
+fn images_that_a_change_of_their_route_overtakes_are_proposed_anew() {
+    let overtaken: u64 = with_tiny_pages(|| runs(2).map(|mut run| run.route_changes_while_images_are_sent()).sum());
+    assert!(overtaken > 0);
 }

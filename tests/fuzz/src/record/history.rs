@@ -1,26 +1,34 @@
-//! Scripts about history, in a new cluster with two ordered inboxes and a pool. The simulator's model judges each record.
+//! Scripts about history and routes, in a new cluster with two ordered inboxes and a pool. The simulator's models judge each record.
 
 #[allow(dead_code)]
 #[path = "../../../sim/src/history/model.rs"]
 mod model;
+#[allow(dead_code)]
+#[path = "../../../sim/src/routes/model.rs"]
+mod routes;
 
 use logic::group::state::State;
 use proto::description::Description;
 use proto::history::{Forward, HistoryAction, HistoryChange, Retention};
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
-use proto::pools::{InboxAction, InboxChange};
+use proto::peer::Intent;
+use proto::pools::{InboxAction, InboxChange, PoolPlace};
 use proto::record::{Copies, Ready, Record, RecordBody};
 use proto::ring::Member;
+use proto::routes::{Route, RouteChange, RouteRule};
 use proto::rules::Rules;
 use proto::samples;
 use proto::versions::Version;
 
 use self::model::Model;
+use self::routes::RouteModel;
 use super::{RECORDS_MAX, check_codec, some_holder};
 use crate::script::Script;
 
 const POOL: &str = "detect";
 const NAMES: [&str; 3] = ["gallery", "archive", POOL];
+/// A route without an inbox of its name.
+const LINE: &str = "line";
 /// Each has a session. The first one is a receiver too, and so is told of damaged images.
 const SENDERS: [&str; 3] = ["gallery", "camera", "operator"];
 const SESSION_FIRST: u64 = 3;
@@ -29,6 +37,7 @@ const SESSION_FIRST: u64 = 3;
 struct Cluster {
     state: State,
     model: Model,
+    routes: RouteModel,
     time_ms: u64,
 }
 
@@ -52,7 +61,9 @@ pub(super) fn check(script: &mut Script<'_>) {
             break;
         }
         cluster.time_ms += u64::from(script.byte());
-        cluster.apply(cluster.body(script));
+        // The second record is made before the first one is applied, as a leader does.
+        let bodies = [cluster.body(script), (script.below(4) == 0).then(|| cluster.body(script)).flatten()];
+        bodies.into_iter().flatten().for_each(|body| cluster.apply(body));
     }
 }
 
@@ -70,13 +81,14 @@ impl Cluster {
         }
         let outcome = self.state.apply(LogIndex(self.state.applied().0 + 1), &check_codec(&record));
         self.model.after(&record, &outcome, &self.state);
+        self.routes.after(&record.body, &outcome, &self.state);
         let owners = self.state.owners().map(|(record, _)| record);
         assert!(owners.eq(self.model.needed.keys().copied()), "other bytes are kept than are needed, after {record:?}");
     }
 
-    fn body(&self, script: &mut Script<'_>) -> RecordBody {
+    fn body(&self, script: &mut Script<'_>) -> Option<RecordBody> {
         let name = NAMES[script.below(3)];
-        let Some((inbox, _)) = self.state.inbox_of(name) else { return configure(name, Rules::default()) };
+        let Some((inbox, _)) = self.state.inbox_of(name) else { return Some(configure(name, Rules::default())) };
         let last = self.state.last_of(inbox).unwrap_or_default();
         let upto = InboxSeq((last.0 + 1).saturating_sub(script.below(6) as u64));
         let record = self.model.stays.get(&(inbox, upto)).map_or(LogIndex(1), |stay| stay.record);
@@ -84,7 +96,7 @@ impl Cluster {
         let erase = HistoryAction::Erase { record, original: owner.map(|owner| owner.id).unwrap_or_default() };
         let of_inbox = |body| RecordBody::ChangeHistory(HistoryChange { name: name.to_owned(), inbox, body });
         let of_cluster = |body| RecordBody::ChangeHistory(HistoryChange::of_cluster(body));
-        match script.below(24) {
+        Some(match script.below(33) {
             0 => of_cluster(HistoryAction::RetainByDefault { for_ms: 20 * u64::from(script.byte()) }),
             1 => {
                 let retention = script.flag().then(|| Retention::new(limit(script), limit(script)));
@@ -109,23 +121,64 @@ impl Cluster {
                 previous: InboxSeq(upto.0.saturating_sub(script.below(16) as u64)),
                 receivers: receivers(script).map(str::to_owned).collect(),
             }),
-            _ => RecordBody::Ready(self.ready(script)),
-        }
+            19..=21 => self.change_route(script, name),
+            22 if script.below(4) == 0 => RecordBody::Register { name: name.to_owned(), seal: "age1x".to_owned() },
+            23..=26 => {
+                let input = Some(PoolPlace { name: name.to_owned(), inbox, place: upto }.into());
+                let intent = self.intent(script);
+                let fingerprint =
+                    owner.filter(|_| script.below(8) > 0).map_or(intent.fingerprint, |owner| owner.fingerprint);
+                self.ready(&Intent { input, fingerprint, passes: true, ..intent })?
+            }
+            _ => self.ready(&self.intent(script))?,
+        })
     }
 
-    fn ready(&self, script: &mut Script<'_>) -> Ready {
+    fn change_route(&self, script: &mut Script<'_>, inbox: &str) -> RecordBody {
+        let name = if script.flag() { LINE } else { inbox };
+        let mut route = self.routes.route(name).cloned().unwrap_or_else(|| Route::new(name));
+        let mut rule = RouteRule::to(receivers(script));
+        rule.path = ["", "*.PNG", "b*"][script.below(3)].to_owned();
+        route.rules.retain(|_| script.flag());
+        route.add(&rule);
+        route.default = receivers(script).skip(1).map(str::to_owned).collect();
+        let is_removed = script.below(4) == 0;
+        RecordBody::ChangeRoute(RouteChange { revision: self.routes.revision, route: route.into(), is_removed })
+    }
+
+    fn intent(&self, script: &mut Script<'_>) -> Intent {
         let session = SessionId(SESSION_FIRST);
-        Ready {
+        let line = (script.below(4) == 0).then_some(LINE);
+        Intent {
+            key: 1,
             image: ImageId { session, sequence: self.state.next_of(session).expect("no record ends it") },
             low_water: Sequence(1),
             fingerprint: Fingerprint { length: script.number(1 << 20), checksum: 0 },
-            description: Description::named("a.png"),
-            receivers: receivers(script).filter_map(|name| Some(self.state.inbox_of(name)?.0)).collect(),
-            holders: vec![some_holder(1)],
+            description: Description::named(["a.png", "b.jpg"][script.below(2)]),
+            receivers: receivers(script).chain(line).map(str::to_owned).collect(),
             origin: None,
+            seals: 0,
             after: None,
             input: None,
+            passes: false,
         }
+    }
+
+    /// `None` if a leader would refuse the image.
+    fn ready(&self, intent: &Intent) -> Option<RecordBody> {
+        let addressed = self.state.address(intent).ok()?;
+        Some(RecordBody::Ready(Ready {
+            image: intent.image,
+            low_water: intent.low_water,
+            fingerprint: intent.fingerprint,
+            description: intent.description.clone(),
+            receivers: addressed.inboxes,
+            holders: if intent.passes { Vec::new() } else { vec![some_holder(1)] },
+            origin: None,
+            after: None,
+            input: intent.input.as_ref().map(|input| (input.inbox, input.place)),
+            routed: addressed.routed,
+        }))
     }
 }
 

@@ -13,11 +13,11 @@ impl Model {
         self.forwarded.values().map(|places| places.len() as u64).sum()
     }
 
-    /// Checks the head of a forward or an erased image, and returns the name that its bytes were first sent with.
+    /// Checks the head of an image that shares its bytes, has an ETag or is erased, and returns the name that its bytes were first sent with.
     pub fn check_head(&self, head: &ImageHead) -> Option<&str> {
         let image = self.images.get(&head.index)?;
         let is_erased = self.erased.contains_key(&image.owner);
-        if image.owner == head.index && !is_erased {
+        if image.owner == head.index && !is_erased && image.description.details().etag().is_none() {
             return None;
         }
         assert!(image.places.contains(&(head.inbox, head.seq)), "{head:?} is no place of {image:?}");

@@ -17,10 +17,10 @@ use crate::crew::POOLS;
 use crate::random::Random;
 
 /// His own inboxes: one with a receiver, one that is acknowledged by `Drop` as over HTTP, and a pool without workers.
-pub(super) const ARCHIVE: &str = "archive";
-pub(super) const ATTIC: &str = "attic";
-pub(super) const TRIAGE: &str = "triage";
-pub(super) const OWN: [&str; 3] = [ARCHIVE, ATTIC, TRIAGE];
+pub(crate) const ARCHIVE: &str = "archive";
+pub(crate) const ATTIC: &str = "attic";
+pub(crate) const TRIAGE: &str = "triage";
+pub(crate) const OWN: [&str; 3] = [ARCHIVE, ATTIC, TRIAGE];
 
 /// `None` if the draw does not suit its image.
 pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
@@ -65,8 +65,7 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
             let mut receivers = vec![*random.pick(&[same, ARCHIVE, ATTIC, TRIAGE])];
             receivers.extend(random.chance(30).then_some(ARCHIVE));
             receivers.dedup();
-            let finishes = state.is_pool(inbox) && random.chance(50);
-            Task::replay(draw_query(random, name, inbox, image), random.draw(), &receivers, finishes)
+            Task::replay(draw_query(random, name, inbox, image), random.draw(), &receivers)
         }
         _ => return None,
     })

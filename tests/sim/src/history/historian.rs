@@ -14,6 +14,7 @@ use super::tasks::Task;
 use crate::caller::Caller;
 use crate::checks::Checks;
 use crate::random::Random;
+use crate::routes::administrator::LINE;
 use crate::user::{InboxUser, SenderUser};
 use crate::world::{Heard, World};
 
@@ -53,6 +54,7 @@ struct Process {
 
 impl Historian {
     pub fn new(world: &mut World, mode: Mode) -> Historian {
+        let sender = SenderUser::new(world, "scanner", Routing::Any);
         Historian {
             mode,
             tasks: VecDeque::new(),
@@ -60,7 +62,7 @@ impl Historian {
             random: Random::new(world.plan.seed ^ 0x6869_7374),
             next_us: 0,
             processes: [(); 2].map(|()| Process { caller: Caller::new(world), task: None, asked_at: LogIndex(0) }),
-            sender: SenderUser::new(world, "scanner", Routing::Any),
+            sender: if world.plan.seed % 5 < 2 { sender.with_keys() } else { sender },
             content: CONTENT_FIRST,
             receiver: None,
             is_away: true,
@@ -101,7 +103,7 @@ impl Historian {
             receiver.tick(world);
         }
         if world.now_us >= self.next_us && world.checks.enabled() >= Version::HISTORY {
-            self.next_us = world.now_us + self.random.within(0, 40_000);
+            self.next_us = world.now_us + self.random.within(0, 50_000);
             self.decide(world);
         }
         for process in &mut self.processes {
@@ -117,7 +119,7 @@ impl Historian {
         }
     }
 
-    pub(super) fn send(&mut self, world: &mut World, receivers: &[&str], length: u64) {
+    pub(crate) fn send(&mut self, world: &mut World, receivers: &[&str], length: u64) {
         let receivers: Vec<String> = receivers.iter().map(ToString::to_string).collect();
         self.content += 1;
         self.sender.submit(world, self.content, &receivers, length);
@@ -139,7 +141,7 @@ impl Historian {
             (Mode::Drawing, None) => match self.random.within(0, 30) {
                 0 => self.come_or_go(world),
                 1 | 2 if self.sender.is_idle() => {
-                    let receivers = *self.random.pick(&[&OWN[..], &OWN[..2], &OWN[1..], &OWN[..1]]);
+                    let receivers = *self.random.pick(&[&OWN[..], &OWN[..2], &OWN[1..], &OWN[..1], &[LINE, ARCHIVE]]);
                     let length = *self.random.pick(&[1, 3000, 70_000, (1 << 20) + 1]);
                     self.send(world, receivers, length);
                 }

@@ -2,8 +2,8 @@
 //! The `historian` carries out `tasks`, which come from `draws` in a seed, and from `runs` in a directed schedule.
 
 mod answers;
-mod draws;
+pub(crate) mod draws;
 pub(crate) mod historian;
 pub(crate) mod model;
 mod runs;
-mod tasks;
+pub(crate) mod tasks;

@@ -4,6 +4,7 @@
 //! - It goes only when a limit says so, by log time, or when a record names it. Then it does go.
 //! - Bytes are freed with the last place that needs them, or when they are erased; never before.
 //! - A session forwards ascending places, and none after one that did not count.
+//! - An image that is passed on has the bytes of its input, and a description of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,6 +54,8 @@ pub(crate) struct Model {
     pub deleted_upto: BTreeMap<InboxId, InboxSeq>,
     /// The places that each session has forwarded.
     pub forwarded: BTreeMap<SessionId, Vec<InboxSeq>>,
+    /// Images that workers have passed on.
+    pub passed: u64,
     /// Owners, and the record that erased each.
     pub erased: BTreeMap<LogIndex, LogIndex>,
     /// Owners whose bytes no node has any more.
@@ -107,8 +110,8 @@ impl Model {
     }
 
     /// Whether the image at a place can be read and forwarded.
-    pub fn is_available(&self, place: Place, must_wait: bool) -> bool {
-        (self.waiting.contains(&place) || !must_wait && self.retained.contains_key(&place))
+    pub fn is_available(&self, place: Place) -> bool {
+        (self.waiting.contains(&place) || self.retained.contains_key(&place))
             && self.is_intact(self.image_at(place).owner)
     }
 
@@ -151,6 +154,10 @@ impl Model {
                     places: Vec::new(),
                     log_ms: 0,
                 };
+                let image = match ready.input {
+                    Some(input) if ready.holders.is_empty() => self.pass(input, image),
+                    _ => image,
+                };
                 self.enter(image, inboxes, state);
             }
             (RecordBody::Forward(forward), Some(inboxes), _) => {
@@ -171,26 +178,29 @@ impl Model {
     /// Checks a forward that counts, and returns what its receivers must get.
     fn forward(&mut self, forward: &Forward) -> Image {
         let (_, place) = forward.source;
-        assert!(self.is_available(forward.source, forward.finishes), "{forward:?} counts without its source");
+        assert!(self.is_available(forward.source), "{forward:?} counts without its source");
         let passed = self.forwarded.entry(forward.session).or_default();
         let last = passed.last().copied().unwrap_or_default();
         assert!(last < place, "place {place} is forwarded twice or out of order, after {passed:?}");
         assert!(forward.previous <= last, "place {place} is forwarded, but {} before it was not", forward.previous);
         passed.push(place);
         let source = self.image_at(forward.source);
-        let details = source.description.details();
-        let mut details = details.clone().with_origin(details.origin().unwrap_or(&source.sender));
-        if forward.finishes {
-            details =
-                details.and_then(|details| details.without_label("input").with_label("input", &source.id.to_string()));
-        }
-        let description = details.and_then(|details| Description::new(source.description.name(), details));
         Image {
             id: ImageId { session: forward.session, sequence: Sequence(place.0) },
             sender: self.senders[&forward.session].clone(),
-            description: description.expect("a sender is an origin, and an id a label"),
+            description: with_origin(&source.description, &source.sender),
             ..source.clone()
         }
+    }
+
+    /// The same for a result that shares the bytes of its input.
+    fn pass(&mut self, input: Place, result: Image) -> Image {
+        assert!(self.waiting.contains(&input) && self.is_available(input), "{result:?} counts without its input");
+        self.passed += 1;
+        let owner = self.image_at(input).owner;
+        let original = &self.images[&owner];
+        assert_eq!(result.fingerprint, original.fingerprint, "{input:?} is passed on as other bytes");
+        Image { owner, description: with_origin(&result.description, &original.sender), ..result }
     }
 
     fn enter(&mut self, image: Image, inboxes: &[InboxId], state: &State) {
@@ -209,9 +219,6 @@ impl Model {
 
     fn follow_waiting(&mut self, record: &RecordBody, outcome: &Outcome, state: &State) {
         let left: Vec<Place> = self.waiting.extract_if(.., |place| !state.is_waiting(place.0, place.1)).collect();
-        if let (RecordBody::Forward(forward), Some(_)) = (record, outcome.accepted()) {
-            assert_eq!(left, forward.finishes.then_some(forward.source).as_slice(), "finished by {forward:?}");
-        }
         for place @ (inbox, seq) in left {
             let is_received = self.is_received(place, record, outcome);
             let is_kept = is_received && self.retains(inbox, state) && self.is_intact(self.image_at(place).owner);
@@ -357,6 +364,13 @@ impl Model {
             }
         }
     }
+}
+
+/// An origin that it has already stays.
+fn with_origin(description: &Description, sender: &str) -> Description {
+    let details = description.details();
+    let details = details.clone().with_origin(details.origin().unwrap_or(sender));
+    details.and_then(|details| Description::new(description.name(), details)).expect("a sender is an origin")
 }
 
 /// Whether a place is among these, and none of them was received earlier.

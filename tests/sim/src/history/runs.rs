@@ -48,7 +48,7 @@ impl Run {
     pub fn history_outlasts_its_holders(&mut self) {
         let [_, attic, _] = self.hire_historian();
         self.scan(&[ATTIC], &[70_000]);
-        self.carry_out([Task::replay(self.all_of(ATTIC), 1, &[ARCHIVE], false)]);
+        self.carry_out([Task::replay(self.all_of(ATTIC), 1, &[ARCHIVE])]);
         self.carry_out([Task::change(ATTIC, attic, HistoryAction::DeleteWaiting { upto: InboxSeq(1) })]);
         self.scan(&[ATTIC], &[3 << 20]);
         self.carry_out(receive(ATTIC, (attic, InboxSeq(2))));
@@ -96,7 +96,7 @@ impl Run {
         let limit = |bytes| Task::configure(ARCHIVE, false, Rules { max_bytes: Some(bytes), ..Rules::default() });
         self.scan(&[ATTIC], &[100, 70_000, 100]);
         self.carry_out([limit(1000)]);
-        self.carry_out([Task::replay(self.all_of(ATTIC), 1, &[ARCHIVE], false)]);
+        self.carry_out([Task::replay(self.all_of(ATTIC), 1, &[ARCHIVE])]);
         assert_eq!(self.world.checks.history.forwards(), 1);
         self.carry_out([limit(0)]);
         let replay = self.historian.as_mut().and_then(|historian| historian.replays.pop()).expect("it was planned");
@@ -114,8 +114,8 @@ impl Run {
         self.scan(&[ARCHIVE], &[100]);
         self.scan(&[ARCHIVE, ATTIC, TRIAGE], &[70_000]);
         self.carry_out(receive(ATTIC, (attic, InboxSeq(1))));
-        for key in 1..=3 {
-            self.carry_out([Task::replay(self.all_of(TRIAGE), key, &[ARCHIVE, TRIAGE], true)]);
+        for key in 1..=2 {
+            self.carry_out([Task::replay(self.all_of(TRIAGE), key, &[ARCHIVE, TRIAGE])]);
         }
         let image = self.world.checks.history.image_at((attic, InboxSeq(1)));
         let erase = HistoryAction::Erase { record: image.owner, original: image.id };
@@ -132,7 +132,7 @@ impl Run {
     }
 
     /// Returns his inboxes.
-    fn hire_historian(&mut self) -> [InboxId; 3] {
+    pub(crate) fn hire_historian(&mut self) -> [InboxId; 3] {
         self.historian = Some(Historian::new(&mut self.world, Mode::Directed));
         self.eventually("his inboxes are registered", |run| run.world.checks.state().inbox_of(TRIAGE).is_some());
         [ARCHIVE, ATTIC, TRIAGE].map(|name| self.all_of(name).inbox)
@@ -145,14 +145,14 @@ impl Run {
     }
 
     /// His sender sends images of these lengths.
-    fn scan(&mut self, receivers: &[&str], lengths: &[u64]) {
+    pub(crate) fn scan(&mut self, receivers: &[&str], lengths: &[u64]) {
         let historian = self.historian.as_mut().expect("he was hired");
         lengths.iter().for_each(|&length| historian.send(&mut self.world, receivers, length));
         self.carry_out([]);
     }
 
     /// Two of them run at once.
-    fn carry_out(&mut self, tasks: impl IntoIterator<Item = Task>) {
+    pub(crate) fn carry_out(&mut self, tasks: impl IntoIterator<Item = Task>) {
         self.historian.as_mut().expect("he was hired").tasks.extend(tasks);
         self.eventually("the historian is done", |run| run.historian.iter().all(Historian::is_idle));
     }

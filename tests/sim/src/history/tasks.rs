@@ -19,7 +19,7 @@ const REPLAY_PLACES_MAX: usize = 7;
 
 /// See the top of this file.
 #[derive(Clone, Debug)]
-pub(super) enum Task {
+pub(crate) enum Task {
     /// The model judges its records.
     Ask(Question),
     /// To its end, or until it has enough places for the replay.
@@ -32,7 +32,7 @@ pub(super) enum Task {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Replay {
+pub(crate) struct Replay {
     forwarding: Forwarding, // with all places
     upto: InboxSeq,
     missing: Vec<InboxSeq>,
@@ -56,7 +56,7 @@ impl Task {
         Task::Read(name.to_owned(), place, Fingerprint { length: 0, checksum: CRC64_EMPTY })
     }
 
-    pub fn replay(query: Box<Query>, key: u64, receivers: &[&str], finishes: bool) -> Task {
+    pub fn replay(query: Box<Query>, key: u64, receivers: &[&str]) -> Task {
         let forwarding = Forwarding {
             sender: "historian".to_owned(),
             key: 1 << 64 | u128::from(key),
@@ -64,7 +64,6 @@ impl Task {
             inbox: query.inbox,
             places: Vec::new(),
             receivers: receivers.iter().map(ToString::to_string).collect(),
-            finishes,
         };
         Task::Plan(query, Replay { forwarding, upto: InboxSeq(0), missing: Vec::new() })
     }
@@ -131,7 +130,7 @@ impl Task {
         let is_justified = match (self, refusal) {
             (_, Refusal::UnknownReceiver) => self.inbox().is_some_and(|inbox| checks.state().name_of(inbox).is_none()),
             (Task::Read(_, place, _), Refusal::NotWaiting | Refusal::Damaged) => {
-                !checks.history.is_available(*place, false) || checks.state().name_of(place.0).is_none()
+                !checks.history.is_available(*place) || checks.state().name_of(place.0).is_none()
             }
             (Task::Ask(_) | Task::Plan(..) | Task::Replay(_), Refusal::NoSpace) => true,
             // It may have waited behind others.
@@ -163,7 +162,7 @@ impl Replay {
 
     /// Another process may have the same plan, and may have left out what it found missing.
     fn note(&mut self, told: Forwarded, model: &Model) {
-        let Forwarding { inbox, ref places, finishes, .. } = self.forwarding;
+        let Forwarding { inbox, ref places, .. } = self.forwarding;
         let done = model.forwarded.get(&told.session).map_or(&[][..], Vec::as_slice);
         assert!(done.iter().all(|place| places.contains(place)), "{done:?} were forwarded for {self:?}");
         assert!(told.upto.0 == 0 || done.contains(&told.upto), "{told:?}, but only {done:?} were forwarded");
@@ -172,7 +171,7 @@ impl Replay {
         }
         let skipped = places.iter().filter(|place| **place <= told.upto && !done.contains(place));
         for &place in skipped.chain(&told.missing) {
-            assert!(!model.is_available((inbox, place), finishes), "place {place} is left out of {self:?}: {told:?}");
+            assert!(!model.is_available((inbox, place)), "place {place} is left out of {self:?}: {told:?}");
         }
         self.upto = self.upto.max(told.upto);
         self.missing.extend(told.missing);
