@@ -2,6 +2,7 @@
 
 mod damages;
 mod history;
+mod routes;
 pub mod site;
 
 use std::fs;

@@ -13,7 +13,7 @@ mod live_segment;
 pub mod names;
 mod print;
 mod repair;
-mod routes;
+pub mod routes;
 pub mod segments;
 mod stat;
 mod verify;

@@ -5,7 +5,7 @@
 //! chunks, log, snapshots     what is intact in those files, by the parsers of `logic` and `disk`
 //! replay, estimate, history  what the records of one directory mean, before and after a gap
 //! rows, forwards, erasures   what damaged snapshots and single records add to that
-//! remains                    the pictures of all directories
+//! remains, owners            the pictures of all directories
 //! folder, report             where they go, unless `migrate::transfer` sends them
 //! ```
 
@@ -18,6 +18,7 @@ mod folder;
 mod forwards;
 mod history;
 mod log;
+mod owners;
 mod remains;
 mod replay;
 mod report;
@@ -36,6 +37,7 @@ use self::folder::Folder;
 use self::history::Standing;
 use self::remains::{Inbox, Remains, UNKNOWN, Wanted, label_of, title_of};
 use self::report::Report;
+use super::log::routes::text_of_route;
 use super::migrate::arguments::Destination;
 use super::migrate::sending::{self, check_outside};
 use super::migrate::transfer::{OldImage, OldInbox, Outcome, Source};
@@ -47,7 +49,7 @@ use crate::table::counted;
 Stop the nodes, and name every data directory, drive and folder before-rejoin-N that is left, however damaged. The command only \
 reads them. With --out it writes each waiting picture to FOLDER/INBOX/PATH. Without, it sends them to a new cluster, in order; \
 if that has keys, use an administrator's. Pictures whose record is lost go to the inbox `unknown`. Those that it knows to be erased are \
-always left out. If it is interrupted, run it again.
+always left out. Routes are listed, but not carried over. If it is interrupted, run it again.
 
 It saves all that it can, and then ends with code 16 if some pictures have no intact copy, or 12 if some may be unknown.
 
@@ -119,6 +121,10 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
     }
     if remains.has_erased {
         note!("Erased pictures are left out.");
+    }
+    if !remains.routes.is_empty() {
+        note!("The old cluster had these routes. Add them with `helio route add` once the new one has all pictures:");
+        remains.routes.iter().for_each(|route| note!("  {}", text_of_route(route)));
     }
     let verdict = report.finish(if arguments.dry_run { "intact" } else { "saved" });
     sending::check_finished("the salvage", &failures).and(verdict)

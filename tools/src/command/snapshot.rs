@@ -3,21 +3,24 @@
 use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use disk::PageFolder;
 use disk::log_files::SegmentMap;
 use logic::group::snapshot::{SnapshotHeader, check_descriptions, load};
 use proto::ids::NodeId;
+use proto::routes::Route;
 use proto::versions::Version;
 use serde_json::{Value, json};
 
+use super::log::routes::{json_of_route, text_of_route};
 use crate::exit::{Cause, Failure, printed};
 use crate::table::grouped;
 
 #[derive(Subcommand, Debug)]
 pub enum SnapshotCommand {
-    /// Show index, term, clients, sessions, undelivered and retained images, and whether the snapshot is intact
+    /// Show index, term, clients, sessions, undelivered and retained images, routes, and whether the snapshot is intact
     Inspect(SnapshotArguments),
 }
 
@@ -86,6 +89,8 @@ struct Facts {
     members: usize,
     enabled: Version,
     versions: Vec<(NodeId, Version)>,
+    routes: Vec<Arc<Route>>,
+    routes_revision: u64,
 }
 
 impl Look {
@@ -126,6 +131,8 @@ fn facts(bytes: &[u8], pages: &PageFolder) -> Result<Facts, String> {
         members,
         enabled,
         versions,
+        routes: state.routes().values().cloned().collect(),
+        routes_revision: state.routes_revision().0,
     })
 }
 
@@ -155,6 +162,9 @@ fn print(looks: &[Look]) -> io::Result<()> {
             )?,
             Err(error) => writeln!(out, "  damaged: {error}")?,
         }
+        for route in found.iter().flat_map(|facts| &facts.routes) {
+            writeln!(out, "  {}", text_of_route(route))?;
+        }
     }
     Ok(())
 }
@@ -166,7 +176,8 @@ fn print_json(looks: &[Look]) -> io::Result<()> {
             let more = json!({
                 "index": facts.index, "term": facts.term, "cluster": facts.cluster, "clients": facts.clients,
                 "sessions": facts.sessions, "undelivered": facts.undelivered, "members": facts.members,
-                "retained": facts.retained, "enabled_version": facts.enabled.0,
+                "retained": facts.retained, "enabled_version": facts.enabled.0, "routes_revision": facts.routes_revision,
+                "routes": Value::from_iter(facts.routes.iter().map(|route| json_of_route(route))),
                 "versions": Value::from_iter(facts.versions.iter().map(|(node, version)| json!({ "node": node.0, "version": version.0 }))),
             });
             value.as_object_mut().expect("made above").extend(more.as_object().expect("made above").clone());

@@ -41,7 +41,7 @@ fn has_bytes(saved: &Saved, path: &str) -> bool {
 }
 
 /// The events of an image, without those of its session.
-fn story(site: &Site, image: &str) -> String {
+pub fn story(site: &Site, image: &str) -> String {
     let told: Value =
         serde_json::from_str(&site.helio(&["trace", image, "--data", "node1", "--json"]).ok().stdout).unwrap();
     let kinds = told["events"].as_array().unwrap().iter().map(|event| event["event"].as_str().unwrap());

@@ -15,7 +15,7 @@ use proto::terms::{SignIn, SignInStep};
 use proto::versions::{Report, Span};
 use serde_json::{Value, json};
 
-use super::{changes, history};
+use super::{changes, history, routes};
 use crate::command::cluster::settings::named;
 use crate::command::keys::{self, rights};
 use crate::details;
@@ -90,7 +90,7 @@ pub enum Kind {
     Forward,
     /// A retention changed, retained images were deleted, or an image was erased.
     History,
-    /// A route changes
+    /// A route was made, changed or removed.
     Route,
     /// The first entry of a term: no record.
     #[value(name = "term", alias = "empty")]
@@ -231,13 +231,16 @@ impl<'a> Entry<'a> {
             RecordBody::Ready(ready) => {
                 let receivers = list(&ready.receivers, InboxId::to_string);
                 let holders = list(&ready.holders, |holder| holder.address.to_string());
+                let stored =
+                    if ready.passes() { "with the bytes of its input".to_owned() } else { format!("on {holders}") };
+                let routed = routes::after_comma(ready);
                 let input = ready
                     .input
                     .map(|(inbox, place)| format!(", result of place {place} in {inbox}"))
                     .unwrap_or_default();
                 let (length, checksum) = (ready.fingerprint.length, ready.fingerprint.checksum);
                 format!(
-                    "ready {} {:?} {length} bytes {checksum:016x} for {receivers} on {holders}, low water {}{}{input}",
+                    "ready {} {:?} {length} bytes {checksum:016x} for {receivers} {stored}, low water {}{}{input}{routed}",
                     ready.image,
                     ready.description.shown(),
                     ready.low_water,
@@ -247,7 +250,7 @@ impl<'a> Entry<'a> {
             RecordBody::ChangeInbox(change, worker) => changes::text_of(change, worker.as_deref()),
             RecordBody::Postpone(postponement) => changes::text_of_postponement(postponement),
             RecordBody::Forward(forward) => history::text_of_forward(forward),
-            RecordBody::ChangeRoute(change) => super::routes::text_of(change),
+            RecordBody::ChangeRoute(change) => routes::text_of(change),
             RecordBody::ChangeHistory(change) => history::text_of(change),
             RecordBody::Acked { upto } => format!("acked {}", list(upto, acknowledged)),
             RecordBody::RingChange { node, incarnation, up, rejoin, .. } => {
@@ -348,6 +351,7 @@ impl<'a> Entry<'a> {
                     "length": ready.fingerprint.length, "checksum": format!("{:016x}", ready.fingerprint.checksum),
                     "receivers": ready.receivers.iter().map(|inbox| inbox.0).collect::<Vec<_>>(),
                     "input": ready.input.map(|(inbox, place)| json!({ "inbox": inbox.0, "place": place.0 })),
+                    "passed_on": ready.passes(), "routed": ready.routed.as_deref().map(routes::json_of_routed),
                     "holders": ready.holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>(),
                 }),
                 "path",
@@ -356,7 +360,7 @@ impl<'a> Entry<'a> {
             RecordBody::ChangeInbox(change, worker) => changes::json_of(change, worker.as_deref()),
             RecordBody::Postpone(postponement) => changes::json_of_postponement(postponement),
             RecordBody::Forward(forward) => history::json_of_forward(forward),
-            RecordBody::ChangeRoute(change) => super::routes::json_of(change),
+            RecordBody::ChangeRoute(change) => routes::json_of(change),
             RecordBody::ChangeHistory(change) => history::json_of(change),
             RecordBody::Acked { upto } => json!({
                 "upto": upto.iter().map(|(inbox, seq)| json!({ "inbox": inbox.0, "seq": seq.0 })).collect::<Vec<_>>(),

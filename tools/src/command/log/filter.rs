@@ -6,7 +6,7 @@ use clap::Args;
 use logic::group::log::EntryKind;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::ImageId;
-use proto::record::{Record, RecordBody};
+use proto::record::{Ready, Record, RecordBody};
 
 use super::entry::{Entry, Kind};
 use super::history::id_of;
@@ -29,7 +29,7 @@ pub struct FilterArguments {
     /// shows its whole history.
     #[arg(long, value_name = "SESSION.SEQUENCE")]
     pub image: Option<ImageId>,
-    /// Only records of this client, as sender or receiver. Records contain ids, whose names come from the entries
+    /// Only records of this client, as sender, receiver or route. Records contain ids, whose names come from the entries
     /// `register` and `session` of the same log. If these are missing, a line on standard error says so.
     #[arg(long, value_name = "NAME")]
     pub client: Option<String>,
@@ -174,6 +174,11 @@ fn of_client(client: &str, names: &Names, record: Option<&Record>) -> OfClient {
         RecordBody::Postpone(change) if change.name == client => return OfClient::Yes,
         RecordBody::OpenSession { sender, .. } if sender == client => return OfClient::Yes,
         RecordBody::ChangeHistory(change) if change.name == client => return OfClient::Yes,
+        RecordBody::ChangeRoute(change) if change.route.name == client => return OfClient::Yes,
+        RecordBody::ChangeRoute(change) if change.route.targets().any(|name| name == client) => return OfClient::Yes,
+        RecordBody::Ready(Ready { routed: Some(routed), .. }) if routed.names.iter().any(|name| name == client) => {
+            return OfClient::Yes;
+        }
         RecordBody::Forward(forward) if forward.receivers.iter().any(|name| name == client) => return OfClient::Yes,
         RecordBody::Forward(forward) => (Some(forward.session), vec![forward.source.0]),
         RecordBody::Refused { image, .. } => (Some(image.session), Vec::new()),

@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use client::{Client, ClientError, Description, ImageSource, Options, Rules, Sender};
+use client::{Client, ClientError, Description, ImageSource, Options, Route, Rules, Sender};
 use proto::error::Refusal;
 use proto::ids::{ClusterId, Fingerprint, InboxSeq};
 use proto::inboxes::InboxStatus;
@@ -68,6 +68,8 @@ pub struct Transfer<'a> {
     number: usize,
     source: &'a OldInbox,
     target: InboxStatus,
+    /// The route that has taken its name, as of the last image.
+    route: Option<Arc<Route>>,
     in_doubt: Option<InDoubt>,
     options: &'a Options,
     client: Client,
@@ -96,7 +98,8 @@ impl<'a> Transfer<'a> {
             );
             return Err(Failure::new(Cause::Refused, text));
         }
-        Ok(Transfer { old, number, source, target, in_doubt: arguments.in_doubt, options, client, journal })
+        let route = route_of(&mut client, &source.name)?;
+        Ok(Transfer { old, number, source, target, route, in_doubt: arguments.in_doubt, options, client, journal })
     }
 
     /// Stops at the first image that the cluster does not accept, so that no later one overtakes it.
@@ -115,6 +118,7 @@ impl<'a> Transfer<'a> {
             return Ok(Outcome::Moved);
         }
         let Some(bytes) = (self.old.bytes_of)(self.number, position)? else { return Ok(Outcome::Lost) };
+        self.check_route(image, "was not sent, since it would follow")?;
         let key = format!("migrate {} {} {label}", self.old.cluster, self.target.inbox.0);
         let options = Options { idempotency_key: Some(key), ..self.options.clone() };
         let sender = Sender::connect(options, &image.sender)?;
@@ -142,7 +146,23 @@ impl<'a> Transfer<'a> {
             false => sender.submit_described(bytes, &image.description, &receivers),
         };
         pending.and_then(|pending| pending.wait()).map_err(|error| send_failure(&error))?;
-        self.journal.finish(label).map(|()| Outcome::Moved)
+        self.journal.finish(label)?;
+        self.route = route_of(&mut self.client, &self.source.name)?;
+        self.check_route(image, "was sent, and `helio find` shows where it is: it may have followed")?;
+        Ok(Outcome::Moved)
+    }
+
+    /// An old image is for its inbox alone. Other targets of a route have their own copy, or must not get one.
+    fn check_route(&self, image: &OldImage, fate: &str) -> Result<(), Failure> {
+        let name = &self.source.name;
+        if self.route.as_ref().is_none_or(|route| route.choose(&image.sender, &image.description).targets == [name]) {
+            return Ok(());
+        }
+        let text = format!(
+            "{fate} the route {name:?}, which does not lead to this inbox alone: remove the route with `helio route remove`, \
+             and add it again when the old images are there"
+        );
+        Err(Failure::new(Cause::Refused, text))
     }
 
     /// Whether an attempt succeeded that the cluster has forgotten. If so, the image got a place after `inbox_end`.
@@ -195,6 +215,10 @@ fn register(client: &mut Client, inbox: &OldInbox) -> Result<InboxStatus, Client
         None => client.register_sealed(name, seal)?,
     };
     client.inbox(name)
+}
+
+fn route_of(client: &mut Client, name: &str) -> Result<Option<Arc<Route>>, ClientError> {
+    if is_remote(name) { Ok(None) } else { Ok(client.route(name)?.map(|status| status.route)) }
 }
 
 fn is_sealed(bytes: &dyn ImageSource) -> bool {

@@ -23,7 +23,7 @@ pub fn note(history: &mut History, log: &Log, held: impl Iterator<Item = ObjectI
             if name.is_empty() {
                 everywhere.insert(original, index);
             } else {
-                in_one_inbox.insert((inbox, record.0, original), index);
+                in_one_inbox.insert((inbox, record.0), (original, index));
             }
         }
     }
@@ -39,7 +39,11 @@ pub fn note(history: &mut History, log: &Log, held: impl Iterator<Item = ObjectI
         // An ordered inbox refuses to erase an image that waits behind others.
         let is_pool = history.receivers.get(&key.inbox).is_some_and(|receiver| receiver.is_pool);
         let is_possible = is_pool || standing.need < Need::Doubtful;
-        if is_possible && in_one_inbox.get(&(key.inbox, image.index, image.original)).is_some_and(counts) {
+        if is_possible
+            && let Some((original, index)) = in_one_inbox.get(&(key.inbox, image.index))
+            && (*original == image.original || image.lacks_owner)
+            && counts(index)
+        {
             standing.need = Need::Erased;
         }
     }

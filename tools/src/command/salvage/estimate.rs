@@ -31,6 +31,8 @@ struct Open {
     index: u64,
     place: u64,
     place_max: u64,
+    /// A later record of the image names other receivers, so a change of routes may have voided this one.
+    is_rerouted: bool,
 }
 
 struct Estimate<'a> {
@@ -64,7 +66,9 @@ pub fn run(history: &mut History, state: &State, log: &Log) {
     };
     let mut last = state.applied().0;
     for (key, standing) in history.images.iter().filter(|(_, standing)| standing.need == Need::Waiting) {
-        estimate.open.extend(standing.place.map(|place| (*key, Open { index: last, place, place_max: place })));
+        estimate.open.extend(
+            standing.place.map(|place| (*key, Open { index: last, place, place_max: place, is_rerouted: false })),
+        );
     }
     for (&index, entry) in log.entries.range(last + 1..) {
         if index > last + 1 {
@@ -98,12 +102,13 @@ impl Estimate<'_> {
             RecordBody::Ready(ready) => {
                 let image = history.image_of(index, record, ready);
                 history.add(&image, Need::Doubtful);
+                self.open.range_mut(Key::all_of(image.object)).for_each(|(_, open)| open.is_rerouted = true);
                 for &inbox in &ready.receivers {
                     self.count(inbox).last += 1;
                     let place = self.count(inbox).last;
                     let unseen = self.unseen_upto(index) - self.unseen_upto(inbox.0.min(index));
                     let place_max = place + unseen + self.forwards_max(history, inbox);
-                    self.open.insert(image.key(inbox), Open { index, place, place_max });
+                    self.open.insert(image.key(inbox), Open { index, place, place_max, is_rerouted: false });
                     history.images.insert(image.key(inbox), Standing::new(&image, Need::Doubtful));
                 }
                 self.move_on(ImageId { sequence: ready.low_water, ..ready.image });
@@ -151,7 +156,7 @@ impl Estimate<'_> {
         let (told_at, acked) = since.last().copied().unwrap_or((open.index, 0));
         if proven.is_some_and(|(_, place)| *place >= open.place_max) && !self.unplaced.contains(&key.object.image) {
             Need::Received
-        } else if acked >= open.place || self.gap_upto > told_at || count.changed > open.index {
+        } else if acked >= open.place || self.gap_upto > told_at || count.changed > open.index || open.is_rerouted {
             Need::Doubtful
         } else {
             Need::Waiting

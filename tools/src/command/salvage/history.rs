@@ -1,14 +1,16 @@
 //! What the records of one directory say about images: who sent them, to whom, and whether they still wait.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use logic::group::state::{StoredImage, content_of};
 use proto::description::Description;
-use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, ObjectId, SessionId};
+use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, ObjectId, SessionId};
 use proto::pools::{InboxAction, Stage};
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Ring;
+use proto::routes::Route;
 use proto::rules::Rules;
 use proto::snapshot::{Piece, UndeliveredItem};
 
@@ -40,8 +42,10 @@ pub enum Need {
 pub struct Image {
     pub object: ObjectId,
     pub index: u64,
-    /// The id under which its bytes are stored: another one, if it is a forward.
+    /// The id under which its bytes are stored: another one, if it is a forward or was passed on.
     pub original: ImageId,
+    /// It has the bytes of another image, and no record says of which: see `owners`.
+    pub lacks_owner: bool,
     /// The record with its description.
     pub described: u64,
     /// The sender of the original, if it is a forward.
@@ -77,7 +81,7 @@ pub struct History {
     pub receivers: BTreeMap<InboxId, Receiver>,
     pub unregistered: BTreeSet<InboxId>,
     pub senders: BTreeMap<SessionId, Arc<str>>,
-    /// Objects whose ids the snapshot had decided, and refused ones. Nobody needs them unless `images` says so.
+    /// Objects whose ids the snapshot or a later record has decided. Nobody needs them unless `images` says so.
     pub decided: BTreeSet<ObjectId>,
     /// Objects that lost their last holder. Their receivers acknowledged only a notice.
     pub damaged: BTreeSet<ObjectId>,
@@ -88,7 +92,18 @@ pub struct History {
     /// No record up to this index is missing.
     pub exact_upto: u64,
     pub ring: Ring,
+    /// By name.
+    pub routes: BTreeMap<String, Arc<Route>>,
+    /// The last known record that changed any of them.
+    pub routes_revision: u64,
     records: BTreeMap<(u64, Fingerprint), Arc<Image>>,
+}
+
+impl Key {
+    /// All keys of an object.
+    pub fn all_of(object: ObjectId) -> RangeInclusive<Key> {
+        Key { object, content: 0, inbox: InboxId(0) }..=Key { object, content: u64::MAX, inbox: InboxId(u64::MAX) }
+    }
 }
 
 impl Image {
@@ -97,6 +112,7 @@ impl Image {
             object: ObjectId { image: item.image, fingerprint: item.fingerprint },
             index: item.index.0,
             original: item.image,
+            lacks_owner: false,
             described: item.index.0,
             first_sender: None,
             sender: Some(item.sender.clone()).filter(|sender| !sender.is_empty()),
@@ -108,13 +124,16 @@ impl Image {
 
     /// Makes it a forward of `source`.
     pub fn sharing(self, source: &Image) -> Image {
-        let is_owner = source.original == source.object.image;
+        Image { described: source.described, description: source.description.clone(), ..self.with_bytes_of(source) }
+    }
+
+    fn with_bytes_of(self, source: &Image) -> Image {
+        let is_owner = source.original == source.object.image && !source.lacks_owner;
         Image {
             object: ObjectId { image: self.object.image, ..source.object },
             original: source.original,
-            described: source.described,
+            lacks_owner: source.lacks_owner,
             first_sender: if is_owner { source.sender.clone() } else { source.first_sender.clone() },
-            description: source.description.clone(),
             ..self
         }
     }
@@ -149,28 +168,44 @@ impl Standing {
 impl History {
     pub fn image_of(&self, index: u64, record: &Record, ready: &Ready) -> Arc<Image> {
         let origin = ready.origin.as_ref().map_or("", |origin| &origin.sender);
-        Arc::new(Image {
+        let image = Image {
             object: ObjectId { image: ready.image, fingerprint: ready.fingerprint },
             index,
             original: ready.image,
+            lacks_owner: ready.passes(),
             described: index,
             first_sender: None,
             sender: self.senders.get(&ready.image.session).map(|sender| format!("{origin}{sender}").into()),
             description: ready.description.clone(),
             receivers: ready.receivers.clone(),
             accepted_ms: Some(record.wall_ms()),
+        };
+        Arc::new(match self.passed_by(ready) {
+            Some(input) => image.with_bytes_of(input),
+            None => image,
         })
+    }
+
+    /// The image that a record passes on. Its label tells, also where places are unknown.
+    fn passed_by(&self, ready: &Ready) -> Option<&Image> {
+        let image = ready.description.details().label("input").filter(|_| ready.passes())?.parse().ok()?;
+        let (_, input) = self.images.range(Key::all_of(ObjectId { image, fingerprint: ready.fingerprint })).next()?;
+        Some(&input.image)
     }
 
     /// The image of a row. Notes whether it is erased. An owner must be added before its forwards.
     pub fn learn_row(&mut self, row: &StoredImage) -> Arc<Image> {
-        let mut image = Image { described: row.described.0, ..Image::of_item(&row.item) };
-        if let Some(known) = self.records.get(&(row.owner.0, row.item.fingerprint)) {
-            if row.owner != row.item.index {
-                image = image.sharing(known);
-            } else if known.object == image.object && image.description == Description::default() {
-                image.description = known.description.clone();
-            }
+        let known = |index: LogIndex| self.records.get(&(index.0, row.item.fingerprint));
+        let lacks_owner = row.owner != row.item.index;
+        let mut image = Image { described: row.described.0, lacks_owner, ..Image::of_item(&row.item) };
+        if lacks_owner && let Some(owner) = known(row.owner) {
+            image = image.with_bytes_of(owner);
+        }
+        if image.description == Description::default()
+            && let Some(described) = known(row.described)
+            && (row.described != row.item.index || described.object == image.object)
+        {
+            image.description = described.description.clone();
         }
         self.erased.extend(row.is_erased.then(|| image.bytes()));
         Arc::new(image)

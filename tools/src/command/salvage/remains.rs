@@ -11,13 +11,14 @@ use proto::description::Description;
 use proto::ids::{ClusterId, InboxId, ObjectId};
 use proto::links::{is_outbox, is_remote, link_of};
 use proto::ring::Member;
+use proto::routes::Route;
 
 use super::chunks::Chunks;
 use super::directory::{self, Directory};
 use super::history::{History, Image, Key, Need, Receiver, Standing};
 use super::log::{self, Log};
 use super::replay::replay;
-use super::{erasures, snapshots};
+use super::{erasures, owners, snapshots};
 use crate::exit::Failure;
 use crate::table::grouped;
 
@@ -28,6 +29,7 @@ pub struct Remains {
     pub cluster: ClusterId,
     /// By name.
     pub inboxes: Vec<Inbox>,
+    pub routes: Vec<Arc<Route>>,
     /// Why accepted images may be unknown.
     pub gap: Option<String>,
     pub chunks: Chunks,
@@ -77,6 +79,7 @@ impl Remains {
         pictures.extend(unrecorded(directories, &histories, &chunks).map(|picture| (unknown.clone(), picture)));
         let mut inboxes = registered(&histories);
         let erased = erased(&histories);
+        owners::find(pictures.iter_mut().map(|(_, picture)| picture), &chunks, &erased);
         let mut retained_left_out = 0;
         let mut has_erased = false;
         for (receiver, mut picture) in pictures {
@@ -109,7 +112,19 @@ impl Remains {
         for inbox in inboxes.values_mut() {
             inbox.pictures.sort_by_key(|picture| picture.image.index);
         }
-        Ok(Remains { cluster, inboxes: inboxes.into_values().collect(), gap, chunks, retained_left_out, has_erased })
+        let newest = histories
+            .iter()
+            .max_by_key(|history| (history.exact_upto.max(history.routes_revision), history.exact_upto));
+        let routes = newest.iter().flat_map(|history| history.routes.values()).cloned().collect();
+        Ok(Remains {
+            cluster,
+            routes,
+            inboxes: inboxes.into_values().collect(),
+            gap,
+            chunks,
+            retained_left_out,
+            has_erased,
+        })
     }
 }
 

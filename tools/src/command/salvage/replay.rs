@@ -1,10 +1,10 @@
 //! Makes the history of one directory. A node's own state machine applies the records up to the first gap; `estimate` takes the rest.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use logic::group::state::{Outcome, State, StoredImage};
 use proto::ids::{LogIndex, ObjectId};
-use proto::record::{Record, RecordBody};
+use proto::record::{Ready, Record, RecordBody};
 use proto::snapshot::Piece;
 
 use super::history::{History, Need, Standing};
@@ -25,13 +25,14 @@ pub fn replay(base: &State, later: &Later, log: &mut Log, objects: &BTreeSet<Obj
     note_waiting(&mut history, &mut state);
     later.pieces.iter().for_each(|piece| history.learn_piece(piece));
     estimate::run(&mut history, &state, log);
-    rows::add(&mut history, later, objects);
+    rows::add(&mut history, later);
     for (index, record) in log.loose.iter().filter_map(|(index, entry)| Some((*index, entry.record()?))) {
         if !log.entries.contains_key(&index) && index >= first {
             note_record(&mut history, index, &record, Need::Doubtful);
         }
     }
     forwards::follow(&mut history, &state, log);
+    note_routes(&mut history, &state, later, log);
     history
 }
 
@@ -56,12 +57,17 @@ fn apply_exactly(history: &mut History, state: &mut State, log: &Log) -> bool {
                 let changed = match &record.body {
                     RecordBody::Lost(lost) => &lost.records[..],
                     RecordBody::Forward(_) => &[LogIndex(index)],
+                    RecordBody::Ready(ready) if ready.passes() => &[LogIndex(index)],
                     _ => &[],
                 };
                 let rows =
                     changed.iter().flat_map(|&at| state.stored_image(at).into_iter().chain(state.stored_forwards(at)));
                 rows.for_each(|row| note_row(history, state, &row));
-                if counts && let RecordBody::Refused { image, fingerprint, .. } = record.body {
+                // That settles its ignored records, too, whose receivers an outdated route may have chosen.
+                if counts
+                    && let RecordBody::Refused { image, fingerprint, .. }
+                    | RecordBody::Ready(Ready { image, fingerprint, .. }) = record.body
+                {
                     history.decided.insert(ObjectId { image, fingerprint });
                 }
             }
@@ -111,6 +117,27 @@ fn note_waiting(history: &mut History, state: &mut State) {
                 let standing = Standing { image: image.clone(), need, upto, place: Some(place.0), stage };
                 history.images.insert(image.key(inbox), standing);
             }
+        }
+    }
+}
+
+/// Past a gap, every change is taken to have counted.
+fn note_routes(history: &mut History, state: &State, later: &Later, log: &Log) {
+    history.routes = state.routes().iter().map(|(name, route)| (name.clone(), route.clone())).collect();
+    history.routes_revision = state.routes_revision().0;
+    let statuses = later.pieces.iter().flat_map(|piece| &piece.route);
+    let mut changes = BTreeMap::from_iter(statuses.map(|status| (status.revision.0, (status.route.clone(), false))));
+    for (&index, entry) in log.entries.range(state.applied().0 + 1..) {
+        if let Some(RecordBody::ChangeRoute(change)) = entry.record().map(|record| record.body) {
+            changes.entry(index).or_insert((change.route, change.is_removed));
+        }
+    }
+    for (index, (route, is_removed)) in changes.split_off(&(state.applied().0 + 1)) {
+        history.routes_revision = index;
+        if is_removed {
+            history.routes.remove(&route.name);
+        } else {
+            history.routes.insert(route.name.clone(), route);
         }
     }
 }

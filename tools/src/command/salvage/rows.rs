@@ -1,24 +1,19 @@
 //! What the rows of damaged snapshots add to a history. A row may be stale, so it proves that an image was received, never that it waits.
 
-use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::ids::{InboxId, ObjectId};
+use proto::ids::InboxId;
 
 use super::history::{History, Image, Need};
 use super::snapshots::Later;
 
-/// `objects` are all that any directory has chunks of.
-pub fn add(history: &mut History, later: &Later, objects: &BTreeSet<ObjectId>) {
+pub fn add(history: &mut History, later: &Later) {
     // Snapshots without pages have neither forwards nor history.
     for item in later.pieces.iter().flat_map(|piece| &piece.undelivered) {
         let image = Arc::new(Image::of_item(item));
         history.damaged.extend(item.holders.is_empty().then_some(image.object));
         history.add(&image, Need::Doubtful);
     }
-    let by_bytes =
-        LazyCell::new(|| BTreeMap::from_iter(objects.iter().map(|object| (object.fingerprint, object.image))));
     for row in &later.rows {
         let mut image = history.learn_row(row);
         let is_forward = row.owner != row.item.index;
@@ -26,10 +21,6 @@ pub fn add(history: &mut History, later: &Later, objects: &BTreeSet<ObjectId>) {
         if is_forward && image.receivers.is_empty() {
             let inboxes = Vec::from_iter(row.waiting.iter().map(|(inbox, _)| *inbox));
             Arc::make_mut(&mut image).receivers = if inboxes.is_empty() { vec![InboxId(0)] } else { inboxes };
-        }
-        let lacks_owner = is_forward && image.original == row.item.image;
-        if lacks_owner && let Some(&original) = by_bytes.get(&row.item.fingerprint) {
-            Arc::make_mut(&mut image).original = original;
         }
         history.add(&image, Need::Doubtful);
         for &inbox in &image.receivers {

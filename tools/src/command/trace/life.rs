@@ -6,6 +6,7 @@
 
 mod history;
 mod pools;
+mod routes;
 
 use logic::group::state::{Outcome, Remembered, State};
 use proto::description::Description;
@@ -50,8 +51,16 @@ pub enum What {
     SessionOpened {
         sender: String,
     },
+    /// A route chose its receivers.
+    Routed {
+        name: String,
+        revision: u64,
+        /// The numbers of the rules that it matched, if they are known.
+        rules: Option<Vec<u32>>,
+    },
     Ready {
         receivers: Vec<Receiver>,
+        /// Empty if a worker passed its input on.
         holders: Vec<Holder>,
     },
     /// The record came out of turn, or what it says was not true any more.
@@ -112,7 +121,7 @@ pub enum What {
     Erased {
         receiver: Option<Receiver>,
     },
-    /// It is a forward.
+    /// It has the bytes of another image: it was replayed or passed on.
     Forward {
         original: ImageId,
         receivers: Vec<Receiver>,
@@ -249,6 +258,7 @@ impl Life {
                 self.tell(&at, What::SessionOpened { sender: sender.clone() });
             }
             RecordBody::Ready(ready) if ready.image == self.image => self.on_ready(&at, ready, outcome),
+            RecordBody::Ready(ready) if ready.passes() => self.on_other_passed(&at),
             RecordBody::Refused { image, refusal, .. } if *image == self.image => {
                 let is_known = |event: &Event| matches!(event.what, What::Ready { .. } | What::Refused { .. });
                 if outcome != Some(Outcome::Ignored) && !self.events.iter().any(is_known) {
@@ -372,10 +382,14 @@ impl Life {
     fn on_ready(&mut self, at: &At, ready: &Ready, outcome: Option<Outcome>) {
         let receivers: Vec<Receiver> = ready.receivers.iter().map(|&inbox| self.receiver(inbox, at.index)).collect();
         if outcome == Some(Outcome::Refused) {
-            return self.tell(at, What::Refused { why: Refusal::NotWaiting });
+            let why = self.state.as_ref().and_then(|state| state.remembered(self.image).decided?.1);
+            return self.tell(at, What::Refused { why: why.unwrap_or(Refusal::NotWaiting) });
         }
-        // Without the state: an earlier record made it ready.
-        let is_known = self.events.iter().any(|event| matches!(event.what, What::Ready { .. }));
+        // Without the state: an earlier record made it ready. If that has other receivers, a change of routes may have voided it.
+        let is_known = self.events.iter().any(|event| match &event.what {
+            What::Ready { receivers, .. } => receivers.iter().map(|receiver| &receiver.inbox).eq(&ready.receivers),
+            _ => false,
+        });
         if outcome == Some(Outcome::Ignored) || (outcome.is_none() && is_known) {
             return self.tell(at, What::Ignored { receivers });
         }
@@ -386,10 +400,12 @@ impl Life {
         if self.sender.is_none() {
             self.sender = self.names.of_session(ready.image.session).map(str::to_owned);
         }
+        ready.routed.iter().for_each(|routed| self.tell_routes(at, routed));
+        let row = self.row_at(at);
         let holders = ready.holders.clone();
         self.open.push(Open {
             index: at.index,
-            original: ready.image,
+            original: row.as_ref().map_or(ready.image, |row| self.original_of(row)),
             holders: holders.clone(),
             receivers: receivers.clone(),
             // A receiver in another cluster has no place: its outbox waits for it.
@@ -397,6 +413,7 @@ impl Life {
             ..Open::default()
         });
         self.tell(at, What::Ready { receivers, holders });
+        row.iter().for_each(|row| self.tell_row(at, row));
     }
 
     fn on_lost(&mut self, at: &At, lost: &Copies, outcome: Option<Outcome>) {

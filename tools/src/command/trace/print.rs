@@ -195,6 +195,19 @@ fn list(receivers: &[Receiver], text: fn(&Receiver) -> String) -> String {
 pub fn told(what: &What) -> String {
     match what {
         What::SessionOpened { sender } => format!("session opened by {sender:?}"),
+        What::Routed { name, revision, rules } => {
+            let by = match rules.as_deref() {
+                None => "its rules are not known".to_owned(),
+                Some([]) => "it takes the default".to_owned(),
+                Some(rules) => {
+                    format!("it matches rule {}", Vec::from_iter(rules.iter().map(u32::to_string)).join(", "))
+                }
+            };
+            format!("sent to {name:?} under revision {revision} of the routes: {by}")
+        }
+        What::Ready { receivers, holders: on } if on.is_empty() => {
+            format!("ready for {} with the bytes of its input", list(receivers, placed))
+        }
         What::Ready { receivers, holders: on } => format!("ready for {} on {}", list(receivers, placed), holders(on)),
         What::Ignored { receivers } => format!("proposed as ready for {}: changed nothing", list(receivers, name)),
         What::Refused { why } => format!("refused: {}", reason(*why)),
@@ -284,6 +297,8 @@ fn reason(why: Refusal) -> &'static str {
         Refusal::UnknownReceiver => "a receiver was not registered",
         Refusal::ImageTooLarge => "the image was too large",
         Refusal::ImageEmpty => "the image was empty",
+        Refusal::BadRequest => "it was invalid, or could not be routed",
+        Refusal::NotWaiting => "its input was gone",
         _ => "it could not be judged",
     }
 }
@@ -314,6 +329,9 @@ fn event_json(Event { at, what }: &Event) -> Value {
     });
     let (kind, details) = match what {
         What::SessionOpened { sender } => ("session", json!({ "sender": sender })),
+        What::Routed { name, revision, rules } => {
+            ("routed", json!({ "route": name, "revision": revision, "rules": rules }))
+        }
         What::Ready { receivers, holders } => {
             ("ready", json!({ "receivers": receivers_json(receivers), "holders": holders_json(holders) }))
         }

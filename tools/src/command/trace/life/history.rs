@@ -10,9 +10,8 @@ use crate::command::log::history::id_of;
 
 impl Life {
     pub(super) fn on_forward(&mut self, at: &At, forward: &Forward) {
-        let index = LogIndex(at.index);
         let is_own = id_of(forward) == self.image;
-        match self.state.as_ref().and_then(|state| state.stored_image(index)) {
+        match self.row_at(at) {
             Some(row) if is_own => {
                 let description = Some(row.item.description.clone()).filter(|known| !known.name().is_empty());
                 self.portrait = Some(Portrait { description, fingerprint: row.item.fingerprint });
@@ -30,6 +29,17 @@ impl Life {
             }
             _ => {}
         }
+    }
+
+    /// A worker has passed on some image, which may have the bytes of this one.
+    pub(super) fn on_other_passed(&mut self, at: &At) {
+        if let Some(row) = self.row_at(at).filter(|row| self.original_of(row) == self.image) {
+            self.tell(at, self.forwarded(&row));
+        }
+    }
+
+    pub(super) fn row_at(&self, at: &At) -> Option<StoredImage> {
+        self.state.as_ref()?.stored_image(LogIndex(at.index))
     }
 
     pub(super) fn on_history(&mut self, at: &At, change: &HistoryChange, outcome: Option<Outcome>) {
@@ -132,7 +142,7 @@ impl Life {
         row.item.receivers.iter().map(|&inbox| self.receiver(inbox, row.item.index.0)).collect()
     }
 
-    fn original_of(&self, row: &StoredImage) -> ImageId {
+    pub(super) fn original_of(&self, row: &StoredImage) -> ImageId {
         self.state.as_ref().and_then(|state| state.image_at(row.owner)).map_or(row.item.image, |(image, _)| image)
     }
 }

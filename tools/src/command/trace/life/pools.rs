@@ -4,7 +4,6 @@ use proto::pools::{InboxAction, InboxChange, Work};
 use proto::record::{Record, RecordBody};
 
 use super::{At, Life, Receiver, What};
-use crate::command::log::history::id_of;
 
 /// For each receiver that waits: what workers have done with the image.
 pub(super) type Standings = Vec<(Receiver, Option<Work>)>;
@@ -41,7 +40,6 @@ impl Life {
         self.open.iter_mut().for_each(|open| open.waiting.retain(|waiting| *waiting != receiver));
         let what = match record {
             RecordBody::Ready(ready) => What::Done { receiver, result: Some(ready.image) },
-            RecordBody::Forward(forward) => What::Done { receiver, result: Some(id_of(forward)) },
             RecordBody::ChangeInbox(
                 InboxChange {
                     body: InboxAction::Tidy { .. } | InboxAction::Discard { is_received: false, .. }, ..

@@ -1,0 +1,21 @@
+//! Which routes and rules chose the image's receivers.
+
+use proto::routes::Routed;
+
+use super::{At, Life, What};
+
+impl Life {
+    pub(super) fn tell_routes(&mut self, at: &At, routed: &Routed) {
+        for (position, name) in routed.names.iter().enumerate() {
+            let rules = match self.state.as_ref().map(|state| state.routes().get(name)) {
+                Some(Some(route)) => {
+                    Some(routed.rules_of(position).filter_map(|rule| Some(route.rules.get(rule)?.number)).collect())
+                }
+                // The sender named an inbox beside the route.
+                Some(None) => continue,
+                None => None,
+            };
+            self.tell(at, What::Routed { name: name.clone(), revision: routed.revision.0, rules });
+        }
+    }
+}
