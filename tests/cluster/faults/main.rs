@@ -28,6 +28,7 @@ mod receivers;
 mod replay;
 mod report;
 mod rot;
+mod routes;
 mod verdict;
 mod watched;
 mod writers;
@@ -83,6 +84,9 @@ struct Arguments {
     /// Internal: the rights of the inner half.
     #[arg(long, hide = true, default_value = "none")]
     rights: String,
+    /// Internal: this is a worker of the part `routes`, for these nodes.
+    #[arg(long, hide = true)]
+    work: Option<String>,
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,13 +110,14 @@ enum PartName {
     Members,
     Pools,
     Replay,
+    Routes,
     WatchedFolder,
     WatchedDrives,
 }
 
 type Run = fn(&mut Case) -> Result<(), Problem>;
 
-const PARTS: [(PartName, &str, Run); 21] = [
+const PARTS: [(PartName, &str, Run); 22] = [
     (PartName::Kills, "kills", kills::kills),
     (PartName::Pauses, "pauses", kills::pauses),
     (PartName::Partitions, "partitions", partitions::partitions),
@@ -132,12 +137,13 @@ const PARTS: [(PartName, &str, Run); 21] = [
     (PartName::Members, "members", members::members),
     (PartName::Pools, "pools", pools::pools),
     (PartName::Replay, "replay", replay::replay),
+    (PartName::Routes, "routes", routes::routes),
     (PartName::WatchedFolder, "watched-folder", watched::folder),
     (PartName::WatchedDrives, "watched-drives", watched::drives),
 ];
 
 fn main() -> ExitCode {
-    let ours = ["--full", "--short", "--seed", "--only", "--keep", "--inside", "--help", "-h"];
+    let ours = ["--full", "--short", "--seed", "--only", "--keep", "--inside", "--work", "--help", "-h"];
     if !std::env::args().skip(1).any(|argument| ours.iter().any(|own| argument.split('=').next() == Some(own))) {
         // `cargo test` runs every test program, perhaps with arguments for the usual ones.
         println!("\nnot run: the process faults run only on request:");
@@ -153,7 +159,11 @@ fn main() -> ExitCode {
             return if error.use_stderr() { ExitCode::from(EXIT_USAGE) } else { ExitCode::SUCCESS };
         }
     };
-    let outcome = if arguments.inside.is_some() { inner(arguments) } else { outer(arguments) };
+    let outcome = match &arguments.work {
+        Some(nodes) => routes::worker::run(nodes).map(|()| true),
+        None if arguments.inside.is_some() => inner(arguments),
+        None => outer(arguments),
+    };
     match outcome {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
