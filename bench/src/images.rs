@@ -21,7 +21,7 @@ use crate::failure::failed;
 use crate::load::{Load, Snapshot};
 use crate::numbers::{PERCENTILES, at_us, percentiles_json, round, table};
 use crate::stream::{self, Outcome, Plan};
-use crate::{loopback, model, node, pool};
+use crate::{loopback, model, node, pool, routes};
 
 /// Durable writes of each baseline.
 const FLOOR_COUNT: usize = 300;
@@ -70,6 +70,10 @@ pub struct ImagesArguments {
     /// Workers of that pool.
     #[arg(long, default_value_t = 16, value_name = "N", requires = "pool", value_parser = clap::value_parser!(u16).range(1..=256))]
     workers: u16,
+    /// Compare sending through a route of this many rules with sending the same images directly.
+    #[arg(long, value_name = "N", conflicts_with_all = ["pool", "receivers", "sealed", "rate", "html"])]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=256))]
+    rules: Option<u16>,
     /// Images in flight of each sender; each number is measured by itself.
     #[arg(long, value_delimiter = ',', default_value = "1,64", value_name = "N,...")]
     in_flight: Vec<usize>,
@@ -149,18 +153,23 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
         };
         registered.map_err(|error| error.to_string())?;
     }
+    let plan_of = |in_flight: usize| Plan {
+        contents: contents.clone(),
+        senders: arguments.senders.max(1),
+        receivers: receivers.clone(),
+        in_flight: in_flight.max(1),
+        rate: arguments.rate,
+        duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
+        keys: keys.clone(),
+        there: None,
+    };
+    if let Some(rules) = arguments.rules {
+        let plans = Vec::from_iter(arguments.in_flight.iter().copied().map(plan_of));
+        return routes::compare(&options, &plans, rules, arguments.json);
+    }
     let mut steps = Vec::new();
     for &in_flight in &arguments.in_flight {
-        let plan = Plan {
-            contents: contents.clone(),
-            senders: arguments.senders.max(1),
-            receivers: receivers.clone(),
-            in_flight: in_flight.max(1),
-            rate: arguments.rate,
-            duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
-            keys: keys.clone(),
-            there: None,
-        };
+        let plan = plan_of(in_flight);
         // Files, connections and caches are ready after this.
         stream::run(&options, &Plan { duration: plan.duration / 4, ..plan.clone() })?;
         let (before, counts, begin) =

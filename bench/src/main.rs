@@ -22,6 +22,7 @@ mod nodes;
 mod numbers;
 mod placement;
 mod pool;
+mod routes;
 mod state;
 mod stream;
 mod watch;

@@ -13,7 +13,7 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Inbox, MemorySource, Options, PendingImage, Sender};
+use client::{Description, Inbox, MemorySource, Options, PendingImage, Sender};
 use hdrhistogram::Histogram;
 use proto::checksum::crc64;
 use seal::Keys;
@@ -137,6 +137,18 @@ pub fn run(options: &Options, plan: &Plan) -> Result<Outcome, String> {
 
 /// The same, but latencies count only for images that are due from `timed` on. The audit covers all.
 pub fn run_timing(options: &Options, plan: &Plan, timed: Duration) -> Result<Outcome, String> {
+    let address = |_, name: &str, to: &str| {
+        let to = plan.there.as_ref().map_or_else(|| to.to_owned(), |there| format!("{to}@{}", there.link));
+        (Description::named(name), to)
+    };
+    run_addressed(options, plan, timed, &address)
+}
+
+/// From an image's number, name and receiver, makes its description and the name to which it is sent.
+pub type Address<'a> = &'a (dyn Fn(u64, &str, &str) -> (Description, String) + Sync);
+
+/// The same, with details or through a route.
+pub fn run_addressed(options: &Options, plan: &Plan, timed: Duration, address: Address<'_>) -> Result<Outcome, String> {
     let (begin, is_over) = (Instant::now(), AtomicBool::new(false));
     thread::scope(|scope| {
         let there = plan.there.as_ref().map_or(options, |there| &there.options);
@@ -145,8 +157,9 @@ pub fn run_timing(options: &Options, plan: &Plan, timed: Duration) -> Result<Out
             .iter()
             .map(|name| scope.spawn(|| receive(there, plan, name, (begin, timed), &is_over)))
             .collect();
-        let senders: Vec<_> =
-            (0..plan.senders).map(|number| scope.spawn(move || send(options, plan, number, (begin, timed)))).collect();
+        let senders: Vec<_> = (0..plan.senders)
+            .map(|number| scope.spawn(move || send(options, plan, address, number, (begin, timed))))
+            .collect();
         let sent: Vec<Result<Sent, String>> = senders.into_iter().map(join).collect();
         is_over.store(true, Ordering::Release);
         let received: Vec<Received> = receivers.into_iter().map(join).collect::<Result<_, _>>()?;
@@ -198,7 +211,13 @@ impl Sent {
     }
 }
 
-fn send(options: &Options, plan: &Plan, number: usize, (begin, timed): (Instant, Duration)) -> Result<Sent, String> {
+fn send(
+    options: &Options,
+    plan: &Plan,
+    address: Address<'_>,
+    number: usize,
+    (begin, timed): (Instant, Duration),
+) -> Result<Sent, String> {
     let sender = Sender::connect(options.clone(), &format!("bench-{number}")).map_err(|error| error.to_string())?;
     let interval = plan.rate.map(|rate| Duration::from_secs_f64(plan.senders as f64 / rate.max(1e-3)));
     let mut sent = Sent { latencies: histogram(), accepted: Vec::new(), bytes: 0, failed: 0 };
@@ -224,9 +243,8 @@ fn send(options: &Options, plan: &Plan, number: usize, (begin, timed): (Instant,
             let receiver = (turn as usize + number) % plan.receivers.len();
             let source = Arc::new(MemorySource(plan.contents[content].clone()));
             let name = format!("{number}.{turn}.{content}.{}", due.as_nanos());
-            let to = &plan.receivers[receiver];
-            let to = plan.there.as_ref().map_or_else(|| to.clone(), |there| format!("{to}@{}", there.link));
-            let pending = sender.submit(source, &name, &[to]).map_err(|error| error.to_string())?;
+            let (description, to) = address(turn, &name, &plan.receivers[receiver]);
+            let pending = sender.submit_described(source, &description, &[to]).map_err(|error| error.to_string())?;
             let flying = ((number, turn), receiver, due, pending);
             if plan.in_flight <= 1 {
                 alone.settle(flying, (begin, timed));
