@@ -526,7 +526,40 @@ def model() -> None:
     assert not coverage.missing(), coverage.missing()
 
 
-PARTS = [tools, kills, refusals, objects, keyless, javascript, s3cmd, cameras, forms, model]
+def routes() -> None:
+    """A new name and one that was an inbox, with a key that may read and one that may only send."""
+    helio("register", "routed", "taken", "--pool")
+    sender = make_key("feeder", "--send-to", "fresh", "--send-to", "taken")
+    expected = {}
+    for bucket in ("fresh", "taken"):
+        helio("route", "add", bucket, "--path", "*.jpg", "--to", "routed")
+        for name, key in (("user", user), ("feeder", sender)):
+            folder = Path("to-route", bucket, name)
+            folder.mkdir(parents=True)
+            (folder / "whole.jpg").write_bytes(os.urandom(100))
+            (folder / "parts.jpg").write_bytes(os.urandom(2000))
+            expected |= tree("to-route")
+            for verb in ("copy", "move") if bucket == "fresh" else ("move",):
+                tool(DIRECT, key, "rclone", verb, "--retries", "1", "--s3-upload-cutoff", "1k", "to-route", f"door:{bucket}")
+            assert not tree("to-route")
+    door = client(PROXY, user, signature_version="s3v4")
+    for bucket in ("fresh", "taken"):
+        form = door.generate_presigned_post(bucket, f"{bucket}.jpg")
+        body, kind = encode_multipart_formdata([*form["fields"].items(), ("file", ("a.jpg", b"cat"))])
+        assert plain("POST", form["url"], body, {"Content-Type": kind}).status == 204
+        assert door.head_object(Bucket=bucket, Key=f"{bucket}.jpg")["ContentLength"] == 3
+        expected[f"{bucket}.jpg"] = hashlib.sha256(b"cat").hexdigest()
+        refused("NotImplemented", door.copy_object, Bucket=bucket, Key="renamed.jpg", CopySource=f"{bucket}/{bucket}.jpg")
+    attempts = []
+    door.meta.events.register("before-send.s3.PutObject", lambda **_: attempts.append(1))
+    refused("InvalidRequest", door.put_object, Bucket="fresh", Key="a.png", Body=b"cat")
+    assert len(attempts) == 1
+    assert (waiting("routed"), waiting("taken")) == (len(expected), 0)
+    helio("inbox", "routed", "--keep-paths", "--out", "routed")
+    assert tree("routed") == expected
+
+
+PARTS = [tools, kills, refusals, objects, keyless, javascript, s3cmd, cameras, forms, model, routes]
 HAPROXY = f"""defaults
     mode http
     timeout connect 5s

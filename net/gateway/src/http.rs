@@ -1,4 +1,4 @@
-//! The API under `/v1`: sending, inboxes, pools and history. See docs/http.md.
+//! The API under `/v1`: sending, inboxes, pools, routes and history. See docs/http.md.
 
 mod claims;
 mod cluster;
@@ -9,6 +9,7 @@ mod pools;
 mod read;
 mod receivers;
 mod results;
+mod routing;
 mod rules;
 mod search;
 mod send;
@@ -26,6 +27,7 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
         .merge(inboxes::routes())
         .merge(pools::routes())
         .merge(results::routes())
+        .merge(routing::routes())
         .merge(rules::routes())
         .merge(read::routes())
         .merge(search::routes())

@@ -39,6 +39,8 @@ fn no_route_is_added_without_a_description() {
             continue;
         }
         let text = std::fs::read_to_string(&path).unwrap();
+        // These ask the cluster for one of its routes.
+        let text = text.replace("client.route(", "").replace("client()?.route(", "");
         for call in [".route(", ".route_service(", ".nest_service("] {
             assert!(!text.contains(call), "{}: use `routes!` and `#[utoipa::path]` for {call}", path.display());
         }

@@ -13,6 +13,7 @@ mod history;
 mod images;
 mod pools;
 mod reading;
+mod routes;
 mod s3;
 mod server;
 #[allow(dead_code)] // The other process tests use the rest.

@@ -10,7 +10,8 @@ use cluster::http::{Answer, ask};
 use gateway::{Gateway, Running, S3Door, Settings, serve_s3};
 
 use crate::bodies::Gallery;
-use crate::ground::header;
+use crate::ground::{Judge, header};
+use crate::routes::add_rule;
 use crate::setup::{PATIENCE, cluster, helio};
 
 /// Of "cat".
@@ -367,4 +368,45 @@ fn erased_place_is_not_listed_and_deleted_image_is_retained() {
     assert_eq!(images.iter().map(|image| image.receivers[0].fate).collect::<Vec<_>>(), [Fate::Received; 2]);
     assert!(all(&s3(late, "GET /pool", ""), "Key").is_empty());
     assert_eq!(s3(early, "GET /pool/read", "").status, 404);
+}
+
+#[test]
+fn route_is_a_bucket_that_takes_uploads_and_shows_only_their_slips() {
+    let site = Gallery::new();
+    add_rule(&site.cluster, "pool", "gallery");
+    let mut route = Pool { door: door(&site.cluster, 1), cluster: site.cluster };
+    let address = route.door.address();
+    route.check("a", "camera PUT cat 400; camera HEAD - 404; camera PUT cat 200 x-amz-meta-to:gallery");
+    route.check(
+        "a",
+        "camera HEAD cat 200; other HEAD - 404; camera DELETE - 400; camera PUT cat 200 x-amz-meta-to:gallery",
+    );
+    for line in ["PUT /pool", "HEAD /pool", "GET /pool", "GET /pool?location", "GET /pool?uploads", "PUT /pool/day/"] {
+        let answer = s3(address, line, "");
+        assert!(answer.status == 200 && all(&answer, "Key").is_empty(), "{line}: {answer:?}");
+    }
+    for (line, body, reason) in [("PUT /pool/b", "dog", "cannot be routed"), ("GET /pool/a", "", "is a route")] {
+        let answer = s3(address, line, body);
+        assert_eq!(all(&answer, "Code"), ["InvalidRequest"]);
+        assert!(all(&answer, "Message")[0].contains(reason), "{answer:?}");
+    }
+    assert_eq!(s3(site.door.address(), "GET /v1/inboxes/gallery", "").json()["waiting"], 1);
+}
+
+#[test]
+fn upload_that_a_route_sent_elsewhere_is_not_mistaken_for_an_image_in_the_inbox_of_that_name() {
+    let site = Gallery::new();
+    site.ask("PUT /v1/pools/pool", &[], b"");
+    site.ask("POST /v1/images?from=camera&to=pool&name=by-http", &[], b"older");
+    let mut pool = Pool { door: door(&site.cluster, 1), cluster: site.cluster };
+    pool.check("own", "camera PUT older 200");
+    add_rule(&pool.cluster, "pool", "gallery");
+    pool.check("own", "camera PUT older 200"); // A repetition, also after the takeover.
+    pool.check("foreign", "other PUT older 200");
+    for (key, status) in [("by-http", 409), ("own", 409), ("foreign", 204)] {
+        let steps = format!("camera PUT new 200 x-amz-meta-to:gallery; camera HEAD new 200; camera DELETE - {status}");
+        assert_eq!(pool.left_after(key, &steps), "older");
+    }
+    assert_eq!(pool.left_after("here", "other PUT older 200; camera PUT new 200; camera DELETE - 204"), "older");
+    assert_eq!(s3(site.door.address(), "GET /v1/inboxes/gallery", "").json()["waiting"], 3);
 }

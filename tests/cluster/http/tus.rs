@@ -21,7 +21,7 @@ const ROUTE: [(&str, &str); 2] = [("from", "camera"), ("to", "gallery")];
 
 /// A client of tus at one gateway.
 #[derive(Clone, Copy)]
-struct Tus(SocketAddr);
+pub struct Tus(pub SocketAddr);
 
 impl Tus {
     fn ask(self, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
@@ -40,13 +40,13 @@ impl Tus {
         )
     }
 
-    fn create(self, length: usize, pairs: &[(&str, &str)]) -> String {
+    pub fn create(self, length: usize, pairs: &[(&str, &str)]) -> String {
         let answer = self.post(length, pairs, &[], b"");
         assert_eq!(answer.status, 201, "{}", answer.json());
         header(&answer, "location")
     }
 
-    fn patch(self, place: &str, offset: usize, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+    pub fn patch(self, place: &str, offset: usize, headers: &[(&str, &str)], body: &[u8]) -> Answer {
         self.ask(&format!("PATCH {place}"), &[&[BYTES, ("Upload-Offset", &offset.to_string())], headers].concat(), body)
     }
 

@@ -365,8 +365,8 @@ async fn acknowledge(
     let upto = InboxSeq(upto.min(inbox.acked.0 + inbox.images));
     if upto > inbox.acked {
         inbox = client.drop_images(&inbox, upto, |_| {}).await?.left;
-    } else if caller.has_key() && inbox.acked.0 + inbox.images == 0 {
-        // The key of a link gets an empty status for inboxes that it may not read.
+    } else if inbox.acked.0 + inbox.images == 0 {
+        // A route has an empty status, too. So has an inbox that the key of a link may not read.
         client.waiting(&name, upto, false).await?;
     }
     Ok(Json(Left { received_upto: inbox.acked.0, waiting: inbox.images, notes: notes.texts() }))

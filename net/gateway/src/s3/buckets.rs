@@ -1,4 +1,4 @@
-//! A bucket is a receiver.
+//! A bucket is a receiver or a route.
 
 use axum::body::Body;
 use axum::http::{StatusCode, header};
@@ -52,7 +52,7 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
     Ok(xml.finish())
 }
 
-/// Registers a pool. Tools do that before every upload, so it succeeds for any receiver that the key may use.
+/// Registers a pool. Tools do that before every upload, so it succeeds for any receiver or route that the key may use.
 pub async fn create(call: Call, body: Body) -> Result<Response, Fault> {
     call.takes_only(&[])?;
     put::check_wishes(&call)?;

@@ -210,6 +210,27 @@ impl Call {
         session_key(&format!("{:?} {inbox:?}", self.owner), key)
     }
 
+    /// Whether the bucket may still take this client's uploads after reading it has failed so: its key may only send, or the bucket
+    /// is a route or in another cluster. `slip` decides.
+    pub fn may_be_write_only(&self, fault: &Fault) -> bool {
+        fault.is_denied() || fault.status == StatusCode::NOT_FOUND || self.bucket.contains('@')
+    }
+
+    /// Refreshes the shelf for a download or a deletion. A route has no images, but tools must not take it for a missing bucket.
+    pub async fn open_inbox(&self, shelf: &Shelf) -> Result<Viewer, Fault> {
+        match shelf.refresh(self.viewer(), false).await {
+            Err(fault) if fault.status == StatusCode::NOT_FOUND && self.is_route().await => {
+                Err(Fault::bad("InvalidRequest", fault.message))
+            }
+            refreshed => refreshed,
+        }
+    }
+
+    async fn is_route(&self) -> bool {
+        let Ok(mut client) = self.caller.client() else { return false };
+        client.route(&self.bucket).await.is_ok_and(|route| route.is_some())
+    }
+
     /// An image may leave while it is read.
     pub fn fault_of_reading(&self, problem: Problem) -> Fault {
         if problem.status == StatusCode::NOT_FOUND { self.no_such_key() } else { problem.into() }

@@ -26,6 +26,7 @@ pub enum Upload {
     NotAsked,
     None,
     At {
+        /// 0 if a route has sent it to other inboxes only.
         place: InboxSeq,
         /// The DELETE may be that of another device with the same credentials, which takes this image for its own.
         is_contested: bool,
@@ -78,7 +79,7 @@ impl<'a> Evidence<'a> {
             return Some(if self.history.has_looked { Choice::Doubt } else { Choice::Gone });
         }
         let last = self.history.last_delete()?;
-        let has_uploaded = matches!(self.upload, Upload::At { place, .. } if place > last.newest);
+        let has_uploaded = matches!(self.upload, Upload::At { place, .. } if place > last.newest || place.0 == 0);
         match last.outcome {
             Outcome::Refused => Some(Choice::Doubt),
             _ if self.history.has_looked || has_uploaded => None,

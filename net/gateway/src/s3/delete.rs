@@ -108,7 +108,7 @@ pub async fn many(call: Call, body: Body) -> Result<Response, Fault> {
 impl<'a> Deletion<'a> {
     async fn open(call: &'a Arc<Call>) -> Result<Deletion<'a>, Fault> {
         let shelf = call.shelf();
-        let viewer = shelf.refresh(call.viewer(), false).await?;
+        let viewer = call.open_inbox(&shelf).await?;
         let inbox = shelf.images().inbox.clone();
         if inbox.pool.is_none() {
             return Err(Fault::not_offered("deleting single images of an ordered inbox, which is no pool,"));

@@ -35,7 +35,7 @@ const WISHES: [&str; 6] = [
 pub async fn get(call: Call) -> Result<Response, Fault> {
     call.takes_only(&[&WISHES[..], &[PART]].concat())?;
     let shelf = call.shelf();
-    let mut viewer = shelf.refresh(call.viewer(), false).await?;
+    let mut viewer = call.open_inbox(&shelf).await?;
     let (image, chunk) = loop {
         let place = shelf.images().shown_to(call.sender(), &call.key).ok_or_else(|| call.no_such_key())?.seq;
         let found = match open(&mut viewer, place.0, Scope::Waiting).await? {

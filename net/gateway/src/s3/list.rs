@@ -23,7 +23,7 @@ const KNOWN: [&str; 9] = [
     "start-after",
 ];
 
-/// A key that may only send finds the bucket empty. Tools list it before they copy.
+/// A route is empty, and so is any bucket for a key that may only send. Tools list it before they copy.
 pub async fn list(call: Call) -> Result<Response, Fault> {
     call.takes_only(&KNOWN)?;
     let text = |name| call.parameter(name).unwrap_or_default();
@@ -37,9 +37,7 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
     };
     let mut shelf = call.shelf();
     match shelf.refresh(call.viewer(), true).await {
-        Err(fault) if fault.is_denied() || call.bucket.contains('@') => {
-            shelf = call.slip().await.map(|_| Default::default())?
-        }
+        Err(fault) if call.may_be_write_only(&fault) => shelf = call.slip().await.map(|_| Default::default())?,
         refreshed => drop(refreshed?),
     }
     let shown = |key: &str| call.listed(key);

@@ -35,14 +35,14 @@ pub async fn find(call: &Call) -> Result<Found, Fault> {
     let (mut viewer, slip) = match (viewer, slip) {
         (Ok(viewer), Ok(slip)) => (Some(viewer), slip),
         (Ok(viewer), Err(fault)) if fault.is_denied() => (Some(viewer), None),
-        (Err(fault), Ok(slip)) if fault.is_denied() || call.bucket.contains('@') => (None, slip),
+        (Err(fault), Ok(slip)) if call.may_be_write_only(&fault) => (None, slip),
         (Err(fault), _) | (_, Err(fault)) => return Err(fault),
     };
     let slip = slip.filter(|slip| !shelf.images().was_deleted(slip.place));
     let pick = |images: &Images| match &slip {
         Some(slip) => {
             // An image that it has sent another way since has no slip.
-            let is_later = |image: &&WaitingImage| image.seq > slip.place && image.details.etag().is_none();
+            let is_later = |image: &&WaitingImage| is_after(image, slip) && image.details.etag().is_none();
             images.sent_by(call.sender(), &call.key).next().filter(is_later).or(images.at(slip.place)).cloned()
         }
         None => images.shown_to(call.sender(), &call.key).cloned(),
@@ -53,6 +53,11 @@ pub async fn find(call: &Call) -> Result<Found, Fault> {
     };
     let object = image.as_ref().map(Object::of).or(slip.map(Object::of_slip)).ok_or_else(|| call.no_such_key())?;
     Ok(Found { object, viewer, may_send })
+}
+
+/// An upload that a route has sent to other inboxes has no place in this one.
+fn is_after(image: &WaitingImage, slip: &Slip) -> bool {
+    if slip.place.0 == 0 { image.accepted_ms > slip.accepted_ms } else { image.seq > slip.place }
 }
 
 /// Picks from the shelf until the image is one that has not left.

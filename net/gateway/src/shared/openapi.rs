@@ -76,6 +76,7 @@ schemas! {
                 "items": { "$ref": "#/components/schemas/Stored" },
                 "description": "Of a form that failed halfway: the files that are stored.",
             },
+            "is_unrouted": { "type": "boolean", "description": "With 422: a route has refused the image." },
             "idempotency_key": { "type": "string", "description": "With this key, that form may be sent again." },
         },
     };

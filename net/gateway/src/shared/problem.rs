@@ -10,10 +10,14 @@ use axum::response::{IntoResponse, Response};
 use client::session::SessionFailure;
 use client::{ClientError, SendError, Troubles};
 use proto::error::Refusal;
+use proto::routes::is_unrouted;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 pub use self::notes::{Notes, quoted};
+
+/// The member that tells a route's refusal from the other reasons for 422.
+const UNROUTED: &str = "is_unrouted";
 
 /// An answer that says what is wrong.
 #[derive(Clone, Debug)]
@@ -47,6 +51,11 @@ impl Problem {
 
     pub fn detail(&self) -> &str {
         &self.detail
+    }
+
+    /// Whether a route has refused the image.
+    pub fn is_unrouted(&self) -> bool {
+        self.members.iter().any(|(name, _)| *name == UNROUTED)
     }
 
     /// Says first what the problem is a part of.
@@ -147,6 +156,9 @@ impl From<ClientError> for Problem {
 impl From<SendError> for Problem {
     fn from(error: SendError) -> Problem {
         match error {
+            SendError::Refused { refusal, ref text, .. } if is_unrouted(refusal, text) => {
+                Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error).with_member(UNROUTED, true)
+            }
             SendError::Refused { refusal, .. } => Problem::new(status_of(refusal), error),
             // It may still become accepted.
             SendError::Unconfirmed { begun: true, .. } => Problem::new(

@@ -21,6 +21,7 @@ use proto::history::FORWARD_RECEIVERS_MAX;
 use proto::ids::LogIndex;
 use proto::inboxes::InboxStatus;
 use proto::limits::SEQUENCE_MAX;
+use proto::links::is_remote;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
@@ -51,7 +52,7 @@ struct Target {
     /// Who sends. Each image keeps its first sender as `origin`.
     #[param(value_type = Name)]
     from: String,
-    /// Who receives: at most 16, with the same public key as this inbox, if any.
+    /// Who receives: at most 16 inboxes, with the same public key as this inbox, if any.
     #[param(value_type = Receivers)]
     to: String,
     /// Only count what the filter finds.
@@ -271,7 +272,7 @@ impl ReplayRequest {
 /// A replay continues across upgrades only while this text stays the same.
 fn key_of_selection(key: &str, query: &client::Query, places: Option<&BTreeSet<u64>>) -> String {
     let times = [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms];
-    json!([
+    let others = json!([
         key,
         times,
         query.sender,
@@ -280,8 +281,8 @@ fn key_of_selection(key: &str, query: &client::Query, places: Option<&BTreeSet<u
         labels_of(&query.details),
         query.fates,
         places
-    ])
-    .to_string()
+    ]);
+    format!("{others}{}", query.content_type)
 }
 
 /// Those of the receivers, as far as the key may know: one that is registered anew has got nothing yet. It also checks a dry run.
@@ -290,6 +291,10 @@ async fn inboxes_of(viewer: &Viewer, source: &InboxStatus, receivers: &[String])
     let mut inboxes = BTreeSet::new();
     for name in receivers.iter().filter(|name| **name != source.name) {
         match client.inbox(name).await {
+            Ok(found) if is_only_route(&mut client, &found).await? => {
+                let text = format!("'{name}' is a route, and a replay follows no rules: name the inboxes");
+                return Err(Problem::new(StatusCode::NOT_FOUND, text));
+            }
             Ok(found) if found.seal == source.seal => _ = inboxes.insert(found.inbox.0),
             Ok(_) => {
                 let text =
@@ -301,6 +306,12 @@ async fn inboxes_of(viewer: &Viewer, source: &InboxStatus, receivers: &[String])
         }
     }
     Ok(inboxes)
+}
+
+/// A route without an inbox of its name has the status of an unused inbox.
+async fn is_only_route(client: &mut client::AsyncClient, found: &InboxStatus) -> Result<bool, Problem> {
+    let is_unused = found.pool.is_none() && found.acked.0 + found.images == 0 && !is_remote(&found.name);
+    Ok(is_unused && client.route(&found.name).await?.is_some_and(|route| !route.has_inbox))
 }
 
 fn plan_of(places: &BTreeSet<u64>) -> Result<Plan, Problem> {

@@ -4,7 +4,7 @@
 
 use axum::http::Uri;
 use client::{Fate, Query};
-use proto::limits::PATH_BYTES_MAX;
+use proto::limits::{CONTENT_TYPE_BYTES_MAX, PATH_BYTES_MAX};
 use proto::name::check_inner_name;
 use serde::Deserialize;
 use time::OffsetDateTime;
@@ -36,12 +36,15 @@ pub struct Selection {
     /// Only images of this sender.
     #[param(nullable = false)]
     sender: Option<String>,
-    /// Only images that this sender sent first, whether or not they were forwarded since.
+    /// Only images that this sender sent first, whether or not they were forwarded since, and their results.
     #[param(nullable = false)]
     origin: Option<String>,
     /// A part of the path or name, in upper or lower case. With `*`, a pattern for the whole path or name.
     #[param(nullable = false)]
     path: Option<String>,
+    /// A content type without its parameters, in upper or lower case. `*` stands for any text, as in `image/*`.
+    #[param(nullable = false)]
+    content_type: Option<String>,
     /// Only images in one of these states, separated by commas.
     #[param(nullable = false, pattern = "^(waiting|leased|failed|received)(,(waiting|leased|failed|received))*$")]
     state: Option<String>,
@@ -69,6 +72,13 @@ impl Selection {
         }
         if let Some(path) = self.path {
             query.path = checked_path(path)?;
+        }
+        if let Some(pattern) = self.content_type {
+            if pattern.is_empty() || pattern.len() > CONTENT_TYPE_BYTES_MAX || pattern.contains([';', ' ']) {
+                let expected = "expected a type without parameters, like image/png or image/*; a query writes + as %2B";
+                return Err(Problem::bad(format!("content_type {}: {expected}", quoted(&pattern))));
+            }
+            query.content_type = pattern;
         }
         for word in self.state.iter().flat_map(|words| words.split(',')) {
             let unknown =
