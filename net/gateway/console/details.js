@@ -1,5 +1,5 @@
 // The path, time, content type and labels of an image. They are kept as fields, the way a sealed image has them inside: `path`,
-// `modified_ns`, `content_type` and `label.KEY`. No gateway sees those of a sealed image, so their bounds are checked here.
+// `modified_ns`, `content_type`, `origin` and `label.KEY`. No gateway sees those of a sealed image, so their bounds are checked here.
 
 const PATH_BYTES_MAX = 1024;
 const NAME_BYTES_MAX = 255;
@@ -73,25 +73,27 @@ export const isDemanded = (fields) => fields.some(([key]) => key === "path" || k
 /**
  * The fields of a sealed image, as a list of images has them.
  * @param {string[]} flat Key, value, key, and so on.
- * @returns {{ path?: string, modified?: number, content_type?: string, labels: Record<string, string> }}
+ * @returns {{ path?: string, modified?: number, content_type?: string, origin?: string, labels: Record<string, string> }}
  */
 export function listed(flat) {
   const fields = new Map(flat.flatMap((key, at) => (at % 2 ? [] : [[key, flat[at + 1] ?? ""]])));
   const labels = [...fields].filter(([key]) => key.startsWith(LABEL)).map(([key, value]) => [key.slice(LABEL.length), value]);
   const ns = fields.get("modified_ns") ?? "";
   const modified = /^-?\d{1,19}$/.test(ns) ? msOf(ns) : undefined;
-  return { path: fields.get("path"), modified, content_type: fields.get("content_type"), labels: Object.fromEntries(labels) };
+  // Without one inside, that of a replay stays.
+  const origin = fields.has("origin") ? { origin: fields.get("origin") } : {};
+  return { path: fields.get("path"), modified, content_type: fields.get("content_type"), ...origin, labels: Object.fromEntries(labels) };
 }
 
 /**
- * The inverse of `listed`.
- * @param {import("./selection.js").Details} details
+ * The inverse of `listed`, for an image that is sent on.
+ * @param {import("./selection.js").Image} image
  * @returns {Fields}
  */
-export function fieldsOf({ path, modified, content_type, labels }) {
+export function fieldsOf({ path, modified, content_type, origin, from, labels }) {
   const ns = modified === undefined || modified === null ? "" : `${BigInt(new Date(modified).getTime()) * 1_000_000n}`;
   /** @type {Fields} */
-  const own = [["path", path ?? ""], ["modified_ns", ns], ["content_type", content_type ?? ""]];
+  const own = [["path", path ?? ""], ["modified_ns", ns], ["content_type", content_type ?? ""], ["origin", origin ?? from]];
   return [...own.filter(([, value]) => value), ...Object.entries(labels ?? {}).map(([key, value]) => /** @type {[string, string]} */ ([LABEL + key, value]))];
 }
 

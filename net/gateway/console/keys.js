@@ -33,14 +33,22 @@ export const maySend = (rights) => rights.administer || rights.send_to.length > 
 /** @param {Rights} rights */
 export const mayRead = (rights) => rights.administer || rights.receive.length > 0;
 
+/** @type {(patterns: string[], name: string) => boolean} */
+const fits = (patterns, name) => patterns.some((pattern) => new RegExp(`^${pattern.replaceAll(".", "\\.").replaceAll("*", ".*")}$`).test(name));
+
+/** @type {(rights: Rights, name: string) => boolean} */
+export const maySendTo = (rights, name) => !name.startsWith("@") && (rights.administer || fits(rights.send_to, name));
+
+/** @type {(rights: Rights, name: string) => boolean} */
+export const mayReadFrom = (rights, name) => !name.includes("@") && (rights.administer || fits(rights.receive, name));
+
 /**
  * A name under which the key may send: the wanted one if that is allowed. A key that only receives puts images back under its own.
  * @param {Rights} rights
  * @param {string} wanted
  */
 export function senderName(rights, wanted) {
-  const fits = (/** @type {string} */ pattern) => new RegExp(`^${pattern.replaceAll(".", "\\.").replaceAll("*", ".*")}$`).test(wanted);
-  return rights.send_as.some(fits) ? wanted : rights.send_as[0]?.replaceAll("*", wanted) ?? ((!rights.administer && rights.name) || wanted);
+  return fits(rights.send_as, wanted) ? wanted : rights.send_as[0]?.replaceAll("*", wanted) ?? ((!rights.administer && rights.name) || wanted);
 }
 
 /**

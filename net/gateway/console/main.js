@@ -7,6 +7,7 @@ import { inboxes } from "./inboxes.js";
 import { doubt, isShutOut, landing, mayRead, maySend, rights } from "./keys.js";
 import { el, pause, token } from "./parts.js";
 import { followHealth } from "./pulse.js";
+import { routes } from "./routes.js";
 import { send } from "./send.js";
 import { redeem, signIn, signOut } from "./sign-in.js";
 import { viewer } from "./viewer.js";
@@ -17,6 +18,7 @@ const PAGES = [
   [/^inboxes$/, inboxes],
   [/^inboxes\/([^/]+)$/, gallery],
   [/^inboxes\/([^/]+)\/(\d+)$/, viewer],
+  [/^routes$/, routes],
   [/^send$/, send],
 ];
 const AGAIN_MS = 3000;
@@ -83,6 +85,7 @@ function drawHeader(allowed, address) {
   if (!allowed) return void (document.getElementById("pulse").hidden = true);
   document.getElementById("sign-out").replaceChildren("Sign out ", el("span", {}, allowed.name));
   document.getElementById("to-inboxes").hidden = !mayRead(allowed);
+  document.getElementById("to-routes").hidden = !mayRead(allowed);
   document.getElementById("to-send").hidden = !maySend(allowed);
   for (const link of document.querySelectorAll("nav a")) {
     const own = link.getAttribute("href").replace(/^#\/?/, "");

@@ -3,6 +3,7 @@
 import { discard, done, receivedUpTo, reject, retry, sendOn } from "./decisions.js";
 import { maySend, senderName } from "./keys.js";
 import { el } from "./parts.js";
+import { receiverList } from "./receivers.js";
 import { stageOf } from "./selection.js";
 import { button } from "./widgets.js";
 
@@ -24,7 +25,7 @@ export function reviewPanel(selection, rights, decide) {
   const slot = `send-on:${selection.name}`;
   const remembered = localStorage.getItem(slot) ?? rights.send_to.find((pattern) => !pattern.includes("*"));
   /** @type {HTMLInputElement} */
-  const to = el("input", { name: "to", value: remembered, required: true, "aria-label": "Receiver", placeholder: "receiver", autocapitalize: "none" });
+  const to = el("input", { name: "to", list: "receivers", value: remembered, required: true, "aria-label": "Receiver", placeholder: "inbox or route", autocapitalize: "none" });
   /** @type {HTMLInputElement} */
   const reason = el("input", { name: "reason", maxlength: 120, "aria-label": "Reason", placeholder: "reason, if any", autocomplete: "off" });
   const sending = button("Send on to", "s", () => {
@@ -57,5 +58,6 @@ export function reviewPanel(selection, rights, decide) {
   };
   const element = panel(maySend(rights) ? pair(sending, to) : undefined, rejection, el("div", { class: "row" }, finishing, retrying, deleting),
     el("p", { class: "quiet" }, `Done ${selection.retains ? "moves the image to the history" : "removes the image for good"}. A rejected one stays, as failed.`));
+  if (maySend(rights)) to.after(receiverList(rights, selection.signal));
   return { element, offer };
 }

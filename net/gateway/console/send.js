@@ -5,6 +5,7 @@ import { chosen, dropped } from "./files.js";
 import { senderName } from "./keys.js";
 import { bytes, el, say, token } from "./parts.js";
 import { TOO_OLD, uploadInPieces } from "./pieces.js";
+import { receiverList } from "./receivers.js";
 import { sealFor } from "./seals.js";
 
 const TRIES = 5;
@@ -13,7 +14,7 @@ export async function send(_, draw, signal, query, allowed) {
   const sent = el("ul", { class: "sent", "aria-label": "Images" });
   const remembered = (name) => localStorage.getItem(name) ?? "";
   const from = el("input", { name: "from", required: true, value: senderName(allowed, remembered("from") || "browser"), autocomplete: "off" });
-  const to = el("input", { name: "to", required: true, value: remembered("to"), autocomplete: "off", placeholder: "gallery, archive" });
+  const to = el("input", { name: "to", list: "receivers", required: true, value: remembered("to"), autocomplete: "off", placeholder: "gallery, archive" });
   const labels = el("textarea", { name: "labels", rows: 2, autocomplete: "off", placeholder: "line=3" });
   const change = ({ target }) => (take(chosen(target.files)), (target.value = ""));
   const files = el("input", { type: "file", multiple: true, accept: "image/*", change });
@@ -49,7 +50,7 @@ export async function send(_, draw, signal, query, allowed) {
   };
   draw(el("h1", {}, "Send"), el("form", { submit: (event) => event.preventDefault() },
     el("label", {}, "From", from), el("label", {}, "To", to), el("label", {}, "Labels, one in each line", labels), drop,
-    el("label", {}, "Or a whole folder, with its paths", folder)), sent);
+    el("label", {}, "Or a whole folder, with its paths", folder)), receiverList(allowed, signal), sent);
 }
 
 async function deliver(file, fields, leftOut, from, to, line) {

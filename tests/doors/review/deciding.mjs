@@ -150,7 +150,7 @@ export async function sealed() {
   await helio("register", "vault", "--seal");
   await helio("register", "open", "--pool");
   const files = photographs("ward-7", 2);
-  await send(files, "--to=secret", "--label=bed=4");
+  await send(files, "--to=secret", "--from=scanner", "--label=bed=4");
   await send(photographs("plain", 1), "--to=open");
   const page = await signedIn(adminKey, `${site()}/#/inboxes/secret`);
   await page.getByText("Sealed", { exact: true }).first().waitFor();
@@ -172,6 +172,9 @@ export async function sealed() {
   await sendOn("vault", "is sent on");
   const token = await page.evaluate(() => localStorage.getItem("token"));
   assert.doesNotMatch(JSON.stringify(await listed("vault", token)), /IMG|ward|bed|plain/);
+  await page.goto(`${site()}/#/inboxes/vault`);
+  await page.setInputFiles(".key input", join(work, "config/heliograph/vault.seal-key"));
+  await page.getByText("scanner via console").waitFor();
   await helio("inbox", "vault", "--out=vault", "--keep-paths");
   for (const folder of ["ward-7", "plain"]) assert(files["ward-7/IMG_01.png"].equals(await readFile(join(work, "vault", folder, "IMG_01.png"))));
 

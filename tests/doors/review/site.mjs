@@ -128,6 +128,12 @@ export async function viewing(page, name) {
 
 export const told = (page, text) => page.locator("#news").getByText(text).waitFor();
 
+/** What the viewer says under that heading. */
+export const fact = (page, name) => page.locator(`.viewer dt:text-is("${name}") + dd`).allInnerTexts();
+
+/** The cells of a route's rules and senders. */
+export const rows = (page, route) => page.$$eval(`.route[aria-label="${route}"] tbody tr`, (all) => all.map((row) => [...row.cells].map((cell) => cell.innerText)));
+
 /** Checks a page with axe and takes its picture, wide and narrow, light and dark. A brief check takes one scheme for each width. */
 export async function inspect(page, name, { isBrief = false } = {}) {
   await page.evaluate(axe.source);

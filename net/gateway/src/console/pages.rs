@@ -31,11 +31,11 @@ macro_rules! files {
 const FILES: &[(&str, &str, &[u8])] = files! {
     STYLE => ["style.css"];
     SCRIPT => ["main.js", "parts.js", "widgets.js", "keys.js", "sign-in.js"];
-    SCRIPT => ["cluster.js", "pulse.js", "charts.js", "inboxes.js", "attention.js"];
+    SCRIPT => ["cluster.js", "pulse.js", "charts.js", "inboxes.js", "attention.js", "routes.js"];
     SCRIPT => ["gallery.js", "filter.js", "selection.js", "roll.js", "tiles.js", "pictures.js", "picks.js"];
     SCRIPT => ["viewer.js", "pane.js", "stage.js", "position.js", "counterpart.js"];
     SCRIPT => ["review.js", "decisions.js", "undo.js", "replay.js"];
-    SCRIPT => ["send.js", "pieces.js", "details.js", "files.js", "seals.js"];
+    SCRIPT => ["send.js", "pieces.js", "details.js", "files.js", "seals.js", "receivers.js"];
     // Made by net/seal/browser/build.
     SCRIPT => ["seal.js"];
     "application/wasm" => ["seal_bg.wasm"];
