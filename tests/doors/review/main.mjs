@@ -9,14 +9,19 @@ import * as deciding from "./deciding.mjs";
 import * as looking from "./looking.mjs";
 import * as operating from "./operating.mjs";
 import * as recalling from "./recalling.mjs";
+import { routes } from "./routing.mjs";
 import { faults, finish, helio, start, until } from "./site.mjs";
+import { tutorial } from "./tutorial.mjs";
 
 const { keys, trouble, demo } = operating;
-const PARTS = { keys, ...deciding, ...recalling, ...looking, trouble, demo };
+const PARTS = { keys, ...deciding, ...recalling, routes, tutorial: () => following, ...looking, trouble, demo };
 const wanted = process.argv.slice(6);
 assert(wanted.every((name) => name in PARTS), `the parts are ${Object.keys(PARTS).join(", ")}`);
 
 process.once("SIGTERM", () => finish().finally(() => process.exit(1)));
+// It has a node of its own and mostly waits, so it runs beside the first parts. Its failure is reported in its turn.
+const following = !wanted.length || wanted.includes("tutorial") ? tutorial() : undefined;
+const followed = Promise.allSettled([following]);
 try {
   await helio("keys", "init", "--nodes=3");
   [1, 2, 3].forEach(start);
@@ -28,5 +33,6 @@ try {
     console.log(`ok: ${name}, ${Math.round((Date.now() - began) / 1000)} s`);
   }
 } finally {
+  await followed;
   await finish();
 }
