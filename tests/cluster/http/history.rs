@@ -206,7 +206,7 @@ fn finished_images_are_retained_and_lead_to_their_results() {
     assert_eq!(site.call(&format!("GET {}", input["receivers"][0]["href"].as_str().unwrap())).body, b"cat");
     site.call("GET /v1/where?record=1&path=a").fails(400, "one way");
 
-    let sessions = [7, 8, 6].map(|place| {
+    for place in [7, 8, 6] {
         let receipt = site.ok(&pool(&format!("images/{place}/forward?from=anna&to=gallery")));
         let found = locate(format!("record={}", receipt["record"]));
         let source = &sent[place - 1]["image"];
@@ -214,16 +214,11 @@ fn finished_images_are_retained_and_lead_to_their_results() {
             fields(&found, ["id", "original", "labels/input", "origin"]),
             json!([receipt["image"], source, source, "camera"])
         );
-        receipt["image"].as_str().unwrap().split('.').next().unwrap().to_owned()
-    });
-    assert_eq!(sessions[0], sessions[1]);
+    }
 
     let many: Vec<String> = (0..17).map(|number| format!("r{number}")).collect();
     many.iter().for_each(|name| drop(site.ok(&format!("PUT /v1/inboxes/{name}"))));
-    let copy = pool(&format!("images/9/forward?from=anna&to={}", many.join(",")));
-    site.call(&copy).fails(409, "lease it first");
-    lease(9);
-    site.ok(&copy);
+    site.ok(&pool(&format!("images/9/forward?from=anna&to={}", many.join(","))));
     assert_eq!(site.places("detect", "state=received"), json!([1, 2, 6, 7, 8, 9]));
     assert_eq!(site.all("/v1/where?path=b.png", "id").as_array().unwrap().len(), 8 + 5, "inputs and results");
 }

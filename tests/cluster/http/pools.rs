@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use client::{Client, RouteRule, Routing};
 use serde_json::{Value, json};
 
 use crate::ground::{Judge, ask, gateway};
-use crate::setup::cluster;
+use crate::setup::{PATIENCE, cluster};
 
 #[test]
 fn worker_waits_leases_fails_and_sends_one_result() {
@@ -57,6 +58,96 @@ fn worker_waits_leases_fails_and_sends_one_result() {
 }
 
 #[test]
+fn outputs_arrive_once_and_results_keep_their_origin_through_two_pools() {
+    let cluster = cluster();
+    let gateway = gateway(&cluster, 1);
+    let any = |line: &str, body: &[u8]| ask(&gateway, line, &[], body);
+    for name in ["pools/detect", "pools/measure", "inboxes/out", "inboxes/out/rules?max_images=1"] {
+        assert!(any(&format!("PUT /v1/{name}"), b"").status < 300);
+    }
+    let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let mut rule = RouteRule::to(["measure"]);
+    rule.path = "*.tif".to_owned();
+    client.change_route("sort", |route| _ = route.add(&rule)).unwrap();
+    let time = "2001-09-09T01:46:40Z";
+    let details = format!("path=a/b.raw&label=line=3&label=lot=7&modified={time}&content_type=image/tiff");
+    let sent = any(&format!("POST /v1/images?from=camera&to=detect&{details}"), b"cat").json();
+    let worker = |pool: &'static str| {
+        let lease = any(&format!("PUT /v1/pools/{pool}/leases/0000000000000001"), b"").json();
+        let inbox = lease["inbox"].as_str().unwrap().to_owned();
+        move |path: &str, body: &[u8]| {
+            any(&format!("POST /v1/pools/{pool}/images/1/{path}&from={pool}&inbox={inbox}"), body)
+        }
+    };
+    let listed = |name: &str| {
+        let page = any(&format!("GET /v1/inboxes/{name}"), b"").json();
+        let images = page["images"].as_array().unwrap();
+        assert!(images.iter().all(|image| image["origin"] == "camera" && image["modified"] == time), "{page}");
+        Value::from_iter(
+            images
+                .iter()
+                .map(|it| json!([it["path"], it["content_type"], it["labels"]["line"], it["labels"]["output"]])),
+        )
+    };
+
+    let detect = worker("detect");
+    detect("outputs/0?to=out", b"crop").fails(422, "from 1");
+    detect("outputs/1?to=sort", b"refused").fails(422, "cannot be routed");
+    let tries = [b"\xff\xd8\xff\xe0", b"\xff\xd8\xff\xe0", b"else"];
+    assert_eq!(tries.map(|crop| detect("outputs/1?to=out", crop).status), [201, 201, 208]);
+    detect("outputs/2?to=out", b"refused").fails(507, "output 2");
+    any("PUT /v1/inboxes/out/rules?max_images=0", b"");
+    assert_eq!(detect("outputs/2?to=out&file_name=c.json&label=line=5", b"{}").status, 201);
+    detect("forward?to=sort", b"").fails(422, "cannot be routed");
+    detect("forward?to=out&label=no%20key=x", b"").fails(422, "label");
+    detect("result/described?to=out&file_name=../x", b"box").fails(422, "file name");
+    let passed = detect("forward/described?to=sort&file_name=b.tif&label=line=4", b"").json();
+    assert_eq!(passed["notes"], Value::Null);
+    assert_eq!(
+        any(&format!("GET /v1/where?record={}", passed["record"]), b"").json()["images"][0]["original"],
+        sent["image"]
+    );
+    detect("outputs/3?to=out", b"late").fails(404, "gone");
+    assert_eq!(listed("measure"), json!([["a/b.tif", "image/tiff", "4", null]]));
+
+    assert_eq!(worker("measure")("result?to=out&label=mm=9", b"9 mm").status, 201);
+    let all = json!([
+        ["a/b-1.raw", "image/jpeg", "3", "1"],
+        ["a/c.json", "application/json", "5", "2"],
+        ["a/b.tif", null, "4", null]
+    ]);
+    assert_eq!(listed("out"), all);
+    let labels = &any("GET /v1/inboxes/out", b"").json()["images"][2]["labels"];
+    assert_eq!(*labels, json!({ "input": passed["image"], "line": "4", "lot": "7", "mm": "9" }));
+}
+
+#[test]
+fn sealed_image_is_passed_on_only_unchanged_and_copied_for_another_key() {
+    let cluster = cluster();
+    let gateway = gateway(&cluster, 1);
+    let any = |line: &str, body: &[u8]| ask(&gateway, line, &[], body);
+    let keys = [(); 2].map(|()| seal::Keys::generate().public());
+    any("PUT /v1/pools/detect", b"");
+    for (name, key) in [("detect", &keys[0]), ("same", &keys[0]), ("other", &keys[1])] {
+        assert_eq!(any(&format!("PUT /v1/inboxes/{name}?key={key}"), b"").status, 200);
+    }
+    let mut sealed = Vec::new();
+    seal::seal(&keys, "a", (&b"cat"[..], 3), &mut sealed).unwrap();
+    assert_eq!([(); 2].map(|()| any("POST /v1/images?from=camera&to=detect", &sealed).status), [201; 2]);
+    let page = any("GET /v1/inboxes/detect", b"").json();
+    let inbox = page["inbox"].as_str().unwrap();
+    let at =
+        |path: &str, body: &[u8]| any(&format!("POST /v1/pools/detect/images/{path}&from=model&inbox={inbox}"), body);
+    at("1/forward?to=same&label=a=b", b"").fails(422, "sealed");
+    at("1/outputs/1?to=same&label=a=b", &sealed).fails(422, "sealed");
+    assert_eq!(at("1/forward?to=same", b"").status, 201);
+    at("2/forward?to=other", b"").fails(409, "lease it first");
+    any("PUT /v1/pools/detect/leases/0000000000000001", b"");
+    assert_eq!(at("2/forward?to=other", b"").status, 201);
+    assert!(["same", "other"].iter().all(|name| any(&format!("GET /v1/inboxes/{name}/1"), b"").body == sealed));
+}
+
+#[test]
 fn route_that_stores_no_body_never_answers_a_picture_with_success() {
     let cluster = cluster();
     let gateway = gateway(&cluster, 1);
@@ -90,7 +181,7 @@ fn worker_that_has_closed_its_connection_gets_no_image() {
     worker
         .write_all(b"PUT /v1/pools/detect/leases/0000000000000001?wait_ms=20000 HTTP/1.1\r\nHost: localhost\r\n\r\n")
         .unwrap();
-    let mut client = client::Client::new(cluster.options(client::Routing::Any, crate::setup::PATIENCE)).unwrap();
+    let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
     let waits = |_| {
         thread::sleep(Duration::from_millis(50));
         client.inbox("detect").unwrap().receivers == 1

@@ -1,6 +1,8 @@
-//! The result of an image of a pool.
+//! What a worker makes of an image of a pool: further outputs, and one result.
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+mod changes;
 
 use std::sync::Arc;
 
@@ -8,24 +10,27 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use client::shell::worker::description_of_result;
-use client::{Description, Details, DetailsError};
+use axum::response::{IntoResponse, Response};
+use client::Description;
+use client::shell::worker::{Changes, DescribeError, Lineage, OUTPUTS_MAX, TYPE_BYTES};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use proto::pools::PoolPlace;
-use serde::Deserialize;
-use utoipa::IntoParams;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use self::changes::{Labelling, Naming, Requested, of_image};
 use crate::http::pools::Pool;
-use crate::http::send::{Receipt, read_picture};
+use crate::http::send::{Receipt, read_picture, with_described};
 use crate::shared::body::content::Content;
 use crate::shared::body::parameters::Parameters;
 use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers::{self, Caller};
 use crate::shared::description::Described;
 use crate::shared::door::{Door, Shared};
+use crate::shared::offload::offload;
 use crate::shared::openapi::{Binary, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::reader::Reader;
@@ -35,7 +40,10 @@ use crate::shared::way::{Sending, Way};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
-    OpenApiRouter::new().routes(routes!(send_result)).routes(routes!(forward))
+    OpenApiRouter::new()
+        .routes(with_described(routes!(send_result)))
+        .routes(with_described(routes!(forward)))
+        .routes(routes!(send_output))
 }
 
 #[derive(Deserialize)]
@@ -45,12 +53,11 @@ struct Address {
     inbox: String,
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-struct Renaming {
-    /// The name of the result, if it is not that of the image. A sealed result should be `sealed.tar.age`.
-    #[param(nullable = false)]
-    file_name: Option<String>,
+/// The answer to an output that is not needed.
+#[derive(Serialize, ToSchema)]
+struct EarlierOutput {
+    /// Always true.
+    was_sent: bool,
 }
 
 /// An image of a pool that is about to get its result.
@@ -62,8 +69,8 @@ struct Input {
 
 /// Send the result of an image, and finish the image in the same commit
 ///
-/// The result has the image's name, path and labels, and its id in the label `input`. Repeat the request until it is answered with
-/// 201 or 4xx. 404 means that the image is gone: it has got a result, perhaps this one, or was deleted.
+/// The result has the image's name, path, time and labels, its first sender as `origin`, and its id in the label `input`. Repeat the
+/// request until it is answered with 201 or 4xx. 404 means that the image is gone: it has got a result, perhaps this one, or was deleted.
 #[utoipa::path(
     post, path = "/v1/pools/{name}/images/{place}/result", tag = "pools",
     params(
@@ -72,35 +79,33 @@ struct Input {
         ("inbox" = String, Query, description = "The `inbox` of the lease."),
         ("from" = Name, Query, description = "Who sends."),
         ("to" = Receivers, Query, description = "Who receives."),
-        Renaming,
+        Naming,
+        Labelling,
     ),
     request_body(description = "The result. No form.", content((Binary = "application/octet-stream"))),
     responses((status = 201, description = "Accepted: it is the image's only result.", body = Receipt)),
 )]
 async fn send_result(
     State(door): Shared,
-    Path((name, place)): Path<(String, u64)>,
+    Path(path): Path<(String, u64)>,
     Query(address): Query<Address>,
-    Query(Renaming { file_name }): Query<Renaming>,
+    requested: Requested,
     notes: Notes,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<Receipt>), Problem> {
     let caller = door.callers.of(callers::token(&headers)?)?;
-    if Parameters::of(&headers, "content-type")?.kind == "multipart/form-data" {
-        return Err(Problem::bad("a result is the body itself, not a form"));
-    }
-    let input = Input::find(caller.clone(), (name, place), &address).await?;
-    let name = file_name.map_or_else(|| input.image.name.clone(), |given| notes.file_name(&given));
-    let description = input.inherited().and_then(|details| Description::new(&name, details.renamed(&name)));
-    let (way, bytes_max) = (input.way(address, description).await?, caller.image_bytes_max().await?);
-    let content = Content::open((&headers, body), (bytes_max, spool::too_large), &notes)?;
-    send(way, read_picture(&door, content, bytes_max).await?, name, notes).await
+    let input = Input::find(caller, path, &address).await?;
+    let changes = requested.of_body(&headers, &notes);
+    let image = input.read_body(&door, (&headers, body), &notes).await?;
+    let description = input.lineage().result(&changes, &first_bytes(&image).await?).map_err(invalid)?;
+    let way = input.way(address, &description, &changes).await?;
+    Ok(created(&send(way.of_result(input.place), image, &notes).await?, &description, &notes))
 }
 
 /// Send an image on, unchanged, as its own result
 ///
-/// As `result`, and it also keeps its time and content type, and its first sender as `origin`. No bytes are copied.
+/// As `result`, and it also keeps its content type. Bytes are copied only for another public key, or if the cluster is not upgraded.
 #[utoipa::path(
     post, path = "/v1/pools/{name}/images/{place}/forward", tag = "pools",
     params(
@@ -109,6 +114,8 @@ async fn send_result(
         ("inbox" = String, Query, description = "The `inbox` of the lease."),
         ("from" = Name, Query, description = "Who sends."),
         ("to" = Receivers, Query, description = "Who receives."),
+        Naming,
+        Labelling,
     ),
     responses((status = 201, description = "Accepted: it is the image's only result.", body = Receipt)),
 )]
@@ -116,48 +123,95 @@ async fn forward(
     State(door): Shared,
     Path(path): Path<(String, u64)>,
     Query(address): Query<Address>,
+    Requested(changes): Requested,
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<(StatusCode, Json<Receipt>), Problem> {
     let caller = door.callers.of(callers::token(&headers)?)?;
     let input = Input::find(caller, path, &address).await?;
-    copy(&door, input, address, notes).await
+    input.check_passable(&changes).await?;
+    let description = input.lineage().passed(&changes).map_err(invalid)?;
+    let way = input.way(address, &description, &changes).await?;
+    let receipt = match way.pass_on(input.place.clone(), input.image.fingerprint).await? {
+        Some(receipt) => receipt,
+        None => send(way.of_result(input.place.clone()), input.copy(&door).await?, &notes).await?,
+    };
+    Ok(created(&receipt, &description, &notes))
 }
 
-/// Sends the bytes of an image as its result.
-async fn copy(
-    door: &Door,
-    mut input: Input,
-    address: Address,
+// An annotation can only have the number itself.
+const _: () = assert!(OUTPUTS_MAX == 10_000);
+
+/// Send a further output of an image, such as a crop, before its result
+///
+/// It inherits as a result does, has its number in the label `output`, and by default the name STEM-NUMBER.EXT. Each number arrives
+/// once, in however many attempts, if they all have the same `from`. 404 if the image is gone.
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/images/{place}/outputs/{number}", tag = "pools",
+    params(
+        ("name" = Name, Path, description = "The pool."),
+        ("place" = u64, Path, description = "The place of the image."),
+        ("number" = u32, Path, minimum = 1, maximum = 10000, description = "The number of the output."),
+        ("inbox" = String, Query, description = "The `inbox` of the lease."),
+        ("from" = Name, Query, description = "Who sends."),
+        ("to" = Receivers, Query, description = "Who receives."),
+        Naming,
+        Labelling,
+    ),
+    request_body(description = "The output. No form.", content((Binary = "application/octet-stream"))),
+    responses(
+        (status = 201, description = "Accepted, now or before.", body = Receipt),
+        (status = 208, description = "An earlier attempt sent another output with this number: go on.", body = EarlierOutput),
+    ),
+)]
+async fn send_output(
+    State(door): Shared,
+    Path((name, place, number)): Path<(String, u64, usize)>,
+    Query(address): Query<Address>,
+    requested: Requested,
     notes: Notes,
-) -> Result<(StatusCode, Json<Receipt>), Problem> {
-    input.check_leased().await?;
-    let caller = input.viewer.caller.clone();
-    let (name, own, length) = (input.image.name.clone(), &input.image.details, input.image.fingerprint.length);
-    let description = input.inherited().and_then(|details| {
-        let details = own.modified_ns().into_iter().fold(details, Details::with_modified_ns);
-        Description::new(&name, own.content_type().into_iter().try_fold(details, Details::with_content_type)?)
-    });
-    let (way, bytes_max) = (input.way(address, description).await?, caller.image_bytes_max().await?);
-    let (mut reader, mut spool) =
-        (Reader::new(input.viewer, input.image, (0, length)), Spool::new(&door.spool, length));
-    while let Some(piece) = reader.next().await? {
-        spool.push(piece, bytes_max).await?;
-    }
-    spool.end_image();
-    send(way, spool.finish().await?.pop().expect("an image has at least one byte"), name, notes).await
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let caller = door.callers.of(callers::token(&headers)?)?;
+    let input = Input::find(caller, (name, place), &address).await?;
+    let changes = requested.of_body(&headers, &notes);
+    let image = input.read_body(&door, (&headers, body), &notes).await?;
+    let lineage = input.lineage();
+    let sent = async {
+        let description =
+            lineage.output(&input.place.name, number, &changes, &first_bytes(&image).await?).map_err(invalid)?;
+        let mut way = input.way(address, &description, &changes).await?;
+        way.hide_details(&image, &notes).await.map_err(of_image)?;
+        Ok(match way.send_output(lineage.output_key(input.place.inbox, number), image, notes.clone()).await? {
+            Some(receipt) => created(&receipt, &description, &notes).into_response(),
+            None => (StatusCode::ALREADY_REPORTED, Json(EarlierOutput { was_sent: true })).into_response(),
+        })
+    };
+    sent.await.map_err(|problem: Problem| problem.within(&format!("output {number}")))
 }
 
-async fn send(
-    mut way: Way,
-    image: Spooled,
-    name: String,
-    notes: Notes,
-) -> Result<(StatusCode, Json<Receipt>), Problem> {
-    way.hide_details(&image, &notes).await?;
-    let receipt = way.send(image, notes.clone()).await?;
-    Ok((StatusCode::CREATED, Json(Receipt::of(&receipt, name, &notes))))
+async fn send(mut way: Way, image: Spooled, notes: &Notes) -> Result<client::Receipt, Problem> {
+    way.hide_details(&image, notes).await.map_err(of_image)?;
+    way.send(image, notes.clone()).await
+}
+
+/// Enough to tell the content type.
+async fn first_bytes(image: &Spooled) -> Result<Vec<u8>, Problem> {
+    let source = image.source.clone();
+    let mut first = vec![0; source.length().min(TYPE_BYTES as u64) as usize];
+    let read = move || source.read_at(0, &mut first).map(|()| first);
+    let first = if image.source.in_memory().is_some() { read() } else { offload(read).await? };
+    first.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error))
+}
+
+fn created(receipt: &client::Receipt, description: &Description, notes: &Notes) -> (StatusCode, Json<Receipt>) {
+    (StatusCode::CREATED, Json(Receipt::of(receipt, description.name().to_owned(), notes)))
+}
+
+fn invalid(error: DescribeError) -> Problem {
+    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
 }
 
 fn gone(place: InboxSeq) -> Problem {
@@ -189,17 +243,51 @@ impl Input {
         Ok(())
     }
 
-    /// The details that every result gets.
-    fn inherited(&self) -> Result<Details, DetailsError> {
-        Ok(description_of_result(self.image.image, &self.image.name, &self.image.details)?.details().clone())
+    async fn check_passable(&self, changes: &Changes) -> Result<(), Problem> {
+        if self.image.is_damaged {
+            return Err(Problem::new(StatusCode::GONE, "no node has the image's bytes any more: delete it"));
+        }
+        if *changes == Changes::default() {
+            return Ok(());
+        }
+        let page = self.viewer.caller.client()?.waiting(&self.place.name, InboxSeq(u64::MAX), false).await?;
+        if page.inbox.seal.is_empty() && self.image.name != seal::OUTER_NAME {
+            return Ok(());
+        }
+        let text =
+            "a sealed image has its name and labels inside, where a gateway cannot change them: use `helio work`";
+        Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, text))
     }
 
-    async fn way(&self, address: Address, description: Result<Description, DetailsError>) -> Result<Way, Problem> {
-        let description = description.map_err(|error| {
-            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, format!("the result cannot name its input: {error}"))
-        })?;
-        let sending =
-            Sending { from: address.from, to: address.to, described: Described { description, is_demanded: false } };
-        Ok(Way::open(self.viewer.caller.clone(), sending, None).await?.of_result(self.place.clone()))
+    fn lineage(&self) -> Lineage {
+        Lineage::new(self.image.image, &self.image.sender, &self.image.name, &self.image.details)
+    }
+
+    async fn way(&self, address: Address, description: &Description, changes: &Changes) -> Result<Way, Problem> {
+        let described = Described { description: description.clone(), is_demanded: !changes.labels.is_empty() };
+        Way::open(self.viewer.caller.clone(), Sending { from: address.from, to: address.to, described }, None).await
+    }
+
+    /// What the worker has made of it.
+    async fn read_body(&self, door: &Door, request: (&HeaderMap, Body), notes: &Notes) -> Result<Spooled, Problem> {
+        if Parameters::of(request.0, "content-type")?.kind == "multipart/form-data" {
+            return Err(Problem::bad("a result is the body itself, not a form"));
+        }
+        let bytes_max = self.viewer.caller.image_bytes_max().await?;
+        read_picture(door, Content::open(request, (bytes_max, spool::too_large), notes)?, bytes_max).await
+    }
+
+    /// Its own bytes.
+    async fn copy(mut self, door: &Door) -> Result<Spooled, Problem> {
+        self.check_leased().await?;
+        let bytes_max = self.viewer.caller.image_bytes_max().await?;
+        let length = self.image.fingerprint.length;
+        let mut reader = Reader::new(self.viewer, self.image, (0, length));
+        let mut spool = Spool::new(&door.spool, length);
+        while let Some(piece) = reader.next().await? {
+            spool.push(piece, bytes_max).await?;
+        }
+        spool.end_image();
+        Ok(spool.finish().await?.pop().expect("an image has at least one byte"))
     }
 }

@@ -18,7 +18,7 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use utoipa::ToSchema;
-use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 
 use self::form::{Address, Form};
@@ -38,15 +38,19 @@ use crate::shared::way::{self, Sending, Way};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
-    let (schemas, mut paths, handler) = routes!(send);
-    let mut same = paths.paths["/v1/images"].clone();
-    if let Some(post) = &mut same.post {
-        post.operation_id = Some("send_described".to_owned());
-        post.summary =
-            Some("The same as POST /v1/images, but a gateway that would drop a path or labels answers 404".to_owned());
+    OpenApiRouter::new().routes(with_described(routes!(send))).routes(routes!(send_after))
+}
+
+/// Serves a route under `/described`, too. A client that needs its labels kept uses that, since older gateways ignore them.
+pub fn with_described((schemas, mut paths, handler): UtoipaMethodRouter<Arc<Door>>) -> UtoipaMethodRouter<Arc<Door>> {
+    for (path, mut same) in paths.paths.clone() {
+        if let Some(post) = &mut same.post {
+            post.operation_id = post.operation_id.as_ref().map(|id| format!("{id}_described"));
+            post.summary = Some(format!("The same as POST {path}, but a gateway that would drop details answers 404"));
+        }
+        paths.paths.insert(format!("{path}/described"), same);
     }
-    paths.paths.insert("/v1/images/described".to_owned(), same);
-    OpenApiRouter::new().routes((schemas, paths, handler)).routes(routes!(send_after))
+    (schemas, paths, handler)
 }
 
 impl Address {
@@ -279,7 +283,8 @@ async fn send_one(
     let may_be_nameless = is_named_by_header && !described.is_demanded && !described.description.name().is_empty();
     let send = |described| send_all(caller.clone(), address, vec![(described, image.clone())], key.clone(), notes);
     let mut sent = send(described).await;
-    if may_be_nameless && sent.as_ref().is_err_and(|problem| problem.status == StatusCode::UNPROCESSABLE_ENTITY) {
+    let is_key_used = |problem: &Problem| problem.status == StatusCode::UNPROCESSABLE_ENTITY && !problem.is_unrouted();
+    if may_be_nameless && sent.as_ref().is_err_and(is_key_used) {
         sent = send(Described::default()).await;
         notes.add("the name was ignored: the key was used before");
     }

@@ -117,7 +117,7 @@ pub struct Offered {
     pub name: String,
     pub path: Option<String>,
     modified_ns: Option<i64>,
-    content_type: Option<String>,
+    pub content_type: Option<String>,
 }
 
 impl Offered {
@@ -192,7 +192,7 @@ impl Described {
     }
 }
 
-/// The labels that the images of a list must have.
+/// The labels in a query, such as those that the images of a list must have.
 pub fn filter_of(uri: &Uri) -> Result<Details, Problem> {
     let mut labels = parameters(uri).filter(|(key, _)| key == "label");
     labels.try_fold(Details::default(), |wanted, (key, value)| with_label(wanted, &key, &value))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use client::{AsyncSender, Image, Receipt, SendError};
 use proto::error::Refusal;
-use proto::ids::ImageId;
+use proto::ids::{Fingerprint, ImageId};
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_name, check_receiver};
 use proto::pools::PoolPlace;
@@ -46,6 +46,7 @@ pub struct Way {
     key: Option<String>,
     after: Option<ImageId>,   // the last image under that key
     input: Option<PoolPlace>, // whose result it is
+    is_output: bool,
     bytes_max: u64,
 }
 
@@ -67,6 +68,7 @@ impl Way {
             key,
             after: None,
             input: None,
+            is_output: false,
         })
     }
 
@@ -144,6 +146,38 @@ impl Way {
 
     /// Waits for its turn, and then until the image is accepted.
     pub async fn send(self, image: Spooled, notes: Notes) -> Result<Receipt, Problem> {
+        let problem_of = if self.after.is_some() { problem_of_follower } else { Problem::from };
+        self.offer(image, notes).await?.map_err(problem_of)
+    }
+
+    /// As `send`, for a worker's output. `None` if an earlier attempt's image was accepted under its key.
+    pub async fn send_output(self, key: String, image: Spooled, notes: Notes) -> Result<Option<Receipt>, Problem> {
+        let way = Way { key: Some(key), is_output: true, ..self };
+        match way.offer(image, notes).await? {
+            Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(None),
+            outcome => Ok(Some(outcome?)),
+        }
+    }
+
+    /// Makes an image of a pool its own result. `None` if its bytes must be copied for that.
+    pub async fn pass_on(&self, input: PoolPlace, fingerprint: Fingerprint) -> Result<Option<Receipt>, Problem> {
+        let sender = self.caller.sender(&self.from).await?;
+        let image =
+            Image::passed_on(input, fingerprint).to(&self.receivers).description(self.described.description.clone());
+        let outcome = async { sender.start(image).await?.await }.await;
+        match outcome {
+            Ok(_) => self.caller.on_admitted(),
+            Err(SendError::Refused { refusal: Refusal::VersionUnsupported | Refusal::WrongSeal, .. }) => {
+                return Ok(None);
+            }
+            Err(SendError::Client(_)) => self.caller.forget(&sender),
+            Err(_) => (),
+        }
+        Ok(Some(outcome?))
+    }
+
+    /// The inner result is the cluster's answer.
+    async fn offer(self, image: Spooled, notes: Notes) -> Result<Result<Receipt, SendError>, Problem> {
         let buffers = u32::from(self.key.is_some() && image.source.in_memory().is_none());
         let turn = async { (BUFFERS.acquire_many(buffers).await, PERMITS.acquire().await) };
         let Ok(permits) = timeout(PATIENCE, turn).await else {
@@ -158,7 +192,7 @@ impl Way {
         sent.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error))?
     }
 
-    async fn hand_over(mut self, image: Spooled, notes: Notes) -> Result<Receipt, Problem> {
+    async fn hand_over(mut self, image: Spooled, notes: Notes) -> Result<Result<Receipt, SendError>, Problem> {
         let outcome = if self.key.is_some() {
             // It has the connection for itself, so it waits for no other image, and a repetition of the request may be under way
             // beside it.
@@ -181,7 +215,7 @@ impl Way {
         if outcome.is_ok() {
             self.caller.on_admitted();
         }
-        outcome.map_err(if self.after.is_some() { problem_of_follower } else { Problem::from })
+        Ok(outcome)
     }
 
     /// Leaves out details that nobody demanded, if the cluster cannot keep them.
@@ -203,7 +237,13 @@ impl Way {
         if let Some(input) = self.input.take() {
             image = image.result_of(input);
         }
-        sender.start(image).await?.await
+        match sender.start(image).await?.await {
+            // Only from `start` does this prove that another image is accepted. A repeated request finds out.
+            Err(SendError::Refused { refusal: Refusal::DifferentBytes, text }) if self.is_output => {
+                Err(SendError::Refused { refusal: Refusal::Busy, text })
+            }
+            outcome => outcome,
+        }
     }
 }
 
