@@ -66,8 +66,11 @@ def check_worker(stage, command, code, picture):
     process = stage.spawn(command)
     stage.until("the pool", lambda: b'"detect"' in stage.cluster.request("GET", "inboxes"))
     stage.send("cat.png", to="detect", picture=picture)
-    stage.until("the result", lambda: arrivals(stage, "review") == place)
+    stage.until("the result", lambda: arrivals(stage, "review") == place + code.count("Output("))
     assert stage.cluster.request("GET", f"inboxes/review/{place}") == b"seen " + picture
+    if "PassOn(" in code:
+        assert stage.cluster.request("GET", f"inboxes/review/{place + 1}") == picture
+        equal(stage.cluster.images("review")[-1]["labels"]["score"], "0.9")
     process.signal(signal.SIGINT)
     assert process.exit_code() in (0, -signal.SIGINT)
 

@@ -21,6 +21,7 @@ from ._errors import HeliographError, RejectedError, SupersededError
 from ._history import Delivery, Filter, Retention, Trace
 from ._image import BaseImage
 from ._outage import Stop
+from ._outcome import Output, PassOn, Result
 from ._receive import Receiver
 from ._replay import MissingError, Order, Replay, Replayer
 from ._source import MEMORY_BYTES_MAX, PIECE_BYTES
@@ -36,9 +37,12 @@ __all__ = [
     "HeliographError",
     "Image",
     "MissingError",
+    "Output",
+    "PassOn",
     "Receipt",
     "RejectedError",
     "Replay",
+    "Result",
     "Retention",
     "SupersededError",
     "Trace",
@@ -110,6 +114,8 @@ class Heliograph:
         that, or from the key's. It may run twice for one image, but only one result arrives. An exception is a failed attempt,
         whose reason names the `worker`. With `forever` this outlasts any outage; without, it returns when only failed images are
         left. Once the event `stop` is set, it finishes its image and returns.
+
+        `handle` may also return a `Result`, which adds a name, labels or outputs, or a `PassOn`, which sends the image itself.
         """
         image_of = partial(Image, self)
         with BlockingHandler(handle, self._door.patience) as handler:

@@ -31,6 +31,8 @@ class Filter(TypedDict, total=False):
     origin: str | None
     #: A part of the path or name, or a pattern with `*`.
     path: str | None
+    #: Such as "image/png" or "image/*".
+    content_type: str | None
     labels: Mapping[str, str] | None
     #: Some of "waiting", "leased", "failed" and "received".
     state: str | Iterable[str] | None

@@ -43,7 +43,7 @@ class BaseImage:
         self.place: int = facts["place"]
         #: Who sent it.
         self.sender: str = facts["from"]
-        #: Its first sender, if it was forwarded or replayed.
+        #: Its first sender, if it comes from a worker or a replay.
         self.origin: str | None = facts.get("origin")
         #: Only from `find`: "waiting", "leased", "failed" or "received".
         self.state: str | None = facts.get("state")

@@ -13,6 +13,7 @@ from ._handler import INTERRUPTS, Handler, is_uncalled
 from ._image import BaseImage, ImageOf
 from ._log import LOG
 from ._outage import Outages, Stop
+from ._outcome import OUTCOMES
 from ._reads import inbox_path
 
 #: Images are acknowledged together, but none waits for longer than this.
@@ -84,6 +85,8 @@ class Receiver:
             if not is_missing or not await reads.is_gone(self._asking, image.place):
                 raise
             return False
+        if isinstance(value, OUTCOMES):
+            raise TypeError("`receive` sends no results, so the image stays: use `work` on a pool")
         if not image._is_read and is_uncalled(value):
             raise TypeError(f"the function returned {value!r} without running it, so the image stays: call it")
         await reads.check(self._asking, image.place)

@@ -1,38 +1,42 @@
-"""What a worker's function gives, and how that reaches its receivers."""
+"""Sends the outcome of a job: its outputs, and then the result that finishes its image."""
 
 from __future__ import annotations
 
 import contextlib
-import io
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
 from typing import Any
 
 from ._door import Door, is_key_refused
 from ._errors import ForeignError, HeliographError, StoppedError
-from ._handler import Handler
-from ._image import BaseImage
 from ._job import Job
-from ._log import Reminder, warn
+from ._log import LOG, Reminder, warn
 from ._outage import Outages
-from ._source import BYTES, IMAGE_BYTES_MAX, Picture, picture_of
+from ._outcome import Part
+from ._source import Picture, picture_of
 from ._upload import checked, offer_result
 
 #: Between offers of a result to a receiver that is full.
 _PAUSE_SECONDS_MIN = 0.25
 _PAUSE_SECONDS_MAX = 2.0
+#: Refusals of a single image: the input is damaged, or a proxy finds the labels too long.
+_OF_IMAGE = (410, 414, 431)
+#: Refusals of receivers. They concern a single image if its function has chosen them.
+_OF_RECEIVERS = (400, 403, 404, 409)
 
 
 class Results:
     """Of one worker. `receivers` is empty if it sends none."""
 
     def __init__(self, outages: Outages, pool: str, receivers: str, sender: str | None) -> None:
+        self.has_receivers = bool(receivers)
         self._outages = outages
         self._pool = pool
         self._receivers = receivers
         self._chosen_sender = sender
         self._sender = sender or pool
         self._has_warned = False
+        self._has_warned_of_sender = False
         self._full = Reminder()
 
     async def prepare(self, door: Door) -> None:
@@ -40,51 +44,45 @@ class Results:
         if self._receivers and not self._chosen_sender and door.keys.token:
             # If this fails, a refused result makes up for it.
             with contextlib.suppress(HeliographError):
-                await self._adopt_rights(door)
+                await self._adopt_rights(door, self._receivers)
 
-    async def make(self, handler: Handler, image: BaseImage) -> object:
-        """What the function returns, or all that it yields."""
-        pieces = io.BytesIO()
-        has_yielded = False
-
-        def add(piece: object) -> None:
-            nonlocal has_yielded
-            if isinstance(piece, BYTES):
-                has_yielded = True
-                pieces.write(bytes(piece))
-            elif self._receivers:
-                raise TypeError(f"a worker's function yields the bytes of its result, not {type(piece).__name__}")
-            if pieces.tell() > IMAGE_BYTES_MAX:
-                raise ValueError("the result is larger than any cluster takes")
-
-        value = await handler.run(image, add)
-        if has_yielded and value is not None:
-            raise TypeError("a worker's function yields its result or returns it, but not both")
-        if self._receivers and value is not None and not isinstance(value, BYTES):
-            raise TypeError(f"a worker's function returns bytes or None, not {type(value).__name__}")
-        return pieces.getvalue() if has_yielded else value
-
-    async def deliver(self, door: Door, job: Job, result: object) -> bool:
-        """Finishes the image. False if it was already gone."""
-        if result is None:
+    async def deliver(self, door: Door, job: Job, parts: Sequence[Part]) -> bool:
+        """Finishes the image. False if it was already gone. Statuses 413 and 422 are the fault of this image alone."""
+        if not parts:
             self._warn_of_no_result()
             await door.json("POST", job.lease.pool.path(f"images/{job.image.place}/done"), expects="images")
-            return True
-        if not self._receivers:
-            raise TypeError("a worker's function returns None, or bytes if `result_to` names their receivers")
-        async with picture_of(door.runtime, result) as picture:
-            if not picture.length:
-                raise HeliographError(422, "the result is empty: return None for an image that has none")
-            receipt = await self._send(door, job, picture)
-        return receipt is not None and bool(checked(picture, receipt))
+        if len(parts) > 1:
+            self._warn_of_own_sender()
+        for part in parts:
+            try:
+                if not await self._send(door, job, part):
+                    return False
+            except StoppedError:
+                raise
+            except HeliographError as failure:
+                if failure.status in _OF_IMAGE or (part.to is not None and failure.status in _OF_RECEIVERS):
+                    raise HeliographError(422, str(failure)) from failure
+                raise
+        return True
 
-    async def _send(self, door: Door, job: Job, picture: Picture) -> dict[str, Any] | None:
+    async def _send(self, door: Door, job: Job, part: Part) -> bool:
+        if part.data is None:
+            return await self._offer(door, job, part, None) is not None
+        async with picture_of(door.runtime, part.data) as picture:
+            receipt = await self._offer(door, job, part, picture)
+        if receipt and not receipt.get("was_sent"):
+            checked(picture, receipt)
+        return receipt is not None
+
+    async def _offer(self, door: Door, job: Job, part: Part, picture: Picture | None) -> dict[str, Any] | None:
         retries = door.retries()
         pause = _PAUSE_SECONDS_MIN
+        to = self._receivers if part.to is None else part.to
         while True:
-            route = {"from": self._sender, "to": self._receivers}
+            route = {"from": self._sender, "to": to}
+            path = job.lease.pool.path(f"images/{job.image.place}/{part.endpoint}", **route)
             try:
-                receipt = await offer_result(door, picture, job.lease.pool.path(f"images/{job.image.place}/result", **route))
+                receipt = await offer_result(door, picture, f"{path}&{part.query}".rstrip("&"))
                 retries.on_progress()
                 return receipt
             except ForeignError as failure:
@@ -92,27 +90,27 @@ class Results:
             except HeliographError as failure:
                 if failure.status == 507:
                     retries.on_progress()
+                    self._full.warn(f"{self._outages.who} keeps its result while {to} is full: {failure}")
                     await self._wait_for_space(door, job, failure, pause)
                     pause = min(2 * pause, _PAUSE_SECONDS_MAX)
                 # While the image is still leased, it is a receiver that was not found.
                 elif failure.status == 404 and (await job.lease.renew(door, is_waiting=True))["is_over"]:
                     return None
                 # A valid key that lacks a right is a mistake, which no wait mends.
-                elif is_key_refused(failure) and not await self._adopt_rights(door):
+                elif is_key_refused(failure) and not await self._adopt_rights(door, to):
                     raise
                 elif self._sender == route["from"]:
                     await retries.after(failure)
 
     async def _wait_for_space(self, door: Door, job: Job, failure: HeliographError, seconds: float) -> None:
         job.shift.leave()
-        self._full.warn(f"{self._outages.who} keeps its result while {self._receivers} is full: {failure}")
         await job.lease.renew(door, is_waiting=True)
         await self._outages.pause(seconds)
         if self._outages.is_stopped():
             raise StoppedError(failure.status, str(failure))
 
-    async def _adopt_rights(self, door: Door) -> bool:
-        """Chooses the sender for the present key. Returns whether that key may send the results."""
+    async def _adopt_rights(self, door: Door, to: str) -> bool:
+        """Chooses the sender for the present key. Returns whether that key may send to these receivers."""
         rights = await door.json("GET", "/v1/rights", expects="send_as")
         if rights["administer"]:
             return True
@@ -120,7 +118,14 @@ class Results:
         senders = [self._chosen_sender] if self._chosen_sender else [self._pool, rights["name"], *plain_names]
         allowed = [sender for sender in senders if _allows(rights["send_as"], sender)]
         self._sender = (allowed or senders)[0]
-        return bool(allowed) and all(_allows(rights["send_to"], name) for name in self._receivers.split(","))
+        return bool(allowed) and all(_allows(rights["send_to"], name) for name in to.split(","))
+
+    def _warn_of_own_sender(self) -> None:
+        """Each sender has its own idempotency keys."""
+        if self._sender not in (self._pool, self._chosen_sender) and not self._has_warned_of_sender:
+            self._has_warned_of_sender = True
+            text = "%s sends outputs as %s, so a worker with another key may repeat them: give all keys `--send-as %s`"
+            LOG.warning(text, self._outages.who, self._sender, self._pool)
 
     def _warn_of_no_result(self) -> None:
         """Only once, since a filter returns nothing on purpose."""

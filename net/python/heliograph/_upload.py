@@ -26,7 +26,9 @@ _OUT_OF_STEP_MAX = 6
 _SENDERS_MAX = 1024
 _IMAGE_ID = re.compile(r"s[0-9]+\.[0-9]+")
 _TUS = {"Tus-Resumable": "1.0.0"}
-#: How a gateway of the first release answers a route that it does not have.
+#: In the reason why a route refuses an image.
+_UNROUTED = "the image cannot be routed"
+#: How an older gateway answers a route that it does not have.
 _NO_ROUTE = "there is nothing here"
 _NOT_KEPT = "the image is sent without its time and content type: the gateway is too old to keep them"
 
@@ -70,10 +72,18 @@ def _query(query: Mapping[str, str], details: Details) -> str:
     return f"{urlencode(query)}&{details.query}".rstrip("&")
 
 
-async def offer_result(door: Door, picture: Picture, path: str) -> dict[str, Any]:
-    """One attempt to send a worker's result. It needs no key: an image has only one."""
-    with await door.once("POST", path, headers=_body_headers(picture), body=picture.body(0, picture.length)) as answer:
-        return await answer.document("checksum")
+async def offer_result(door: Door, picture: Picture | None, path: str) -> dict[str, Any]:
+    """One attempt to send a worker's result or output. It needs no key: the path identifies it."""
+    headers = _body_headers(picture) if picture else None
+    body = picture.body(0, picture.length) if picture else None
+    try:
+        with await door.once("POST", path, headers=headers, body=body) as answer:
+            return await answer.document("was_sent" if answer.status == 208 else "checksum")
+    except HeliographError as failure:
+        if failure.status != 404 or not str(failure).startswith(_NO_ROUTE):
+            raise
+    door.leave()
+    raise HeliographError(501, "the gateway is too old for a result's name, type, labels or outputs: upgrade it")
 
 
 def _body_headers(picture: Picture) -> dict[str, str]:
@@ -100,6 +110,8 @@ async def _send_after(door: Door, picture: Picture, address: str, key: str) -> d
             with await door.once("POST", f"/v1/images/after/{address}", headers=_headers(picture, key), body=body) as answer:
                 return await answer.document()
         except HeliographError as failure:
+            if _UNROUTED in str(failure):
+                raise
             is_refused = failure.status == 409 and not isinstance(failure, ForeignError)
             if is_refused or (attempts == 1 and failure.status > 0 and is_final(failure)):
                 return None

@@ -17,6 +17,7 @@ from ._job import Job
 from ._lease import Lease, Pool
 from ._log import LOG, Reminder
 from ._outage import Outages, Stop
+from ._outcome import collect, parts_of
 from ._reads import Reads, inbox_path
 from ._results import Results
 from ._standing import Standing, named
@@ -119,7 +120,8 @@ class _Worker:
         """Finishes the image, or notes why not. Raises what would fail every other image, too."""
         try:
             with job.timed():
-                result = await self._results.make(self._handler, job.image)
+                value = await collect(self._handler, job.image, self._results.has_receivers)
+                parts = parts_of(value) if self._results.has_receivers else []
         except (ReplacedError, *INTERRUPTS):
             raise
         except BaseException as error:
@@ -130,7 +132,9 @@ class _Worker:
             raise
         try:
             await job.image._reads.check(door, job.image.place)
-            self.count += await self._results.deliver(door, job, result)
+            if value is not None and not parts:
+                raise TypeError("a worker's function returns None, or a result if `result_to` names its receivers")
+            self.count += await self._results.deliver(door, job, parts)
         except HeliographError as failure:
             if not _is_fault_of_image(failure) and not job.outage():
                 raise
@@ -156,7 +160,7 @@ class _Worker:
 
 
 def _is_fault_of_image(failure: HeliographError) -> bool:
-    """The function did not read or save it after all, or its result has the wrong size or labels."""
+    """The function did not read or save it after all, or its result or an output was refused."""
     if isinstance(failure, UnreadError):
         return not isinstance(failure.__cause__, (HeliographError, ReplacedError))
     return failure.status in (413, 422)

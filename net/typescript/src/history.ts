@@ -20,6 +20,8 @@ export interface Filter {
   origin?: string;
   /** A part of the path or name, or a pattern with `*`. */
   path?: string;
+  /** Such as `image/png` or `image/*`. */
+  contentType?: string;
   labels?: Labels;
   state?: State | State[];
 }
@@ -198,10 +200,11 @@ export function ask<T>(door: Door, method: string, path: string, asking: Asking)
   return door.jsonOfNewer(attempt, "know history");
 }
 
-export function filterQuery({ since, until, modifiedSince, modifiedUntil, sentBy, origin, path, labels, state, ...rest }: Filter): string {
+export function filterQuery(filter: Filter): string {
+  const { since, until, modifiedSince, modifiedUntil, sentBy, origin, path, contentType, labels, state, ...rest } = filter;
   refuseUnknown(rest);
   const times = { since, until, modified_since: modifiedSince, modified_until: modifiedUntil };
-  return query({ ...times, sender: sentBy, origin, path, state }) + labelQuery(labels);
+  return query({ ...times, sender: sentBy, origin, path, content_type: contentType, state }) + labelQuery(labels);
 }
 
 /** The parameters that are given, each with its `&`. */

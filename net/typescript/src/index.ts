@@ -14,6 +14,7 @@ import { withName } from "./identity.js";
 import { warn } from "./log.js";
 import { safeName, safePath } from "./names.js";
 import { Outages } from "./outages.js";
+import { isOutcome } from "./outcome.js";
 import { type Rules, poolPath, queryOf } from "./pools.js";
 import { Reads } from "./reads.js";
 import { type Replay, type Replaying, replay } from "./replay.js";
@@ -23,6 +24,7 @@ import { Worker, type Working } from "./work.js";
 
 export { HeliographError, SupersededError } from "./errors.js";
 export type { Delivery, Filter, Finding, Retaining, Retention, Sought, State, Trace } from "./history.js";
+export { Output, type OutputOptions, PassOn, type PassOnOptions, Result, type ResultOptions } from "./outcome.js";
 export { MissingError } from "./replay.js";
 export { RejectedError } from "./work.js";
 export type { Details, Labels, Receipt, Replay, Replaying, Rules, Source, Working };
@@ -110,7 +112,7 @@ export class Image {
   readonly place: number;
   /** Who sent it. */
   readonly from: string;
-  /** Its first sender, if it was forwarded or replayed. */
+  /** Its first sender, if it comes from a worker or a replay. */
   readonly origin: string | undefined;
   /** Only from `find`. */
   readonly state: history.State | undefined;
@@ -228,6 +230,8 @@ export class Heliograph {
    * Bytes that `handle` returns or yields go to `resultTo`. It may run twice for one image, but only one result arrives. What it throws is a
    * failed attempt. The lease is renewed by a timer, so `handle` must not block the event loop for long. After the pool's time
    * for an attempt, `image.signal` aborts and the worker goes on without it.
+   *
+   * `handle` may also return a `Result`, which adds a name, labels or outputs, or a `PassOn`, which sends the image itself.
    */
   work(name: string, handle: (image: Image) => unknown, working: Working = {}): Promise<number> {
     const jobOf = (door: Door, inbox: string, facts: Facts, signal: AbortSignal) => {
@@ -408,6 +412,7 @@ export class Heliograph {
       if (!isNotFound || !(await reads.isGone(image.place))) throw error;
       return false;
     }
+    if (isOutcome(value)) throw new TypeError("`receive` sends no results, so the image stays: use `work` on a pool");
     if (!requested.has(image) && isUncalled(value)) {
       throw new TypeError("the function returned a function, observable or stream without running it, so the image stays: await its work");
     }

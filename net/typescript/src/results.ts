@@ -1,10 +1,10 @@
-// What a worker's function gives, and how that reaches its receivers.
+// Sends the outcome of a job: its outputs, and then the result that finishes its image.
 
 import { type Door, isFinal } from "./door.js";
 import { ForeignError, HeliographError, ours } from "./errors.js";
-import { finish } from "./handler.js";
 import type { Lease } from "./lease.js";
 import { Reminder, warn } from "./log.js";
+import type { Part } from "./outcome.js";
 import { poolPath } from "./pools.js";
 import type { Shift } from "./shift.js";
 import { measure } from "./source.js";
@@ -16,8 +16,10 @@ const PAUSE_MS_MIN = 250;
 const PAUSE_MS_MAX = 2000;
 /** A key that is refused this often, while it may renew the lease, lacks a right. The pauses outlast the spread of a revocation. */
 const REFUSALS_MAX = 4;
-/** No cluster takes a larger image. */
-const RESULT_BYTES_MAX = 1 << 30;
+/** Refusals of a single image: the input is damaged, or a proxy finds the labels too long. */
+const OF_IMAGE = [410, 414, 431];
+/** Refusals of receivers. They concern a single image if its function has chosen them. */
+const OF_RECEIVERS = [400, 403, 404, 409];
 
 /** An image that a worker has leased. */
 export interface Input {
@@ -40,6 +42,7 @@ export class Results {
   readonly #from: string | undefined;
   #defaultFrom: string | undefined;
   #hasWarned = false;
+  #hasWarnedOfSender = false;
 
   constructor(pool: string, to: string, from?: string) {
     this.#pool = pool;
@@ -47,45 +50,35 @@ export class Results {
     this.#from = from;
   }
 
-  /** What the function returns, or all that it yields. Bytes are copied, since it may use its buffer again. */
-  async collect(run: () => unknown, signal: AbortSignal): Promise<unknown> {
-    const pieces: Uint8Array[] = [];
-    let length = 0;
-    const onYield = (piece: unknown): void => {
-      if (piece instanceof Uint8Array) {
-        pieces.push(new Uint8Array(piece));
-        length += piece.length;
-      } else if (this.#to) {
-        throw new TypeError("a worker's function yields its result as pieces of type Uint8Array");
-      }
-      if (length > RESULT_BYTES_MAX) throw new RangeError("the result is larger than any cluster takes");
-    };
-    const value = await finish(run(), { onYield, signal });
-    if (!pieces.length) return value instanceof Uint8Array ? new Uint8Array(value) : value;
-    if (value !== undefined && value !== null) throw new TypeError("a worker's function yields its result or returns it, but not both");
-    return new Uint8Array(await new Blob(pieces as BlobPart[]).arrayBuffer());
+  get hasReceivers(): boolean {
+    return this.#to !== "";
   }
 
   /** Finishes the image. False if it is gone, or at a stop while a receiver is full. Statuses 413 and 422 are the result's fault. */
-  async deliver(input: Input, result: unknown, stop?: AbortSignal): Promise<boolean> {
-    if (result === undefined || result === null) {
+  async deliver(input: Input, parts: readonly Part[], stop?: AbortSignal): Promise<boolean> {
+    if (!parts.length) {
       this.#warnOfNoResult();
       await input.door.json("POST", poolPath(this.#pool, `/images/${input.place}/done`, { inbox: input.inbox }), { expects: "images" });
-      return true;
     }
-    if (!this.#to) throw new TypeError("a worker's function returns nothing, or a Uint8Array if `resultTo` names its receivers");
-    if (!(result instanceof Uint8Array)) throw new HeliographError(422, `the result has the type ${typeof result}: return a Uint8Array`);
-    if (!result.length) throw new HeliographError(422, "the result is empty: return nothing for an image that has none");
-    return this.#send(input, result, stop);
+    for (const part of parts) {
+      try {
+        if (!(await this.#send(input, part, stop))) return false;
+      } catch (error) {
+        const { status, message } = ours(error);
+        throw OF_IMAGE.includes(status) || (part.to !== undefined && OF_RECEIVERS.includes(status)) ? new HeliographError(422, message) : error;
+      }
+    }
+    if (parts.length > 1) this.#warnOfOwnSender();
+    return true;
   }
 
-  async #send({ door, inbox, place, subject, lease, shift }: Input, result: Uint8Array, stop?: AbortSignal): Promise<boolean> {
-    const picture = await measure(result);
+  async #send({ door, inbox, place, subject, lease, shift }: Input, part: Part, stop?: AbortSignal): Promise<boolean> {
+    const picture = part.data && (await measure(part.data));
     const full = new Reminder();
     let refusals = 0;
     for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(pauseMs * 2, PAUSE_MS_MAX)) {
       const from = this.#from ?? (this.#defaultFrom ??= await allowedSender(door, this.#pool));
-      const path = poolPath(this.#pool, `/images/${place}/result`, { inbox, from, to: this.#to });
+      const path = poolPath(this.#pool, `/images/${place}/${part.endpoint}`, { inbox, from, to: part.to ?? this.#to }) + part.query;
       const failure = await uploadResult(door, picture, path).then(() => undefined, ours);
       if (!failure) break;
       if (failure.status === 404 ? failure instanceof ForeignError : ![403, 507].includes(failure.status)) throw failure;
@@ -103,6 +96,13 @@ export class Results {
     }
     full.end(`${subject}: the result is delivered`);
     return true;
+  }
+
+  /** Each sender has its own idempotency keys. */
+  #warnOfOwnSender(): void {
+    if (!this.#defaultFrom || this.#defaultFrom === this.#pool || this.#hasWarnedOfSender) return;
+    this.#hasWarnedOfSender = true;
+    warn(`outputs are sent as ${this.#defaultFrom}, so a worker with another key may repeat them: give all keys \`--send-as ${this.#pool}\``);
   }
 
   /** Only once, since a filter returns nothing on purpose. */

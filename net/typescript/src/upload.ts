@@ -15,7 +15,9 @@ const OUT_OF_STEP_MAX = 6;
 const SENDERS_MAX = 1024;
 const IMAGE_ID = /^s[0-9]+\.[0-9]+$/;
 const TUS = { "Tus-Resumable": "1.0.0" };
-/** How a gateway of the first release answers a route that it does not have. */
+/** In the reason why a route refuses an image. */
+const UNROUTED = "the image cannot be routed";
+/** How an older gateway answers a route that it does not have. */
 const NO_ROUTE = "there is nothing here";
 const NOT_KEPT = "the image is sent without its time and content type: the gateway is too old to keep them";
 
@@ -69,6 +71,7 @@ async function uploadAfter(door: Door, picture: Picture, address: string, key: s
       return await (await door.once("POST", `/v1/images/after/${address}`, asking)).document<Receipt>();
     } catch (error) {
       let failure = ours(error);
+      if (failure.message.includes(UNROUTED)) throw failure;
       const isRefused = failure.status === 409 && !(failure instanceof ForeignError);
       if (isRefused || (isFirst && isFinal(failure))) return undefined;
       if (failure.status === 404 || failure.status === 413) {
@@ -107,10 +110,28 @@ async function uploadFirst(door: Door, picture: Picture, query: Query, details: 
   return checked(picture, receipt);
 }
 
-/** Sends a worker's result. It needs no key: an image has only one. The worker itself handles a refused key and a full receiver. */
-export async function uploadResult(door: Door, picture: Picture, path: string): Promise<void> {
-  const asking = { headers: bodyHeaders(picture), body: picture.body, expects: "checksum", final: [403, 507] };
-  checked(picture, await door.json<Receipt>("POST", path, asking));
+/** Sends a worker's result or output. It needs no key: the path identifies it. The worker handles a refused key and a full receiver. */
+export async function uploadResult(door: Door, picture: Picture | undefined, path: string): Promise<void> {
+  const asking = picture && { headers: bodyHeaders(picture), body: picture.body };
+  const retries = new Retries(door);
+  let receipt: Receipt | { was_sent: true } | undefined;
+  while (!receipt) {
+    const address = door.addresses[0];
+    try {
+      const answer = await door.once("POST", path, asking);
+      receipt = await answer.document(answer.status === 208 ? "was_sent" : "checksum");
+    } catch (error) {
+      let failure = ours(error);
+      if ([403, 507].includes(failure.status)) throw failure;
+      if (failure.status === 404 && failure.message.startsWith(NO_ROUTE)) {
+        door.leave(address);
+        failure = new HeliographError(501, "the gateway is too old for a result's name, type, labels or outputs: upgrade it");
+      }
+      await retries.after(failure);
+    }
+  }
+  retries.onProgress();
+  if (picture && "checksum" in receipt) checked(picture, receipt);
 }
 
 function bodyHeaders({ checksum }: Picture): Record<string, string> {

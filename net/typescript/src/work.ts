@@ -7,6 +7,7 @@ import { randomHex } from "./identity.js";
 import { Lease, type LeaseRoutes, type Renewal } from "./lease.js";
 import { Reminder, logError, warn } from "./log.js";
 import { Outages } from "./outages.js";
+import { type Part, collect, partsOf } from "./outcome.js";
 import { type Query, poolPath } from "./pools.js";
 import { reasonOfFailure, reasonOfRejection } from "./reason.js";
 import { type Input, Results } from "./results.js";
@@ -173,10 +174,10 @@ export class Worker<Facts extends Leased> {
     const abort = new AbortController();
     const reading = new Reading(this.#outages);
     const job = this.#jobOf(this.#door.observed(reading), input.inbox, image, abort.signal);
-    let result: unknown;
+    let parts: Part[] | undefined;
     try {
       this.#calls++;
-      result = await input.lease.limit(abort, () => this.#results.collect(job.run, abort.signal).finally(() => this.#calls--));
+      parts = await input.lease.limit(abort, () => this.#call(job, abort.signal).finally(() => this.#calls--));
     } catch (error) {
       if (!abort.signal.aborted) return reading.outage ? this.#leaveUnread(input, reading.outage) : this.#fail(input, error);
       // An outage that is over may have used up the attempt's time. Renewals notice a silent gateway long before a download does.
@@ -186,12 +187,20 @@ export class Worker<Facts extends Leased> {
     if (reading.outage) return this.#leaveUnread(input, reading.outage);
     try {
       await job.checkRead();
-      return (await this.#results.deliver(input, result, this.#stop)) ? "finished" : "untouched";
+      if (!parts) throw new TypeError("a worker's function returns nothing, or a result if `resultTo` names its receivers");
+      return (await this.#results.deliver(input, parts, this.#stop)) ? "finished" : "untouched";
     } catch (error) {
-      // Only the type, the size and the labels of a result are the fault of its image.
+      // Any other error would fail every image.
       if (!(error instanceof HeliographError) || ![413, 422].includes(error.status)) throw error;
       return this.#fail(input, error.status === 413 ? `the result is too large: ${error.message}` : error.message);
     }
+  }
+
+  /** What the function wants sent. Nothing if it has a result, and the worker has no receivers. */
+  async #call(job: Job, signal: AbortSignal): Promise<Part[] | undefined> {
+    const { hasReceivers } = this.#results;
+    const value = await collect(job.run, signal, hasReceivers);
+    return hasReceivers || value === undefined ? partsOf(value) : undefined;
   }
 
   #leaveUnread({ subject }: Input, outage: HeliographError): Ending {

@@ -389,6 +389,16 @@ def test_proxy_fails_a_picture_that_follows_another(ground):
     assert b"".join(image.read() for image in helio.waiting(ground.name)) == b"abcdefgh"
 
 
+def test_proxy_refusal_of_a_route_is_not_retried_under_a_new_key(ground):
+    def refuse_second(exchange):
+        if "/after/" in exchange.route:
+            exchange.read()
+            exchange.answer(422, {}, b'{"status": 422, "detail": "the image cannot be routed: no rule matches"}')
+
+    User(ground, "send_in_turn", ground.proxy(refuse_second), texts="ab").fails(422, "cannot be routed")
+    assert ground.waiting() == [1]
+
+
 def test_proxy_knows_no_claims_or_holds_them_back(ground):
     def older(exchange):
         if exchange.route.endswith("/claim"):
@@ -799,6 +809,29 @@ def test_asyncio_works_inside_fastapi_until_ctrl_c(ground):
     assert (app.returncode, errors) == (0, ""), errors
     assert [(image.name, image.read()) for image in helio.waiting(ground.name)] == [("cat.png", data[::-1]), ("image", data[::-1])]
     assert [image.attempt for image in helio.waiting(job["pool"])] == [0, 0]
+
+
+def test_handler_outcomes_arrive_once_and_bad_ones_fail_alone(ground):
+    pool = ground.pool()
+    helio.register_pool(pool, attempts=2, retry_after_ms=100)
+    bad = ["long", "many", "null", "bare", "typo"]
+    for name in "pass", "crops", *bad:
+        helio.send(b"cat", sender="camera", to=pool, name=name)
+    assert User(ground, "work_outcomes", name=pool, to=ground.name).result() == [2, ["camera"]]
+    images = helio.waiting(ground.name)
+    assert [(image.name, image.read()) for image in images] == [("pass", b"cat"), ("crops-1", b"11"), ("crops-2", b"22"), ("boxes.json", b"{}")]
+    assert images[0].labels.items() > {"score": "0.9", "ok": "false", "text": "a=b&c +%41\n😀"}.items()
+    assert [(image.name, image.attempt) for image in helio.waiting(pool)] == [(name, 2) for name in bad]
+
+
+def test_proxy_to_an_older_gateway_drops_no_label_of_a_result(ground):
+    def forget_route(exchange):
+        exchange.path = exchange.path.replace("/described?", "/unknown?")
+
+    pool = ground.pool()
+    helio.send(b"cat", sender="camera", to=pool, name="pass")
+    User(ground, "work_outcomes", ground.proxy(forget_route), name=pool, to=ground.name, patience=0).fails(501, "upgrade")
+    assert ground.waiting() == [] and [image.attempt for image in helio.waiting(pool)] == [0]
 
 
 def test_typescript_ends_what_hangs(ground):

@@ -11,7 +11,7 @@ import { appendFile, open, readFile, utimes, writeFile } from "node:fs/promises"
 import process from "node:process";
 import { Readable, Writable } from "node:stream";
 import { setTimeout } from "node:timers/promises";
-import { Heliograph, HeliographError, MissingError, RejectedError, SupersededError } from "heliograph";
+import { Heliograph, HeliographError, MissingError, Output, PassOn, RejectedError, Result, SupersededError } from "heliograph";
 
 const job = JSON.parse(process.argv[2]);
 const helio = new Heliograph(job.addresses, { keyFile: job.key_file ?? undefined, token: job.token ?? undefined, patience: job.patience * 1000 });
@@ -150,6 +150,29 @@ function kindsOf(lastStep) {
 
 const receiveWith = (handle) => helio.receive(job.name, handle, { forever: false });
 const workWith = (handle) => helio.work(job.name, handle, { resultTo: job.to, from: "camera", forever: false });
+
+async function workOutcomes() {
+  const crops = (image) => {
+    const buffer = Buffer.from(`1${image.attempt}`);
+    const first = new Output(buffer);
+    buffer[0]++;
+    return [first, new Output(buffer, { contentType: "text/x-crop", to: image.attempt > 1 ? job.to : "nobody" })];
+  };
+  const outcomes = {
+    pass: () => new PassOn({ labels: { score: 0.9, ok: false, text: "a=b&c +%41\n😀" } }),
+    crops: (image) => new Result(Buffer.from("{}"), { name: "boxes.json", outputs: crops(image) }),
+    long: () => new PassOn({ labels: { text: "x".repeat(99_000) } }),
+    many: () => new PassOn({ labels: new Map(Array.from({ length: 32 }, (_, number) => [`k${number}`, number])) }),
+    null: () => new PassOn({ labels: { score: null } }),
+    bare: () => new PassOn({ outputs: [Buffer.from("crop")] }),
+    typo: () => new PassOn({ score: 0.9 }),
+  };
+  const count = await workWith((image) => outcomes[image.name](image));
+  await assert.rejects(helio.receive(job.to, () => new PassOn(), { forever: false }), /sends no results/);
+  const origins = [];
+  for await (const image of helio.find(job.to, { contentType: "text/*" })) origins.push(image.origin);
+  return [count, origins];
+}
 
 /** Each kind fails in its last step the first time, and must get its image again. */
 async function receiveKinds() {
@@ -295,6 +318,7 @@ const jobs = {
   register: () => helio.register(job.name),
   receive_kinds: receiveKinds,
   receive_undone: receiveUndone,
+  work_outcomes: workOutcomes,
   work_kinds: workKinds,
   work_hung: workHung,
   work_warnings: workWarnings,

@@ -22,7 +22,7 @@ from datetime import datetime, timedelta, timezone
 from multiprocessing.pool import ThreadPool
 from pathlib import Path
 
-from heliograph import Heliograph, HeliographError, MissingError, RejectedError, SupersededError, _checksum
+from heliograph import Heliograph, HeliographError, MissingError, Output, PassOn, RejectedError, Result, SupersededError, _checksum
 
 job = json.loads(sys.argv[1])
 helio = Heliograph(job["addresses"], key_file=job["key_file"], token=job.get("token"), patience=job["patience"])
@@ -40,6 +40,10 @@ def sent(source):
 
 def send():
     return sent(job["path"])
+
+
+def send_in_turn():
+    return [sent(text.encode()) for text in job["texts"]]
 
 
 def send_open():
@@ -288,6 +292,27 @@ def receive_in_loop():
 
 def work_with(handle):
     return helio.work(job["name"], handle, result_to=job.get("to"), sender="camera", forever=False)
+
+
+def work_outcomes():
+    def crops(image):
+        buffer = bytearray(b"1%d" % image.attempt)
+        first = Output(buffer)
+        buffer[0] += 1
+        return [first, Output(buffer, content_type="text/x-crop", to=job["to"] if image.attempt > 1 else "nobody")]
+
+    outcomes = {
+        "pass": lambda _: PassOn(labels={"score": 0.9, "ok": False, "text": "a=b&c +%41\n😀"}),
+        "crops": lambda image: Result(b"{}", name="boxes.json", outputs=crops(image)),
+        "long": lambda _: PassOn(labels={"text": "x" * 99_000}),
+        "many": lambda _: PassOn(labels={f"k{number}": number for number in range(32)}),
+        "null": lambda _: PassOn(labels={"score": None}),
+        "bare": lambda _: PassOn(outputs=[b"crop"]),
+        "typo": lambda _: PassOn(score=0.9),
+    }
+    count = work_with(lambda image: outcomes[image.name](image))
+    raises(TypeError, "sends no results", helio.receive, job["to"], lambda _: PassOn(), forever=False)
+    return count, [image.origin for image in helio.find(job["to"], content_type="text/*")]
 
 
 def work_kinds():

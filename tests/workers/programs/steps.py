@@ -6,7 +6,7 @@ import signal
 import sys
 from os import environ
 
-from heliograph import RejectedError
+from heliograph import Output, PassOn, RejectedError, Result
 
 ADDRESSES = environ["ADDRESSES"].split(",")
 CLIENT = {"key_file": environ["HELIO_KEY"], "patience": float(environ["PATIENCE"])}
@@ -26,7 +26,7 @@ def must_wait(tag, steps):
     return "hang" in steps or "wait" in steps and not os.path.exists(f"go-{tag}")
 
 
-def conclude(steps, picture):
+def conclude(tag, attempt, steps, picture):
     for step in steps:
         if step == "fail":
             raise ValueError("no model")
@@ -42,4 +42,15 @@ def conclude(steps, picture):
             os.kill(os.getpid(), signal.SIGKILL)
         if step in BAD_RESULTS:
             return BAD_RESULTS[step]
-    return b"seen " + picture
+    changes = {}
+    if "label" in steps:
+        changes["labels"] = {"score": 0.9, "ok": True, "line": "4"}
+    if "mislabel" in steps:
+        changes["labels"] = {"no key": "x"}
+    if "rename" in steps:
+        changes["name"] = f"{tag}.json"
+    if "crops" in steps:
+        changes["outputs"] = [Output(b"crop %d of attempt %d" % (number, attempt), labels={"kind": "crop"}) for number in (1, 2)]
+    if "pass" in steps:
+        return PassOn(**changes)
+    return Result(b"seen " + picture, **changes) if changes else b"seen " + picture

@@ -14,7 +14,7 @@ async def handle(image):
     tag, steps = begin(image)
     while must_wait(tag, steps):
         await asyncio.sleep(0.2)
-    return conclude(steps, picture or await image.read())
+    return conclude(tag, image.attempt, steps, picture or await image.read())
 
 
 async def store(image):

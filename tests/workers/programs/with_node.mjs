@@ -1,7 +1,7 @@
 // The TypeScript module's worker and receiver. It does what the image's name says: see stage.py.
 import { appendFileSync, existsSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Heliograph, RejectedError } from "heliograph";
+import { Heliograph, Output, PassOn, RejectedError, Result } from "heliograph";
 
 const { env } = process;
 
@@ -9,8 +9,10 @@ async function handle(image) {
   const picture = image.name.includes(".lazy") ? null : await image.bytes();
   const [tag, ...steps] = (image.name + env.ALWAYS).split(".");
   appendFileSync(env.CALLS, `${tag} ${image.attempt} ${process.pid}\n`);
+  const changes = {};
+  const crop = (number) => new Output(Buffer.from(`crop ${number} of attempt ${image.attempt}`), { labels: { kind: "crop" } });
+  if (steps.includes("once") && image.attempt > 1) steps.length = 0;
   for (const step of steps) {
-    if (step === "once" && image.attempt > 1) break;
     while (step === "wait" && !existsSync(`go-${tag}`)) await sleep(200);
     if (step === "hang") await new Promise(() => {});
     if (step === "fail") throw new RangeError("no model");
@@ -21,8 +23,14 @@ async function handle(image) {
     if (step === "empty") return new Uint8Array(0);
     if (step === "huge") return new Uint8Array(2 << 20);
     if (step === "number") return 7;
+    if (step === "label") changes.labels = { score: 0.9, ok: true, line: "4" };
+    if (step === "mislabel") changes.labels = { "no key": "x" };
+    if (step === "rename") changes.name = `${tag}.json`;
+    if (step === "crops") changes.outputs = [1, 2].map(crop);
   }
-  return Buffer.concat([Buffer.from("seen "), picture ?? (await image.bytes())]);
+  if (steps.includes("pass")) return new PassOn(changes);
+  const data = Buffer.concat([Buffer.from("seen "), picture ?? (await image.bytes())]);
+  return Object.keys(changes).length ? new Result(data, changes) : data;
 }
 
 async function store(image) {

@@ -15,7 +15,7 @@ def handle(image):
     tag, steps = begin(image)
     while must_wait(tag, steps):
         time.sleep(0.2)
-    return conclude(steps, picture or image.read())
+    return conclude(tag, image.attempt, steps, picture or image.read())
 
 
 def store(image):

@@ -1,0 +1,155 @@
+"""What a worker's function gives, and which requests that takes. The gateway adds what is inherited from the input."""
+
+from __future__ import annotations
+
+import io
+import numbers
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+from urllib.parse import urlencode
+
+from ._calls import names_of
+from ._details import label_pairs
+from ._handler import Handler
+from ._source import BYTES, IMAGE_BYTES_MAX
+
+_OUTPUTS_MAX = 10_000
+#: No valid name, type and labels need more. A server may not even answer a much longer request.
+_QUERY_BYTES_MAX = 8 << 10
+
+
+@dataclass
+class Output:
+    """A further image that a worker makes, such as a crop. By default it is named STEM-N.EXT, and goes where the result goes."""
+
+    data: bytes | bytearray | memoryview
+    name: str | None = None
+    labels: Mapping[str, str | float | bool] | None = None
+    content_type: str | None = None
+    to: str | Iterable[str] | None = None
+
+    def __post_init__(self) -> None:
+        # The function may use its buffer for the next output.
+        self.data = _bytes_of(self.data, "an output")
+
+
+@dataclass
+class Result:
+    """New bytes, with the input's path, time, origin and labels. `labels` replace those with the same key."""
+
+    data: bytes | bytearray | memoryview
+    name: str | None = None
+    labels: Mapping[str, str | float | bool] | None = None
+    content_type: str | None = None
+    outputs: Iterable[Output] = ()
+
+
+@dataclass
+class PassOn:
+    """The input is its own result, and is not uploaded. `labels` replace those with the same key."""
+
+    labels: Mapping[str, str | float | bool] | None = None
+    name: str | None = None
+    outputs: Iterable[Output] = ()
+
+
+OUTCOMES = (Result, PassOn, Output)
+
+
+class Part(NamedTuple):
+    """One image to send. It shares nothing with the function's objects."""
+
+    #: Under the input's address.
+    endpoint: str
+    #: None for the input's own bytes.
+    data: bytes | None
+    query: str
+    #: In place of the worker's receivers.
+    to: str | None = None
+
+
+async def collect(handler: Handler, image: object, has_receivers: bool) -> object:
+    """What the function returns, or all that it yields."""
+    pieces = io.BytesIO()
+    has_yielded = False
+
+    def add(piece: object) -> None:
+        nonlocal has_yielded
+        if isinstance(piece, BYTES):
+            has_yielded = True
+            pieces.write(bytes(piece))
+        elif has_receivers or isinstance(piece, OUTCOMES):
+            raise TypeError(f"a worker's function yields the bytes of its result, not {type(piece).__name__}")
+        if pieces.tell() > IMAGE_BYTES_MAX:
+            raise ValueError("the result is larger than any cluster takes")
+
+    value = await handler.run(image, add)
+    if has_yielded and value is not None:
+        raise TypeError("a worker's function yields its result or returns it, but not both")
+    return pieces.getvalue() if has_yielded else value
+
+
+def parts_of(value: object) -> list[Part]:
+    """The outputs, and then the result. Empty if there is no result."""
+    if value is None:
+        return []
+    if isinstance(value, BYTES):
+        value = Result(value)
+    if isinstance(value, Result):
+        last = Part("result", _bytes_of(value.data, "the result"), _query_of(value.name, value.labels, value.content_type))
+    elif isinstance(value, PassOn):
+        last = Part("forward", None, _query_of(value.name, value.labels, None))
+    else:
+        raise TypeError(f"a worker's function returns a Result, a PassOn, bytes or None, not {type(value).__name__}")
+    if last.query:
+        # A gateway that would ignore the query does not have this endpoint.
+        last = last._replace(endpoint=f"{last.endpoint}/described")
+    return [*(_part_of(output, number) for number, output in enumerate(value.outputs, 1)), last]
+
+
+def _part_of(output: object, number: int) -> Part:
+    if not isinstance(output, Output):
+        raise TypeError(f"output {number} has the type {type(output).__name__}: write Output(data)")
+    if number > _OUTPUTS_MAX:
+        raise ValueError(f"an image has at most {_OUTPUTS_MAX} outputs")
+    query = _query_of(output.name, output.labels, output.content_type)
+    to = None if output.to is None else names_of(output.to)
+    return Part(f"outputs/{number}", bytes(output.data), query, to)
+
+
+def _bytes_of(data: object, what: str) -> bytes:
+    if not isinstance(data, BYTES):
+        raise TypeError(f"the data of {what} must be bytes, not {type(data).__name__}")
+    if not (copy := bytes(data)):
+        raise ValueError(f"{what} is empty: an image has at least one byte, and None means no result")
+    return copy
+
+
+def _query_of(name: str | None, labels: Mapping[str, object] | None, content_type: str | None) -> str:
+    """Refuses the usual mistakes before any output is sent. The gateway checks the rest."""
+    pairs = [(key, text) for key, text in (("file_name", name), ("content_type", content_type)) if text is not None]
+    if not all(isinstance(text, str) for _, text in pairs) or not isinstance(labels or {}, Mapping):
+        raise TypeError("`name` and `content_type` are texts, and `labels` is a dict: pass them by keyword")
+    if name is not None and (name in ("", ".", "..") or "/" in name):
+        raise ValueError(f"the name {name!r} must be a file name, without a folder")
+    query = urlencode(pairs + label_pairs({key: _text_of(key, value) for key, value in (labels or {}).items()}))
+    if len(query) > _QUERY_BYTES_MAX:
+        raise ValueError("the name or the labels are too long: a name has at most 255 bytes, and all labels 2 KiB")
+    return query
+
+
+def _text_of(key: str, value: object) -> str:
+    if not isinstance(key, str) or not re.fullmatch(r"[A-Za-z0-9._-]+", key):
+        raise ValueError(f"{key!r} is not the key of a label: use a text of letters, digits, '.', '_' and '-'")
+    # NumPy's booleans and a tensor's single values are no `Number`.
+    if not isinstance(value, (str, numbers.Number)) and hasattr(value, "item"):
+        value = value.item()
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, str):
+        return str.__str__(value)  # Of an enum, its value.
+    if isinstance(value, numbers.Number):
+        return str(value)
+    raise TypeError(f"the label {key!r} must be a text, a number or a boolean, not {type(value).__name__}")

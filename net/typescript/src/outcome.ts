@@ -1,0 +1,155 @@
+// What a worker's function gives, and which requests that takes. The gateway adds what is inherited from the input.
+
+import { labelQuery } from "./details.js";
+import { finish } from "./handler.js";
+
+/** No cluster takes a larger image. */
+const RESULT_BYTES_MAX = 1 << 30;
+const OUTPUTS_MAX = 10_000;
+/** No valid name, type and labels need more. A server may not even answer a much longer request. */
+const QUERY_BYTES_MAX = 8 << 10;
+
+/** What differs from the input. */
+interface Changes {
+  name?: string;
+  /** They replace inherited labels with the same key. */
+  labels?: Readonly<Record<string, string | number | boolean>> | ReadonlyMap<string, string | number | boolean>;
+}
+
+export interface OutputOptions extends Changes {
+  contentType?: string;
+  /** By default the receivers of the result. */
+  to?: string | string[];
+}
+
+export interface PassOnOptions extends Changes {
+  /** They are accepted first, and each only once. */
+  outputs?: Iterable<Output>;
+}
+
+export interface ResultOptions extends PassOnOptions {
+  contentType?: string;
+}
+
+/** A further image that a worker makes, such as a crop. By default it is named STEM-N.EXT. */
+export class Output {
+  readonly data: Uint8Array;
+
+  constructor(data: Uint8Array, readonly options: OutputOptions = {}) {
+    this.data = bytesOf(data, "an output");
+    checkOptions(options, ["name", "labels", "contentType", "to"]);
+  }
+}
+
+/** New bytes, with the input's path, time, origin and labels. */
+export class Result {
+  readonly data: Uint8Array;
+
+  constructor(data: Uint8Array, readonly options: ResultOptions = {}) {
+    this.data = bytesOf(data, "the result");
+    checkOptions(options, ["name", "labels", "contentType", "outputs"]);
+  }
+}
+
+/** The input is its own result, and is not uploaded. */
+export class PassOn {
+  constructor(readonly options: PassOnOptions = {}) {
+    checkOptions(options, ["name", "labels", "outputs"]);
+  }
+}
+
+/** One image to send. */
+export interface Part {
+  /** Under the input's address. */
+  endpoint: string;
+  /** None for the input's own bytes. */
+  data: Uint8Array | undefined;
+  /** Each parameter has its `&`. */
+  query: string;
+  /** In place of the worker's receivers. */
+  to?: string | undefined;
+}
+
+export function isOutcome(value: unknown): boolean {
+  return [Result, PassOn, Output].some((kind) => value instanceof kind);
+}
+
+/** What the function returns, or all that it yields. */
+export async function collect(run: () => unknown, signal: AbortSignal, hasReceivers: boolean): Promise<unknown> {
+  const pieces: Uint8Array[] = [];
+  let length = 0;
+  const onYield = (piece: unknown): void => {
+    if (piece instanceof Uint8Array) {
+      pieces.push(new Uint8Array(piece));
+      length += piece.length;
+    } else if (hasReceivers || isOutcome(piece)) {
+      throw new TypeError("a worker's function yields its result as pieces of type Uint8Array");
+    }
+    if (length > RESULT_BYTES_MAX) throw new RangeError("the result is larger than any cluster takes");
+  };
+  const value = await finish(run(), { onYield, signal });
+  if (!pieces.length) return value ?? undefined;
+  if (value !== undefined && value !== null) throw new TypeError("a worker's function yields its result or returns it, but not both");
+  return new Uint8Array(await new Blob(pieces as BlobPart[]).arrayBuffer());
+}
+
+/** The outputs, and then the result. Empty if there is no result. */
+export function partsOf(value: unknown): Part[] {
+  if (value === undefined) return [];
+  const outcome = value instanceof Uint8Array ? new Result(value) : value;
+  if (!(outcome instanceof Result || outcome instanceof PassOn)) {
+    throw new TypeError(`the result has the type ${typeof value}: return a Uint8Array, a Result or a PassOn`);
+  }
+  const data = outcome instanceof Result ? outcome.data : undefined;
+  const query = queryOf(outcome.options);
+  // A gateway that would ignore the query does not have the longer endpoint.
+  const endpoint = (data ? "result" : "forward") + (query && "/described");
+  const parts: Part[] = [];
+  // `Array.from` would take a promise for an empty list.
+  for (const output of outcome.options.outputs ?? []) parts.push(partOf(output, parts.length + 1));
+  return [...parts, { endpoint, data, query }];
+}
+
+function partOf(output: unknown, number: number): Part {
+  if (!(output instanceof Output)) throw new TypeError(`output ${number} is no Output: write new Output(data), and await promises first`);
+  if (number > OUTPUTS_MAX) throw new RangeError(`an image has at most ${OUTPUTS_MAX} outputs`);
+  const { data, options } = output;
+  const to = options.to && [options.to].flat().join();
+  return { endpoint: `outputs/${number}`, data, query: queryOf(options), to };
+}
+
+/** A copy, since the function may use its buffer again. */
+function bytesOf(data: unknown, what: string): Uint8Array {
+  if (!(data instanceof Uint8Array)) throw new TypeError(`the data of ${what} must be a Uint8Array`);
+  if (!data.length) throw new RangeError(`${what} is empty: an image has at least one byte, and returning nothing means no result`);
+  return new Uint8Array(data);
+}
+
+/** Refuses the usual mistakes before any output is sent. The gateway checks the rest. */
+function queryOf({ name, contentType, labels = {} }: ResultOptions): string {
+  if (!(labels instanceof Map) && !isRecord(labels)) throw new TypeError("`labels` is an object or a Map: await promises first");
+  const pairs: [string, unknown][] = labels instanceof Map ? [...labels] : Object.entries(labels);
+  const wrong = pairs.find(([key]) => !/^[\w.-]+$/.test(key));
+  if (wrong) throw new TypeError(`${JSON.stringify(wrong[0])} is not the key of a label: use letters, digits, '.', '_' and '-'`);
+  if (name !== undefined && /^\.{0,2}$|\//.test(name)) throw new TypeError(`the name ${JSON.stringify(name)} must be a file name, without a folder`);
+  let query = labelQuery(new Map(pairs.map(([key, value]) => [key, textOf(value, `the label ${JSON.stringify(key)}`)])));
+  if (name !== undefined) query += `&file_name=${encodeURIComponent(textOf(name, "the name"))}`;
+  if (contentType !== undefined) query += `&content_type=${encodeURIComponent(contentType)}`;
+  if (query.length <= QUERY_BYTES_MAX) return query;
+  throw new RangeError("the name or the labels are too long: a name has at most 255 bytes, and all labels 2 KiB");
+}
+
+function textOf(value: unknown, what: string): string {
+  if (["string", "number", "bigint", "boolean"].includes(typeof value)) return String(value);
+  throw new TypeError(`${what} must be a text, a number or a boolean, not ${value === null ? "null" : typeof value}`);
+}
+
+/** `new PassOn({ score })` would lose its label. */
+function checkOptions(options: object, known: string[]): void {
+  const unknown = isRecord(options) ? Object.keys(options).find((name) => !known.includes(name)) : String(options);
+  if (unknown !== undefined) throw new TypeError(`there is no option \`${unknown}\`: use { ${known.join(", ")} }`);
+}
+
+function isRecord(value: unknown): boolean {
+  return Object.prototype.toString.call(value) === "[object Object]";
+}
