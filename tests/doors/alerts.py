@@ -40,6 +40,7 @@ WELL = {
     "inbox_receivers inbox=a": 1,
     "inbox_expired_total inbox=a": 0,
     "inbox_dropped_total inbox=a": 0,
+    "route_sender_last_seconds route=a sender=b": DAY,
 }
 DEAD = {**dict.fromkeys(WELL), "up": 0}
 LEADERLESS = {"has_leader": 0, "health state=stopped": 1}
@@ -72,6 +73,8 @@ SITUATIONS = [
     ("ImagesFailed", [{"inbox_failed inbox=a": 1}]),
     ("ImagesDeleted", [{"inbox_expired_total inbox=a": "0+1"}]),
     ("ImagesDeleted", [{"inbox_dropped_total inbox=a": "0+1"}]),
+    ("SenderSilent", [{"route_sender_last_seconds route=a sender=b": -3600}]),
+    ("", [{"route_sender_last_seconds route=a sender=b": -8 * DAY}]),
 ]
 
 

@@ -412,8 +412,11 @@ impl Stages {
             }
             message => {
                 let RequestKind::Query(freshness) = kind else { unreachable!("no stage takes {message:?}") };
-                // A node lists all inboxes for its metrics. It has the whole log anyway.
-                let sees_all = matches!(message, ClientRequest::Inboxes { .. }) && self.clients.is_node(conn);
+                // A node lists all of these for its metrics. It has the whole log anyway.
+                let sees_all = matches!(
+                    message,
+                    ClientRequest::Inboxes { .. } | ClientRequest::Histories { .. } | ClientRequest::Routes { .. }
+                ) && self.clients.is_node(conn);
                 let grant = self.clients.grant(conn).filter(|_| !sees_all);
                 cx.tell(CoreId(0), CoreNote::ClientAsk { conn, message, freshness, grant });
             }

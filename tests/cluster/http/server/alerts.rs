@@ -28,15 +28,22 @@ fn every_metric_of_the_alert_rules_is_served() {
             site.keys(&["renew", "--days", "9"]).ok(); // So that there is a trouble.
             Vec::from_iter(has_inboxes.then(|| "--metrics-inboxes=100".to_owned()))
         });
+        let picture = site.file("cat.png");
+        fs::write(&picture, "cat").unwrap();
+        site.helio(&["route", "add", "line", "--to", "gallery"]).ok();
+        site.helio(&["send", &picture, "--to", "line"]).ok();
+        site.helio(&["inbox", "gallery", "--out", &site.file("out")]).ok();
         let get = prometheus(&site);
         until("the node has told its memory", || get("/metrics").contains("heliograph_memory_"));
         let page = get("/metrics");
+        assert_eq!(page.contains("heliograph_inbox_retained_images{inbox=\"gallery\"} 1\n"), has_inboxes, "{page}");
         let served: Vec<&str> = page.lines().filter_map(|line| line.split([' ', '{']).next()).collect();
         let words = RULES.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let used: Vec<&str> = words.filter(|word| word.starts_with("heliograph_")).collect();
         assert!(used.len() > 10, "{used:?}");
         for name in used {
-            assert_eq!(served.contains(&name), has_inboxes || !name.starts_with("heliograph_inbox_"), "{name}: {page}");
+            let tells_names = name.starts_with("heliograph_inbox_") || name.starts_with("heliograph_route_");
+            assert_eq!(served.contains(&name), has_inboxes || !tells_names, "{name}: {page}");
         }
     }
 }
