@@ -1,5 +1,9 @@
 //! The rules of `docs/design/history.md`.
 
+// They share `Site`.
+#[path = "routes_test.rs"]
+mod routes;
+
 use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 
