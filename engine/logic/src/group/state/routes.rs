@@ -181,6 +181,7 @@ fn hidden(status: &RouteStatus) -> RouteStatus {
     let mut shown = RouteStatus::default();
     shown.route = Route::new(&status.route.name).into();
     shown.id = status.id;
+    shown.revision = status.revision;
     shown.is_hidden = true;
     shown
 }
