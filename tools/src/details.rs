@@ -1,5 +1,6 @@
 //! The path, time, content type and labels of an image, as commands take and show them.
 
+use clap::ValueEnum;
 use client::Details;
 use client::file_name::printable;
 use proto::history::ERASED_TYPE;
@@ -8,6 +9,12 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::exit::{Cause, Failure};
+
+/// What `--sidecar` takes.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SidecarFormat {
+    Json,
+}
 
 /// The labels that `--label` names.
 pub fn of_labels(labels: &[String]) -> Result<Details, Failure> {

@@ -61,6 +61,7 @@ mod scripted;
 pub mod sender;
 pub mod session;
 pub mod shell;
+pub mod sidecar;
 pub mod text_file;
 pub mod troubles;
 
@@ -78,6 +79,7 @@ pub use shell::directory_inbox::DirectoryInbox;
 pub use shell::image::Image;
 pub use shell::inbox::{Delivery, ImageSink, Inbox};
 pub use shell::keys::{KnownKey, SignInKey};
+pub use shell::layout::{Layout, LayoutError};
 pub use shell::links::find_link;
 pub use shell::naming::Naming;
 pub use shell::one_node::{NodeReport, give_up_unreadable, report_of};
@@ -92,7 +94,7 @@ pub use shell::sender::{
 };
 pub use shell::source::{FileSource, ImageSource, MemorySource};
 pub use shell::store::StoredFile;
-pub use shell::worker::{Ending, Fault, Job, Shift, Worker};
+pub use shell::worker::{Ending, Fault, Job, Outcome, Output, Shift, Worker};
 #[cfg(feature = "tokio")]
 pub use shell::{
     claim::AsyncInboxClaim,

@@ -11,15 +11,16 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use client::file_name::{printable, printable_path};
 use client::session::SessionFailure;
-use client::{Client, ClientError, DirectoryInbox, Naming, Options, PoolDirectory, StoredFile};
+use client::{Client, ClientError, DirectoryInbox, Layout, Naming, Options, PoolDirectory, StoredFile};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use proto::error::Refusal;
 use serde_json::json;
 
 use self::outage::Outage;
 use crate::connect::{self, Nodes, Watch};
-use crate::details;
+use crate::details::{self, SidecarFormat};
 use crate::exit::{Cause, Failure};
+use crate::routes;
 use crate::signals::{self, Second};
 use crate::table::counted;
 
@@ -52,7 +53,8 @@ change that you intended. You may delete or rename DIR between runs.
 
 Examples:
   helio inbox gallery --out pictures --follow
-  helio inbox gallery --out archive --keep-paths")]
+  helio inbox gallery --out archive --keep-paths
+  helio inbox archive --out /srv/archive --layout '{sender}/{path}' --sidecar json --follow")]
 pub struct InboxArguments {
     /// The receiver.
     #[arg(value_name = "NAME")]
@@ -66,6 +68,13 @@ pub struct InboxArguments {
     /// Store the images under their own paths, with their modification times.
     #[arg(long)]
     pub keep_paths: bool,
+    /// As --keep-paths, with paths like '{sender}/{date}/{name}'. Fields: sender, origin, path, name, stem, ext, place, label.KEY,
+    /// and of the modification time in UTC: date, year, month, day, hour. A missing value becomes `unknown`.
+    #[arg(long, value_name = "TEMPLATE", conflicts_with = "keep_paths")]
+    pub layout: Option<Layout>,
+    /// Write each image's sender, path, time, type and labels beside it, to FILE.json. `helio send --sidecar json` reads them.
+    #[arg(long, value_enum, ignore_case = true, value_name = "FORMAT")]
+    pub sidecar: Option<SidecarFormat>,
     /// Without --follow: end when the inbox has been empty for this long.
     #[arg(long, default_value_t = 0.25, value_name = "SECONDS", value_parser = time_left)]
     pub wait: f64,
@@ -96,6 +105,17 @@ struct Tally {
 
 /// Receives until the inbox is empty, or until interrupted.
 pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {
+    let name = &arguments.name;
+    let route = || routes::of_name(&mut Client::new(connect::options(&arguments.nodes).ok()?).ok()?, name).ok()?;
+    // Asked only after a refusal, since --follow may start during an outage.
+    receive_all(arguments).map_err(|failure| {
+        let is_route =
+            failure.cause == Cause::Refused && route().is_some_and(|route| !route.has_inbox && !route.is_hidden);
+        if is_route { routes::no_inbox(name) } else { failure }
+    })
+}
+
+fn receive_all(arguments: &InboxArguments) -> Result<(), Failure> {
     let mut options = connect::options(&arguments.nodes)?;
     options.seals.keeps_unopened = arguments.keep_sealed;
     options.seals.own = connect::own_seal_key(arguments.seal_key.as_deref(), &arguments.name)?;
@@ -150,13 +170,23 @@ fn follow(arguments: &InboxArguments, options: &Options) -> Result<(), Failure> 
 }
 
 fn open(arguments: &InboxArguments, options: &Options) -> Result<Opened, ClientError> {
-    let InboxArguments { name, out, .. } = arguments;
+    let InboxArguments { name, out, layout, sidecar, .. } = arguments;
     let naming = if arguments.keep_paths { Naming::Paths } else { Naming::Places };
     match DirectoryInbox::open(options.clone(), name, out) {
         Err(ClientError::Session(SessionFailure::Refused { refusal: Refusal::BadRequest, .. })) => {
-            Ok(Opened::Pool(Box::new(PoolDirectory::open(options.clone(), name, out, naming)?)))
+            let mut pool = PoolDirectory::open(options.clone(), name, out, naming)?;
+            if let Some(layout) = layout {
+                pool = pool.with_layout(layout.clone());
+            }
+            Ok(Opened::Pool(Box::new(if sidecar.is_some() { pool.with_sidecars() } else { pool })))
         }
-        opened => Ok(Opened::Ordered(Box::new(opened?.with_naming(naming)))),
+        opened => {
+            let mut inbox = opened?.with_naming(naming);
+            if let Some(layout) = layout {
+                inbox = inbox.with_layout(layout.clone());
+            }
+            Ok(Opened::Ordered(Box::new(if sidecar.is_some() { inbox.with_sidecars() } else { inbox })))
+        }
     }
 }
 

@@ -19,8 +19,10 @@ use proto::ids::Fingerprint;
 use crate::error::ClientError;
 use crate::limits::FILE_NAMES_TRIED_MAX;
 use crate::shell::directory::{Directory, may_be_of_name};
+use crate::shell::layout::Layout;
 use crate::shell::naming::{self, Naming};
 use crate::shell::record::{Entry, FILE_BYTES_MAX, RECORD, Record};
+use crate::shell::sidecar_file::{self, SidecarFile};
 use crate::shell::syncing::sync_all;
 
 /// Some filesystems round times by up to this.
@@ -36,6 +38,7 @@ pub struct StoredFile {
     /// Length and checksum of the file. They are those of the head, unless the image was sealed.
     pub content: Fingerprint,
     /// Whether the file could not get the name that the sender gave, or with `Naming::Paths` the path. The head has those.
+    /// With a `Layout`: whether its path differs from what the unchanged values give.
     pub is_renamed: bool,
 }
 
@@ -46,6 +49,14 @@ pub(super) struct Whole {
     pub partial: String,
     pub content: Fingerprint, // of the file
     pub ending: &'static str, // follows its name
+    pub sidecar: Option<SidecarFile>,
+}
+
+impl Whole {
+    /// The names that it takes if its picture gets this one.
+    fn names_with(&self, picture: &str) -> impl Iterator<Item = String> {
+        [picture.to_owned()].into_iter().chain(self.sidecar.as_ref().map(|_| sidecar_file::name_for(picture)))
+    }
 }
 
 /// Whole images, and where they go. Another thread may keep them while the next ones are received.
@@ -53,6 +64,7 @@ pub(super) struct Batch {
     pub directory: Arc<Directory>,
     pub record: Arc<Record>,
     pub naming: Naming,
+    pub layout: Option<Layout>,
     pub images: Vec<Whole>,
     pub files: Vec<File>,
 }
@@ -65,10 +77,25 @@ impl Batch {
     pub fn keep(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
         let files = std::mem::take(&mut self.files);
         let kept = self.keep_all(&self.images, files, stored);
-        kept.inspect_err(|_| self.images.iter().for_each(|image| drop(self.directory.remove(&image.partial))))
+        kept.inspect_err(|_| self.partials().for_each(|(partial, _)| drop(self.directory.remove(partial))))
     }
 
-    fn keep_all(&self, images: &[Whole], files: Vec<File>, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
+    /// The names and lengths of the pictures, and then of their sidecars.
+    fn partials(&self) -> impl Iterator<Item = (&str, u64)> {
+        let pictures = self.images.iter().map(|image| (&*image.partial, image.content.length));
+        pictures.chain(self.sidecars().map(|sidecar| (&*sidecar.partial, sidecar.text.len() as u64)))
+    }
+
+    fn sidecars(&self) -> impl Iterator<Item = &SidecarFile> {
+        self.images.iter().flat_map(|image| &image.sidecar)
+    }
+
+    fn keep_all(
+        &self,
+        images: &[Whole],
+        mut files: Vec<File>,
+        stored: &mut Vec<StoredFile>,
+    ) -> Result<(), ClientError> {
         for (Whole { head, partial, .. }, file) in images.iter().zip(&files) {
             self.directory.finish(file).map_err(|error| self.directory.at(partial, error))?;
             let time = head.details.modified().filter(|_| self.naming == Naming::Paths && !head.is_damaged);
@@ -77,10 +104,13 @@ impl Batch {
                 tracing::warn!(?path, %error, "the file does not have the image's modification time");
             }
         }
+        for sidecar in self.sidecars() {
+            files.push(sidecar.write(&self.directory).map_err(|error| self.directory.at(&sidecar.partial, error))?);
+        }
         sync_all(&files).map_err(|error| self.directory.at("", error))?;
         self.directory.check_path()?;
-        for (image, file) in images.iter().zip(files) {
-            self.close(image, file).map_err(|error| self.directory.at(&image.partial, error))?;
+        for ((partial, length), file) in self.partials().zip(files) {
+            self.close(partial, length, file).map_err(|error| self.directory.at(partial, error))?;
         }
         let mut rest = images;
         while !rest.is_empty() {
@@ -90,9 +120,9 @@ impl Batch {
     }
 
     /// Some shares ignore a sync, and report a failed write only when the file is closed. Some do not rename an open file.
-    fn close(&self, image: &Whole, file: File) -> io::Result<()> {
+    fn close(&self, partial: &str, length: u64, file: File) -> io::Result<()> {
         nix::unistd::close(file)?;
-        if self.directory.length_of(&image.partial)? == Some(image.content.length) {
+        if self.directory.length_of(partial)? == Some(length) {
             return Ok(());
         }
         Err(io::Error::other(
@@ -109,11 +139,17 @@ impl Batch {
             names.push(self.rename(image, name, &reserved)?);
             Ok(())
         });
-        self.directory.sync_all(&names).map_err(|error| self.directory.disown(&names, error))?;
+        self.directory.sync_all(&names).map_err(|error| {
+            let all: Vec<_> = images.iter().zip(&names).flat_map(|(image, name)| image.names_with(name)).collect();
+            self.directory.disown(&all, error)
+        })?;
         // The syncs may have taken long. The files stay, and count if their folder comes back.
         self.directory.check_path()?;
         stored.extend(images.iter().zip(&names).map(|(Whole { head, content, ending, .. }, name)| StoredFile {
-            is_renamed: naming::is_renamed(head, name, ending, self.naming),
+            is_renamed: match &self.layout {
+                Some(layout) => !layout.is_kept(head, name, ending),
+                None => naming::is_renamed(head, name, ending, self.naming),
+            },
             path: self.directory.path_of(name),
             head: head.clone(),
             content: *content,
@@ -127,15 +163,16 @@ impl Batch {
         let (mut planned, mut reserved) = (Vec::new(), Reserved::new());
         for image in images {
             // A new folder might take a name that is reserved.
-            let lacks_folder = || self.directory.has(&naming::own_path(&image.head)).is_err();
+            let lacks_folder = || self.directory.has(&self.wanted_path(&image.head)).is_err();
             if self.naming == Naming::Paths && !planned.is_empty() && lacks_folder() {
                 break;
             }
-            let name = self.names(image)?.find(|name| self.directory.has(name).is_ok_and(|is_taken| !is_taken));
+            let name = self.names(image)?.find(|name| self.is_free(image, name).unwrap_or(false));
             if let Some(name) = &name {
-                if !reserved.insert(name.to_lowercase()) {
+                if is_reserved(&reserved, image, name) {
                     break;
                 }
+                reserved.extend(image.names_with(name).map(|name| name.to_lowercase()));
                 self.enter(image, name)?;
             }
             planned.push(name);
@@ -158,19 +195,19 @@ impl Batch {
             Err(error) => Err(directory.at(name, error)),
         };
         if let Some(name) = planned
-            && is_done(&name, directory.rename_new(&image.partial, &name))?
+            && is_done(&name, self.rename_new(image, &name))?
         {
             return Ok(name);
         }
-        for name in self.names(image)?.filter(|name| !reserved.contains(&name.to_lowercase())) {
+        for name in self.names(image)?.filter(|name| !is_reserved(reserved, image, name)) {
             // The record must not name another file: after a crash it would count if it had the same bytes.
-            let renamed = match directory.has(&name) {
-                Ok(false) => {
+            let renamed = match self.is_free(image, &name) {
+                Ok(true) => {
                     self.enter(image, &name)?;
                     self.record.sync().map_err(|error| directory.at(RECORD, error))?;
-                    directory.rename_new(&image.partial, &name)
+                    self.rename_new(image, &name)
                 }
-                taken => taken.map(|_| false),
+                taken => taken,
             };
             if is_done(&name, renamed)? {
                 return Ok(name);
@@ -180,6 +217,24 @@ impl Batch {
         let error = refusal.unwrap_or_else(|| io::Error::new(ErrorKind::AlreadyExists, text));
         let first = naming::place_names(&image.head, image.ending, self.naming).next();
         Err(directory.at(&first.unwrap_or_default(), error))
+    }
+
+    fn is_free(&self, image: &Whole, name: &str) -> io::Result<bool> {
+        if self.directory.has(name)? {
+            return Ok(false);
+        }
+        image.sidecar.as_ref().map_or(Ok(true), |sidecar| sidecar.fits(&self.directory, name))
+    }
+
+    fn rename_new(&self, image: &Whole, name: &str) -> io::Result<bool> {
+        match &image.sidecar {
+            Some(sidecar) => sidecar.rename_with(&self.directory, &image.partial, name),
+            None => self.directory.rename_new(&image.partial, name),
+        }
+    }
+
+    fn wanted_path(&self, head: &ImageHead) -> String {
+        self.layout.as_ref().map_or_else(|| naming::own_path(head), |layout| layout.path_of(head))
     }
 
     fn enter(&self, Whole { head, content, .. }: &Whole, name: &str) -> Result<(), ClientError> {
@@ -198,7 +253,7 @@ impl Batch {
         if self.naming == Naming::Places {
             return Ok(Vec::new());
         }
-        let path = naming::own_path(head);
+        let path = self.wanted_path(head);
         let mut parts = path.split('/');
         let name = format!("{}{ending}", parts.next_back().unwrap_or_default());
         let folder = match self.directory.make_folders(parts.map(naming::folder_names)) {
@@ -209,6 +264,10 @@ impl Batch {
         let files = naming::file_names(&name, head.seq.0).map(|name| format!("{folder}{name}"));
         Ok(files.filter(|file| file.len() <= FILE_BYTES_MAX).collect())
     }
+}
+
+fn is_reserved(reserved: &Reserved, image: &Whole, name: &str) -> bool {
+    image.names_with(name).any(|name| reserved.contains(&name.to_lowercase()))
 }
 
 /// Fails also if the filesystem takes another time instead, as FAT does for those before 1980.

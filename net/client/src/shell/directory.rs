@@ -156,10 +156,11 @@ impl Directory {
         Ok(path)
     }
 
-    /// Renames a file at the top, unless the new name is taken: then returns false.
+    /// Renames a file, unless the new name is taken: then returns false.
     pub fn rename_new(&self, from: &str, to: &str) -> io::Result<bool> {
         let (folder, to) = self.folder_of(to)?;
-        match rename_new((self.top.handle(), from), (&folder, to)) {
+        let (source, from) = self.folder_of(from)?;
+        match rename_new((&source, from), (&folder, to)) {
             Ok(()) => Ok(true),
             Err(Errno::EXIST) => Ok(false),
             Err(error) => Err(error.into()),

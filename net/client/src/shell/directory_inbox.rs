@@ -11,6 +11,7 @@ use proto::name::check_name;
 use crate::error::ClientError;
 use crate::limits::{BATCH_PATIENCE, BATCHES_TIME_MAX, INBOX_RECORD_PLACES};
 use crate::shell::inbox::Inbox;
+use crate::shell::layout::Layout;
 use crate::shell::naming::Naming;
 use crate::shell::options::Options;
 use crate::shell::record::Owner;
@@ -63,6 +64,23 @@ impl DirectoryInbox {
     #[must_use]
     pub fn with_naming(mut self, naming: Naming) -> DirectoryInbox {
         self.store.naming = naming;
+        self.store.layout = None;
+        self
+    }
+
+    /// As `Naming::Paths`, with the paths that the layout gives.
+    #[must_use]
+    pub fn with_layout(mut self, layout: Layout) -> DirectoryInbox {
+        self.store.naming = Naming::Paths;
+        self.store.layout = Some(layout);
+        self
+    }
+
+    /// Writes each image's details to a [sidecar](crate::sidecar), whose name is that of its file and `.json`. Both are durable
+    /// before the image is acknowledged. The notice of a lost image gets none.
+    #[must_use]
+    pub fn with_sidecars(mut self) -> DirectoryInbox {
+        self.store.has_sidecars = true;
         self
     }
 

@@ -16,6 +16,7 @@ pub(crate) mod image;
 pub mod inbox;
 pub(crate) mod keys;
 mod known_receivers;
+pub(crate) mod layout;
 pub mod links;
 #[cfg(feature = "tokio")]
 mod multiplexer;
@@ -38,6 +39,7 @@ mod routes;
 mod runtime;
 mod sealing;
 pub mod sender;
+mod sidecar_file;
 mod socket;
 pub mod source;
 pub mod store;

@@ -56,6 +56,22 @@ fn check(directory: &Path, paths: &[(&str, &str)]) {
     }
 }
 
+#[test]
+fn sidecar_that_a_kill_left_alone_is_taken_over_by_its_own_image_only() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    let mut store = open(path);
+    store.has_sidecars = true;
+    let first = head(1, "a.jpg", b"abc");
+    fs::remove_file(receive(&mut store, &first, b"abc").path).unwrap();
+    assert_eq!(receive(&mut store, &head(2, "a.jpg", b"abc"), b"abc").path, path.join("a~2.jpg"));
+    assert_eq!(receive(&mut store, &first, b"abc").path, path.join("a.jpg"));
+    assert!(store.has(&first).unwrap());
+    assert_eq!(fs::read_dir(path).unwrap().count(), 5);
+    fs::remove_file(path.join("a.jpg.json")).unwrap();
+    assert!(!store.has(&first).unwrap());
+}
+
 /// Every file with its bytes, every link with its target, and every folder.
 fn contents(folder: &Path, found: &mut BTreeMap<PathBuf, Option<Vec<u8>>>) {
     for entry in fs::read_dir(folder).unwrap() {

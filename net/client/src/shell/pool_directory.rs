@@ -10,6 +10,7 @@ use proto::error::Refusal;
 
 use crate::error::ClientError;
 use crate::shell::inbox::ImageSink;
+use crate::shell::layout::Layout;
 use crate::shell::naming::Naming;
 use crate::shell::options::Options;
 use crate::shell::record::Owner;
@@ -52,6 +53,21 @@ impl PoolDirectory {
     #[must_use]
     pub fn with_retries_until(self, stop: Arc<AtomicBool>) -> PoolDirectory {
         PoolDirectory { worker: self.worker.with_stop(stop).with_endless_retries(), ..self }
+    }
+
+    /// See `DirectoryInbox::with_layout`.
+    #[must_use]
+    pub fn with_layout(mut self, layout: Layout) -> PoolDirectory {
+        self.store.naming = Naming::Paths;
+        self.store.layout = Some(layout);
+        self
+    }
+
+    /// See `DirectoryInbox::with_sidecars`.
+    #[must_use]
+    pub fn with_sidecars(mut self) -> PoolDirectory {
+        self.store.has_sidecars = true;
+        self
     }
 
     /// The next image as a file, durable and done; `None` if no new one came within `timeout`, or if the attempt failed because

@@ -6,6 +6,7 @@
 //! DIR/.heliograph-partial-RUN-N  an image that is being received; RUN is random, N counts
 //! DIR/.heliograph-inbox          whose images these are, and what was received: `record`
 //! DIR/DCIM/photo.jpg             an image under its own path, if the user wants that: `naming`
+//! DIR/DCIM/photo.jpg.json        its details, if the user wants that: `sidecar_file`
 //! ```
 //! An image is written under a partial name. A `Batch` makes those that are whole durable under their own names; only then
 //! may they be acknowledged. One that comes again counts as received only if the record names it and its file has the right
@@ -34,9 +35,11 @@ pub use crate::shell::batch::StoredFile;
 use crate::shell::batch::{Batch, Whole};
 use crate::shell::directory::Directory;
 use crate::shell::inbox::{ImageSink, opened_head};
+use crate::shell::layout::Layout;
 use crate::shell::naming::Naming;
 use crate::shell::options::{SealOptions, random_u64};
 use crate::shell::record::{Entry, Owner, RECORD, Record};
+use crate::shell::sidecar_file::{self, SidecarFile};
 
 /// How the names of files begin that are being received.
 pub(super) const PARTIAL: &str = ".heliograph-partial";
@@ -49,6 +52,8 @@ const PARTIALS: usize = 2 * BATCH_IMAGES_MAX + 1;
 pub(super) struct Store {
     directory: Arc<Directory>,
     pub naming: Naming,
+    pub layout: Option<Layout>, // only with `Naming::Paths`
+    pub has_sidecars: bool,
     record: Option<Arc<Record>>, // none before `bind`
     current: Option<(ImageHead, File)>,
     partial: String,           // the name of the current file, if there is one
@@ -79,6 +84,8 @@ impl Store {
         Ok(Store {
             directory: Arc::new(directory),
             naming: Naming::Places,
+            layout: None,
+            has_sidecars: false,
             record: record.map(Arc::new),
             run,
             number: 0,
@@ -137,7 +144,14 @@ impl Store {
     pub fn take_batch(&mut self) -> Batch {
         let (images, files) = self.whole.drain(..).unzip();
         let record = self.record.clone().expect("`bind` was before any image");
-        Batch { directory: self.directory.clone(), record, naming: self.naming, images, files }
+        Batch {
+            directory: self.directory.clone(),
+            record,
+            naming: self.naming,
+            layout: self.layout.clone(),
+            images,
+            files,
+        }
     }
 
     /// Keeps the whole images at once: see `Batch::keep`.
@@ -156,7 +170,8 @@ impl Store {
     /// The current image is whole. `content` is the fingerprint of its file.
     fn set_aside(&mut self, content: Fingerprint, ending: &'static str) {
         let (head, file) = self.current.take().expect("`begin` was first");
-        self.whole.push((Whole { head, partial: std::mem::take(&mut self.partial), content, ending }, file));
+        let sidecar = (self.has_sidecars && ending.is_empty()).then(|| SidecarFile::new(&head, content, &self.partial));
+        self.whole.push((Whole { head, partial: std::mem::take(&mut self.partial), content, ending, sidecar }, file));
         self.number = (self.number + 1) % PARTIALS;
     }
 
@@ -248,7 +263,8 @@ impl ImageSink for Store {
         let Some(entry) = entry.filter(is_this) else { return Ok(false) };
         // The stored image also counts if the cluster has lost it since; a notice of that does not count for the image.
         let is_notice = fingerprint_of_text(&notice(head)) == entry.content;
-        Ok((head.is_damaged || !is_notice) && self.holds(record, &entry)?)
+        let is_described = !self.has_sidecars || sidecar_file::exists(&self.directory, &entry.file, entry.content);
+        Ok((head.is_damaged || !is_notice && is_described) && self.holds(record, &entry)?)
     }
 
     fn begin(&mut self, head: &ImageHead) -> Result<(), ClientError> {
