@@ -1,9 +1,13 @@
 //! The files that are still to be sent or removed: they settle, then wait by their age, and are taken by the courier.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
+use std::ops::Bound;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
+
+use client::sidecar::is_json;
 
 use crate::claims::Claim;
 use crate::stamp::{Name, Stamp, Version};
@@ -21,14 +25,19 @@ pub struct Waiting {
     /// Whether it only waits for its removal.
     is_sent: bool,
     pub findings: Findings,
+    /// Stand for the stamps that its own sidecar and a shared one had when they were last seen.
+    sidecar_marks: [u64; 2],
     stage: Stage,
 }
+
+/// What was last read, and since when every reading gave that. Boxed, since most files of a large backlog have none.
+pub type Steady = Option<Box<(Version, Instant)>>;
 
 /// What one examination of a file leaves for the next.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
-    /// What was last read, and since when every reading gave that. Boxed, since most files of a large backlog have none.
-    pub steady: Option<Box<(Version, Instant)>>,
+    pub steady: Steady,
+    pub sidecar: Steady,
     pub claim: Option<Arc<Claim>>,
 }
 
@@ -37,18 +46,21 @@ enum Stage {
     Until(Instant),
     Ready,
     Taken,
+    /// Nothing is to be done with it, and it is in no set.
+    Sidecar,
 }
 
 /// Each file is in the set of its stage.
 #[derive(Debug, Default)]
 pub struct Backlog {
-    files: HashMap<Name, Waiting>,
+    files: BTreeMap<Name, Waiting>,
     pausing: BTreeSet<(Instant, Name)>,
     ready: BTreeSet<(i64, Name)>, // by their time
     taken: BTreeSet<(i64, Name)>,
     bytes: u64,
     faults: usize,
     sent: usize,
+    sidecars: usize,
 }
 
 /// For a monitor.
@@ -72,14 +84,63 @@ impl Backlog {
             _ => {
                 let known = self.remove(name).map(|(_, known)| known);
                 let written_at = known.as_ref().and_then(|known| known.written_at);
-                let findings = Findings { steady: None, claim: known.and_then(|known| known.findings.claim) };
+                let findings =
+                    Findings { steady: None, sidecar: None, claim: known.and_then(|known| known.findings.claim) };
                 let stage = Stage::Until(due());
                 self.insert(
                     name.into(),
-                    Waiting { stamp, scan, written_at, fault: None, is_sent: false, findings, stage },
+                    Waiting {
+                        stamp,
+                        scan,
+                        written_at,
+                        fault: None,
+                        is_sent: false,
+                        findings,
+                        sidecar_marks: [0; 2],
+                        stage,
+                    },
                 );
             }
         }
+    }
+
+    /// A JSON file was seen. If it is new or has changed, the files that it may describe are tried again.
+    pub fn see_sidecar(&mut self, path: &Path, stamp: Stamp) {
+        let mark = stamp.mark ^ stamp.bytes ^ stamp.modified_ns.cast_unsigned().rotate_left(32);
+        let own = path.with_extension("").into_os_string();
+        let mut prefix = own.clone();
+        prefix.push(".");
+        let following =
+            self.files.range::<OsStr, _>((Bound::Included(&*prefix), Bound::Unbounded)).map(|(name, _)| name);
+        let sharing = following
+            .take_while(|name| name.as_encoded_bytes().starts_with(prefix.as_encoded_bytes()))
+            .filter(|name| !is_json(Path::new(name)) && Path::new(name).file_stem() == path.file_stem());
+        let pictures: Vec<_> = sharing.map(|name| (name.clone(), 1)).chain([(own.into(), 0)]).collect();
+        for (name, slot) in pictures {
+            // One that is taken learns of the change at the next scan.
+            if let Some(known) = self.files.get_mut(&name).filter(|known| known.stage != Stage::Taken)
+                && std::mem::replace(&mut known.sidecar_marks[slot], mark) != mark
+            {
+                self.wake(&name);
+            }
+        }
+    }
+
+    /// A file that was taken is a sidecar. It rests until it changes, or is woken.
+    pub fn keep_as_sidecar(&mut self, name: &OsStr) {
+        self.change(name, |known| {
+            known.stage = Stage::Sidecar;
+            known.fault = None;
+        });
+    }
+
+    /// Has a file examined again if it is passed over, or rests as a sidecar.
+    pub fn wake(&mut self, name: &OsStr) {
+        self.change(name, |known| {
+            if known.stage == Stage::Sidecar || known.stage != Stage::Taken && known.fault.is_some() {
+                known.stage = Stage::Ready;
+            }
+        });
     }
 
     /// An event says that a file was written to, or closed.
@@ -152,7 +213,7 @@ impl Backlog {
     pub fn counts(&self) -> Counts {
         let oldest_ns = [&self.ready, &self.taken].into_iter().filter_map(|set| Some(set.first()?.0)).min();
         Counts {
-            files: self.files.len() - self.faults - self.sent,
+            files: self.files.len() - self.faults - self.sent - self.sidecars,
             sent: self.sent,
             bytes: self.bytes,
             passed_over: self.faults,
@@ -167,10 +228,12 @@ impl Backlog {
             Stage::Until(due) => self.pausing.remove(&(due, name.clone())),
             Stage::Ready => self.ready.remove(&(known.stamp.modified_ns, name.clone())),
             Stage::Taken => self.taken.remove(&(known.stamp.modified_ns, name.clone())),
+            Stage::Sidecar => true,
         };
         assert!(was_there, "{name:?} is {known:?}");
         match known.fault {
             Some(_) => self.faults -= 1,
+            None if known.stage == Stage::Sidecar => self.sidecars -= 1,
             None if known.is_sent => self.sent -= 1,
             None => self.bytes -= known.stamp.bytes,
         }
@@ -182,9 +245,11 @@ impl Backlog {
             Stage::Until(due) => self.pausing.insert((due, name.clone())),
             Stage::Ready => self.ready.insert((known.stamp.modified_ns, name.clone())),
             Stage::Taken => self.taken.insert((known.stamp.modified_ns, name.clone())),
+            Stage::Sidecar => true,
         };
         match known.fault {
             Some(_) => self.faults += 1,
+            None if known.stage == Stage::Sidecar => self.sidecars += 1,
             None if known.is_sent => self.sent += 1,
             None => self.bytes += known.stamp.bytes,
         }

@@ -16,13 +16,13 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use client::file_name::name_as_text;
 use client::{Description, PendingImage, Receipt, SendError, Sender, Track};
 use proto::error::Refusal;
+use proto::ids::LogIndex;
+use proto::routes::is_unrouted;
 
 use crate::claims::Claims;
 use crate::connector::Connector;
-use crate::description::describe;
 use crate::destination::Lookup;
 use crate::error::Error;
 use crate::event::Event;
@@ -67,6 +67,7 @@ pub struct Courier<'a> {
     hold: Option<Hold>,
     is_cut_off: bool,      // the connection is to be made anew
     has_idle_tracks: bool, // perhaps
+    has_unrouted: bool,    // perhaps: files that wait for a route to change
     forgot_at: Instant,
     moved_at: Instant,
 }
@@ -75,7 +76,7 @@ struct Flight {
     parcel: Parcel,
     track: Track,
     inboxes: Inboxes,
-    description: Description,
+    revisions: Arc<[LogIndex]>,
     pending: PendingImage,
 }
 
@@ -120,6 +121,7 @@ impl<'a> Courier<'a> {
             hold: None,
             is_cut_off: false,
             has_idle_tracks: true,
+            has_unrouted: false,
             forgot_at: Instant::now(),
             moved_at: Instant::now(),
         }
@@ -193,7 +195,9 @@ impl<'a> Courier<'a> {
     /// Whether files can be taken now. They are judged only by a destination that the cluster has just confirmed.
     fn may_take_files(&mut self, lookup: &mut Lookup<'_>) -> bool {
         self.shared.lock().backlog.advance(Instant::now());
-        if self.room() == 0 || self.shared.lock().backlog.counts().ready == 0 {
+        let counts = self.shared.lock().backlog.counts();
+        self.has_unrouted &= counts.passed_over > 0;
+        if self.room() == 0 || counts.ready == 0 && !self.has_unrouted {
             return false;
         }
         if !lookup.is_fresh()
@@ -249,10 +253,12 @@ impl<'a> Courier<'a> {
         while let Some(flight) = self.flying.front_mut()
             && let Poll::Ready(outcome) = Pin::new(&mut flight.pending).poll(&mut Context::from_waker(waker))
         {
-            let Flight { parcel, track, inboxes, description, .. } =
-                self.flying.pop_front().expect("it was just polled");
+            let Flight { parcel, track, inboxes, revisions, .. } = self.flying.pop_front().expect("it was just polled");
             match outcome {
-                Ok(receipt) => self.on_accepted(parcel, track, &inboxes, Some((description, receipt))),
+                Ok(receipt) => self.on_accepted(parcel, track, &inboxes, Some(receipt)),
+                Err(SendError::Refused { refusal, text }) if is_unrouted(refusal, &text) => {
+                    self.on_unrouted(&parcel.file.name, &revisions, &text);
+                }
                 Err(error) => self.on_failed(&[&parcel.file.name], error),
             }
         }
@@ -319,6 +325,7 @@ impl<'a> Courier<'a> {
                 }
                 look_again(self.shared, name);
             }
+            Verdict::Sidecar => self.shared.lock().backlog.keep_as_sidecar(name),
             Verdict::Changed => look_again(self.shared, name),
             Verdict::Open(fault) => put_back(self.shared, name, OPEN_AGAIN, fault),
             Verdict::Unfit(fault) => put_back(self.shared, name, UNFIT_AGAIN, Some(format!("passed over: {fault}"))),
@@ -356,6 +363,9 @@ impl<'a> Courier<'a> {
             };
             // Either attempt under one id may be the one that is accepted.
             let earlier = earlier.filter(|earlier| earlier.track == track);
+            let entry = &mut parcel.file.entry;
+            let is_first = earlier.is_none() && entry.sent.is_none();
+            entry.sidecar = parcel.sidecar.filter(|_| is_first || entry.has_sidecar(parcel.sidecar)).map(Box::new);
             let inboxes = earlier.map_or(inboxes.clone(), |earlier| earlier.inboxes.intersection(&inboxes));
             parcel.file.entry.doubt = Some(Box::new(Doubt { track, inboxes }));
             let former = self.record(&parcel.file);
@@ -366,31 +376,31 @@ impl<'a> Courier<'a> {
     }
 
     fn submit(&mut self, sender: &Sender, parcel: Parcel, track: Track) {
-        let Parcel { file: Examined { name, .. }, modified, source } = &parcel;
-        let warn = |text: &str| self.shared.events.note_on(&self.shared.path(name), text);
         let inboxes = self.shared.lock().destination.inboxes.clone();
-        let path = Path::new(name).iter().map(name_as_text).collect::<Vec<_>>().join("/");
-        if name.to_str() != Some(&path) {
-            warn(&format!("the path is not UTF-8, so it is sent as {path}"));
-        }
-        let own = name_as_text(Path::new(name).file_name().unwrap_or_default());
-        let description = match describe(&own, Some(&path), Some(*modified), &self.settings.details, warn) {
-            Ok(description) => description,
-            Err(failure) => return self.on_verdict(name, Verdict::Unfit(failure.to_string())),
-        };
-        match sender.submit_on(track, source.clone(), &description, &self.settings.to) {
-            Ok(pending) => self.flying.push_back(Flight { parcel, track, inboxes, description, pending }),
-            Err(error) => self.on_failed(&[name], error),
+        let revisions = self.shared.lock().destination.revisions.clone();
+        match sender.submit_on(track, parcel.source.clone(), &parcel.description, &self.settings.to) {
+            Ok(pending) => self.flying.push_back(Flight { parcel, track, inboxes, revisions, pending }),
+            Err(error) => self.on_failed(&[&parcel.file.name], error),
         }
     }
 
-    fn on_accepted(
-        &mut self,
-        Parcel { mut file, .. }: Parcel,
-        track: Track,
-        inboxes: &Inboxes,
-        news: Option<(Description, Receipt)>,
-    ) {
+    /// A route has refused the file. `revisions` were known when it was sent.
+    fn on_unrouted(&mut self, name: &Name, revisions: &[LogIndex], reason: &str) {
+        self.go_on();
+        self.has_unrouted = true;
+        let pause = if *self.shared.lock().destination.revisions == *revisions { UNFIT_AGAIN } else { Duration::ZERO };
+        put_back(self.shared, name, pause, Some(format!("passed over: {reason}")));
+    }
+
+    /// Without a receipt, an earlier attempt was accepted.
+    fn on_accepted(&mut self, parcel: Parcel, track: Track, inboxes: &Inboxes, receipt: Option<Receipt>) {
+        let Parcel { mut file, description, sidecar, .. } = parcel;
+        if receipt.is_some() && !file.entry.has_sidecar(sidecar) {
+            // Those who got the file earlier did not get this sidecar.
+            file.entry.sent = None;
+            file.entry.sidecar = sidecar.map(Box::new);
+        }
+        let news = receipt.map(|receipt| (description, receipt));
         self.go_on();
         self.has_idle_tracks |= !self.tracks.release(track);
         self.shared.lock().accepted += 1;

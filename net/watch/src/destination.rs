@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Client, ClientError, Options};
+use client::{Client, ClientError, Options, RouteStatus};
 use proto::error::Refusal;
-use proto::ids::ClusterId;
+use proto::ids::{ClusterId, LogIndex};
 use proto::inboxes::InboxStatus;
 
 use crate::error::Error;
@@ -22,6 +22,12 @@ pub struct Destination {
     pub inboxes: Inboxes,
     /// Whether workers may send results on to other receivers.
     pub may_be_pool: bool,
+    /// The inboxes to which the routes among the receivers lead.
+    targets: BTreeSet<String>,
+    /// Whether this key may not see where one of them leads.
+    has_hidden_route: bool,
+    /// When each of them was changed last.
+    pub revisions: Arc<[LogIndex]>,
 }
 
 /// Asks one cluster, and no other that takes its address.
@@ -36,7 +42,8 @@ impl Destination {
     /// Whether what this receiver gets may stem from the files that are sent.
     pub fn feeds(&self, cluster: ClusterId, receiver: &str, through_workers: bool) -> bool {
         let mut inboxes = self.inboxes.0.iter().filter(|inbox| inbox.cluster == cluster);
-        inboxes.any(|inbox| inbox.receiver == receiver || through_workers && self.may_be_pool)
+        let may_be_target = self.has_hidden_route || self.targets.contains(receiver);
+        inboxes.any(|inbox| inbox.receiver == receiver || may_be_target || through_workers && self.may_be_pool)
     }
 }
 
@@ -65,8 +72,22 @@ impl<'a> Lookup<'a> {
             let id = status.map(|status| status.inbox);
             inboxes.insert(Inbox { cluster: self.client.cluster(), receiver: receiver.clone(), id });
         }
+        let routes = self.routes()?;
         self.answered_at = Some(Instant::now());
-        Ok(Destination { inboxes: Inboxes(Arc::new(inboxes)), may_be_pool })
+        Ok(Destination {
+            inboxes: Inboxes(Arc::new(inboxes)),
+            // A route may get a pool as its target at any moment.
+            may_be_pool: may_be_pool || !routes.is_empty(),
+            targets: routes.iter().flat_map(|status| status.route.targets()).map(str::to_owned).collect(),
+            has_hidden_route: routes.iter().any(|status| status.is_hidden),
+            revisions: routes.iter().map(|status| status.revision).collect(),
+        })
+    }
+
+    fn routes(&mut self) -> Result<Vec<RouteStatus>, ClientError> {
+        let mut routes = self.client.routes()?;
+        routes.retain(|status| self.receivers.contains(&status.route.name));
+        Ok(routes)
     }
 
     /// `None` if the inbox is hidden, or in a linked cluster.

@@ -49,6 +49,11 @@ pub enum Error {
     Diagnosed(Box<dyn std::error::Error + Send + Sync>),
 }
 
+/// Why a file cannot get its labels from its path or sidecar, and so is not sent. `Display` is for people.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct LabelError(pub(crate) String);
+
 impl Error {
     /// Whether connecting failed because of an invalid address, name or key file.
     pub(crate) fn is_misconfiguration(&self) -> bool {

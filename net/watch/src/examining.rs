@@ -5,18 +5,23 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
-use client::ImageSource;
+use client::file_name::name_as_text;
+use client::sidecar::is_sidecar;
+use client::{Description, ImageSource};
 
-use crate::backlog::{Findings, Waiting};
+use crate::backlog::{Steady, Waiting};
 use crate::claims::{Claim, Claims};
+use crate::description::describe;
+use crate::error::LabelError;
 use crate::files::{Shared, TICK, unchanged_for};
 use crate::filesystem::{self, Filesystem};
 use crate::inboxes::Proof;
 use crate::journal::Entry;
 use crate::opened::{Opened, Verified};
 use crate::settings::Settings;
+use crate::sidecar::{self, Reading};
 use crate::stamp::{Name, Version};
 use crate::writers;
 
@@ -55,7 +60,9 @@ pub struct Examined {
 /// A file that is to be sent.
 pub struct Parcel {
     pub file: Examined,
-    pub modified: SystemTime,
+    pub description: Description,
+    /// The sidecar that is in the description.
+    pub sidecar: Option<Version>,
     pub source: Arc<dyn ImageSource>,
 }
 
@@ -68,11 +75,25 @@ pub enum Verdict {
     Wait(Duration),
     /// It lies in this subfolder, which receives what is sent.
     Received(PathBuf),
+    /// It describes a picture, and goes with that.
+    Sidecar,
     /// It has changed, or is gone.
     Changed,
     /// Somebody has it open for writing. If that lasts long, the user is told.
     Open(Option<String>),
     Unfit(String),
+}
+
+impl From<LabelError> for Verdict {
+    fn from(error: LabelError) -> Verdict {
+        Verdict::Unfit(error.0)
+    }
+}
+
+impl From<io::Error> for Verdict {
+    fn from(error: io::Error) -> Verdict {
+        on_error(&error)
+    }
 }
 
 /// What an error in reading a file means.
@@ -97,8 +118,8 @@ impl<'a> Examiner<'a> {
     /// Judges a file that was taken from the backlog.
     pub fn examine(&self, name: &Name, mut waiting: Waiting, bytes_max: u64) -> Verdict {
         let was_claimed = waiting.findings.claim.is_some();
-        let verdict = self.find_circle(name).map_or_else(|| self.claim(name, &mut waiting, bytes_max), Ok);
-        let verdict = verdict.unwrap_or_else(|error| on_error(&error));
+        let verdict = self.find_circle(name).or_else(|| self.judge_as_sidecar(name));
+        let (Ok(verdict) | Err(verdict)) = verdict.map_or_else(|| self.claim(name, &mut waiting, bytes_max), Ok);
         let is_surplus = !was_claimed && self.claims.as_ref().is_some_and(Claims::are_too_many);
         // Another watcher may be able to send what this one cannot.
         if is_surplus || matches!(verdict, Verdict::Unfit(_)) {
@@ -119,12 +140,27 @@ impl<'a> Examiner<'a> {
             })
         })?;
         let text = "the watched directory receives for a name in --to, so it would be sent in circles; receive elsewhere, \
-                    and delete .heliograph-inbox here";
+                    and delete .heliograph-inbox here. A route counts as its targets, or as every inbox if your key may not read it";
         Some(if is_subfolder(folder) { Verdict::Received(folder.to_owned()) } else { Verdict::Unfit(text.to_owned()) })
     }
 
+    /// `None` for a picture. A JSON file that was sent as one stays one when its own sidecar has been removed.
+    fn judge_as_sidecar(&self, name: &Name) -> Option<Verdict> {
+        let siblings = self.shared.siblings.as_ref()?;
+        let path = self.shared.path(name);
+        if !is_sidecar(&path) || self.shared.lock().entries.get(name).is_some_and(|entry| entry.sidecar.is_some()) {
+            return None;
+        }
+        Some(match siblings.pictures_of(&path) {
+            Ok(pictures) if !pictures.is_empty() => Verdict::Sidecar,
+            _ if !path.exists() => Verdict::Changed,
+            Ok(_) => Verdict::Unfit("is a sidecar without a picture; it stays until one comes".to_owned()),
+            Err(error) => error.into(),
+        })
+    }
+
     /// The claim comes before the file is opened: whoever had it before has removed the file by then.
-    fn claim(&self, name: &Name, waiting: &mut Waiting, bytes_max: u64) -> io::Result<Verdict> {
+    fn claim(&self, name: &Name, waiting: &mut Waiting, bytes_max: u64) -> Result<Verdict, Verdict> {
         let Some(claims) = &self.claims else { return self.judge(name, waiting, None, bytes_max) };
         let path = self.shared.path(name);
         let folder = path.parent().unwrap_or(&path);
@@ -140,11 +176,16 @@ impl<'a> Examiner<'a> {
         Ok(Verdict::Wait(CLAIMED_AGAIN))
     }
 
-    fn judge(&self, name: &Name, waiting: &mut Waiting, claim: Option<Claim>, bytes_max: u64) -> io::Result<Verdict> {
+    /// `Err` is a verdict that one of its steps has reached.
+    fn judge(
+        &self,
+        name: &Name,
+        waiting: &mut Waiting,
+        claim: Option<Claim>,
+        bytes_max: u64,
+    ) -> Result<Verdict, Verdict> {
         let mut opened = Opened::new(&self.shared.path(name))?;
-        if self.settings.cache_time.is_some() {
-            opened.filesystem = Filesystem::Share;
-        }
+        opened.filesystem = self.filesystem_of(&opened);
         let stamp = opened.stamp();
         if stamp != waiting.stamp {
             return Ok(Verdict::Changed);
@@ -155,6 +196,12 @@ impl<'a> Examiner<'a> {
             return Ok(Verdict::Open((unchanged_for(&opened.metadata) >= OPEN_REPORTED).then(|| text.to_owned())));
         }
         let known = self.shared.lock().entries.get(name).cloned();
+        let sidecar = match self.read_sidecar(name, &mut waiting.findings.sidecar) {
+            Err(verdict @ Verdict::Unfit(_)) if known.is_none() => return Ok(verdict),
+            // A file that was sent needs none any more.
+            sidecar => sidecar,
+        };
+        let present = sidecar.as_ref().ok().and_then(Option::as_ref);
         // A file that lacks proof stays in any case, so it need not be read at every attempt.
         let is_stamp_enough = |known: &Entry| {
             opened.filesystem == Filesystem::Exact
@@ -168,30 +215,99 @@ impl<'a> Examiner<'a> {
             }
             _ => opened.version()?,
         };
-        let steady = steady_for(&mut waiting.findings, &opened, version);
+        let steady = steady_for(&mut waiting.findings.steady, &opened, version);
+        let both_steady = present.map_or(steady, |(_, own)| steady.min(*own));
         let cache_time = self.cache_time(&opened);
         let is_share = opened.filesystem == Filesystem::Share;
         let wait = self.removal_wait(is_share || has_writer.is_none()) + cache_time;
+        if let Some((known, (reading, _))) = known.as_ref().zip(present) {
+            check_unspent(known, version, reading)?;
+        }
         let entry = self.entry_of(known, version, &opened);
-        let file = Examined { name: name.clone(), entry, removal_wait: wait.saturating_sub(steady), _claim: claim };
-        if file.entry.doubt.is_none() && self.shared.lock().proof(&file.entry) != Proof::Unsent {
-            return Ok(Verdict::Sent(Box::new(file)));
+        let file =
+            Examined { name: name.clone(), entry, removal_wait: wait.saturating_sub(both_steady), _claim: claim };
+        if self.is_sent(&file.entry, present.map(|(reading, _)| reading.version)) {
+            let pause = sidecar.err().filter(|verdict| !matches!(verdict, Verdict::Unfit(_)));
+            return Ok(pause.unwrap_or_else(|| Verdict::Sent(Box::new(file))));
         }
         if is_share && let Some(rest) = (self.settings.settle + cache_time).checked_sub(steady) {
             return Ok(Verdict::Wait(rest));
         }
+        self.parcel_of(file, opened, sidecar?.map(|(reading, _)| reading)).map(Box::new).map(Verdict::Send)
+    }
+
+    fn is_sent(&self, entry: &Entry, sidecar: Option<Version>) -> bool {
+        let is_resent = self.settings.resend_unproven
+            && self.settings.removes()
+            && sidecar.is_some()
+            && !entry.has_sidecar(sidecar);
+        entry.doubt.is_none() && self.shared.lock().proof(entry) != Proof::Unsent && !is_resent
+    }
+
+    /// A file's sidecar once that has settled, and how long it has been the same. `None` if files have none.
+    fn read_sidecar(&self, name: &Name, steady: &mut Steady) -> Result<Option<(Reading, Duration)>, Verdict> {
+        if !self.settings.sidecars {
+            return Ok(None);
+        }
+        let path = sidecar::locate(&self.shared.path(name))?;
+        let mut reading = Reading::new(&path).map_err(|error| match on_error(&error) {
+            Verdict::Changed => Verdict::Wait(self.settings.settle),
+            _ => sidecar::unusable(&path, error).into(),
+        })?;
+        let opened = &mut reading.opened;
+        opened.filesystem = self.filesystem_of(opened);
+        if writers::is_open_for_writing(&opened.file) == Some(true) {
+            let text = "a program keeps its sidecar open for writing; it waits until that is closed";
+            return Err(Verdict::Open((unchanged_for(&opened.metadata) >= OPEN_REPORTED).then(|| text.to_owned())));
+        }
+        let steady = steady_for(steady, opened, reading.version);
+        if let Some(rest) = (self.settings.settle + self.cache_time(opened)).checked_sub(steady) {
+            return Err(Verdict::Wait(rest));
+        }
+        // It may have been passed over for having no picture.
+        self.shared.lock().backlog.wake(path.strip_prefix(&self.shared.root).unwrap_or(&path).as_os_str());
+        Ok(Some((reading, steady)))
+    }
+
+    fn parcel_of(&self, file: Examined, opened: Opened, sidecar: Option<Reading>) -> Result<Parcel, Verdict> {
+        let name = Path::new(&file.name);
+        let path = name.iter().map(name_as_text).collect::<Vec<_>>().join("/");
+        let mut given = self.settings.details.clone();
+        if let Some(pattern) = &self.settings.labels_from_path {
+            given = pattern.add_to(given, &path)?;
+        }
+        let warn = |text: &str| self.shared.events.note_on(&self.shared.path(&file.name), text);
+        if name.to_str() != Some(&path) {
+            warn(&format!("the path is not UTF-8, so it is sent as {path}"));
+        }
+        let own = name_as_text(name.file_name().unwrap_or_default());
+        let described = describe(&own, Some(&path), Some(opened.metadata.modified()?), &given, warn);
+        let mut description = described.map_err(|error| Verdict::Unfit(error.to_string()))?;
+        if let Some(sidecar) = &sidecar {
+            description = sidecar.add_to(&description, &given, || Ok(file.entry.version))?;
+            make_durable(self.shared, &sidecar.opened);
+        }
         make_durable(self.shared, &opened);
-        Ok(Verdict::Send(Box::new(parcel_of(file, opened)?)))
+        let source: Arc<dyn ImageSource> = match opened.filesystem {
+            Filesystem::Exact => Arc::new(opened),
+            Filesystem::Local | Filesystem::Share => Arc::new(Verified::new(opened, file.entry.version)),
+        };
+        Ok(Parcel { file, description, sidecar: sidecar.map(|reading| reading.version), source })
+    }
+
+    fn filesystem_of(&self, opened: &Opened) -> Filesystem {
+        if self.settings.cache_time.is_some() { Filesystem::Share } else { opened.filesystem }
     }
 
     /// What remains of a path's entry for these bytes and this cluster.
     fn entry_of(&self, known: Option<Entry>, version: Version, opened: &Opened) -> Entry {
         let files = self.shared.lock();
         let known = known.filter(|known| known.version.is(&version));
+        let sidecar = known.as_ref().and_then(|known| known.sidecar.clone());
         let (sent, doubt) = known.map_or((None, None), |known| (known.sent, known.doubt));
         // An id means nothing in another cluster.
         let doubt = doubt.filter(|doubt| doubt.inboxes.proof_for(&files.destination.inboxes) != Proof::Unsent);
-        Entry { version, sent, doubt, seen: Some((opened.metadata.dev(), files.scan)) }
+        Entry { version, sent, doubt, sidecar, seen: Some((opened.metadata.dev(), files.scan)) }
     }
 
     fn cache_time(&self, opened: &Opened) -> Duration {
@@ -224,20 +340,22 @@ impl<'a> Examiner<'a> {
 }
 
 /// How long the file has had the bytes that were just read. The time that reading takes does not count.
-fn steady_for(findings: &mut Findings, opened: &Opened, version: Version) -> Duration {
-    findings.steady.take_if(|former| !former.0.is(&version));
-    let (_, since) = **findings.steady.get_or_insert_with(|| Box::new((version, Instant::now())));
+fn steady_for(steady: &mut Steady, opened: &Opened, version: Version) -> Duration {
+    steady.take_if(|former| !former.0.is(&version));
+    let (_, since) = **steady.get_or_insert_with(|| Box::new((version, Instant::now())));
     let observed = opened.at.saturating_duration_since(since);
     if opened.filesystem == Filesystem::Exact { observed.max(unchanged_for(&opened.metadata)) } else { observed }
 }
 
-fn parcel_of(file: Examined, opened: Opened) -> io::Result<Parcel> {
-    let modified = opened.metadata.modified()?;
-    let source: Arc<dyn ImageSource> = match opened.filesystem {
-        Filesystem::Exact => Arc::new(opened),
-        Filesystem::Local | Filesystem::Share => Arc::new(Verified::new(opened, file.entry.version)),
-    };
-    Ok(Parcel { file, modified, source })
+/// Fails if this very sidecar went with other bytes under the picture's name.
+fn check_unspent(known: &Entry, picture: Version, reading: &Reading) -> Result<(), LabelError> {
+    if known.version.checksum != picture.checksum && known.has_sidecar(Some(reading.version)) {
+        return Err(sidecar::unusable(
+            &reading.path,
+            "it is from an earlier picture of this name; write it anew, or touch it",
+        ));
+    }
+    Ok(())
 }
 
 /// A power cut could otherwise leave a part of the file, which would look like a new one. Not every filesystem can sync.
@@ -266,8 +384,8 @@ mod tests {
         let present = open().version().unwrap();
         let former = Version { checksum: !present.checksum, ..present };
         for (version, is_same) in [(present, true), (former, false)] {
-            let mut findings = Findings { steady: Some(Box::new((version, Instant::now() - TICK))), claim: None };
-            assert_eq!(steady_for(&mut findings, &open(), present) >= TICK, is_same);
+            let mut steady = Some(Box::new((version, Instant::now() - TICK)));
+            assert_eq!(steady_for(&mut steady, &open(), present) >= TICK, is_same);
             let source = Verified::new(open(), version);
             source.read_at(0, &mut [0; 3]).unwrap();
             assert_eq!(source.read_at(3, &mut [0; 4]).is_ok(), is_same);

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use client::sidecar;
+
 use crate::backlog::Backlog;
 use crate::destination::Destination;
 use crate::event::Events;
@@ -16,6 +18,7 @@ use crate::filesystem::Filesystem;
 use crate::inboxes::Proof;
 use crate::journal::{Entries, Entry};
 use crate::settings::Settings;
+use crate::siblings::Siblings;
 use crate::stamp::{Name, Stamp};
 
 /// The kernel's time stamps lag behind the clock by up to one tick.
@@ -25,6 +28,8 @@ pub const TICK: Duration = Duration::from_millis(10);
 pub struct Shared<'a> {
     pub events: Events<'a>,
     pub root: PathBuf,
+    /// If files have sidecars.
+    pub siblings: Option<Siblings>,
     files: Mutex<Files>,
 }
 
@@ -102,7 +107,7 @@ impl<'a> Shared<'a> {
             removes: settings.removes(),
             resends_unproven: settings.resend_unproven,
         };
-        Shared { events, root, files: Mutex::new(files) }
+        Shared { events, root, siblings: settings.sidecars.then(Siblings::default), files: Mutex::new(files) }
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Files> {
@@ -126,15 +131,34 @@ impl<'a> Shared<'a> {
         found.ok()
     }
 
+    /// A regular file was seen, which may be a sidecar or share one, whether or not it is to be sent.
+    pub fn see_sibling(&self, path: &Path, metadata: &Metadata) {
+        match &self.siblings {
+            Some(_) if sidecar::is_json(path) => self.lock().backlog.see_sidecar(path, Stamp::of(metadata)),
+            Some(siblings) => siblings.see(path),
+            None => {}
+        }
+    }
+
+    /// Whether the sidecar that went with a file is still there. Until it goes, the entry keeps the next file from taking it.
+    pub fn has_spent_sidecar(&self, name: &OsStr) -> bool {
+        let spent = self.lock().entries.get(name).and_then(|entry| Some(entry.sidecar.as_ref()?.stamp));
+        spent.is_some_and(|spent| {
+            let found = sidecar::find(&self.path(name)).and_then(|path| path.metadata().ok());
+            found.is_some_and(|found| Stamp { mark: spent.mark, ..Stamp::of(&found) } == spent)
+        })
+    }
+
     /// A file that was deleted is forgotten. One whose filesystem has gone is remembered, since it may come back.
     fn on_absent(&self, name: &OsStr, is_sure: bool) {
+        let is_needed = self.has_spent_sidecar(name);
         let seen = {
             let mut files = self.lock();
             if files.backlog.is_taken(name) {
                 return;
             }
             files.backlog.remove(name);
-            files.entries.get_mut(name).and_then(|entry| entry.seen.take())
+            files.entries.get_mut(name).and_then(|entry| entry.seen.take_if(|_| !is_needed))
         };
         let Some((device, _)) = seen.filter(|_| is_sure) else { return };
         let nearest = Path::new(name).ancestors().skip(1).find_map(|folder| fs::metadata(self.root.join(folder)).ok());

@@ -164,11 +164,15 @@ impl<'a> Folder<'a> {
     }
 
     fn on_event(&mut self, path: &Path, is_open: Option<bool>) {
-        let is_folder = if self.rules.reach(path, false) {
-            self.shared.look(path.as_os_str()).is_some_and(|metadata| metadata.is_dir())
+        let found = if self.rules.reach(path, false) {
+            self.shared.look(path.as_os_str())
         } else {
-            self.shared.root.join(path).symlink_metadata().is_ok_and(|metadata| metadata.is_dir())
+            self.shared.root.join(path).symlink_metadata().ok()
         };
+        let is_folder = found.as_ref().is_some_and(|metadata| metadata.is_dir());
+        if let Some(metadata) = found.filter(|found| found.is_file() && !self.rules.hide(path)) {
+            self.shared.see_sibling(path, &metadata);
+        }
         if let Some(is_open) = is_open {
             self.shared.lock().backlog.on_written(path.as_os_str(), is_open.then(Instant::now));
         }

@@ -7,12 +7,12 @@
 //! frame    "HWJ1", length (8) and CRC-32 (4) of its records
 //! record   1 begun      file, version, track      2 sent     file, version     3 forgotten   file
 //!          4 open       track                     5 closed   track             6 success     seconds since 1970 (8)
-//!          7 inboxes    count (8), inbox...       8 output   file
+//!          7 inboxes    count (8), inbox...       8 output   file              9 sidecar     file, version
 //! inbox    cluster (16), id or 0 (8), length (2), receiver
 //! file     length (2), path     version   bytes, time in ns, mark, CRC-64 (8 each)     track   name (16), session, sequence (8 each)
 //! ```
 //! `inboxes` holds for every `begun` and `sent` up to the next one. Before the first, nobody knows who got a file. `output` names a
-//! folder to which files were moved.
+//! folder to which files were moved. `sidecar` follows the `sent` and `begun` of a file that has one, in the same frame.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsStr;
@@ -66,8 +66,20 @@ pub struct Entry {
     pub sent: Option<Inboxes>,
     /// An attempt, until it is known to be accepted.
     pub doubt: Option<Box<Doubt>>,
+    /// The sidecar that went with it, to all in `sent` and in the attempt in `doubt`.
+    pub sidecar: Option<Box<Version>>,
     /// Only in memory: the device on which this process saw it last, and the number of the scan at that time.
     pub seen: Option<(u64, u32)>,
+}
+
+impl Entry {
+    /// Whether this is the sidecar that went with it.
+    pub fn has_sidecar(&self, sidecar: Option<Version>) -> bool {
+        match (&self.sidecar, sidecar) {
+            (Some(own), Some(other)) => own.is(&other),
+            (own, other) => own.is_none() && other.is_none(),
+        }
+    }
 }
 
 /// The id under which a file was begun, and who has it if that was accepted.
@@ -90,6 +102,7 @@ pub enum Record<'a> {
     Success(u64),
     Inboxes(Inboxes),
     Output(&'a OsStr),
+    Sidecar(&'a OsStr, Version),
 }
 
 /// The open journal. Only one process has it at a time.
@@ -185,6 +198,9 @@ impl Journal {
             }
             self.add(record);
         }
+        if let Some(sidecar) = &entry.sidecar {
+            self.add(Record::Sidecar(name, **sidecar));
+        }
     }
 
     /// It is durable after `commit`.
@@ -254,11 +270,15 @@ impl Journal {
                             .filter(|former| former.version.is(&version))
                             .and_then(|former| former.sent);
                         let doubt = Some(Box::new(Doubt { track, inboxes }));
-                        entries.insert(name.into(), Entry { version, sent, doubt, seen: None });
+                        entries.insert(name.into(), Entry { version, sent, doubt, sidecar: None, seen: None });
                     }
                     Record::Sent(name, version) => {
-                        entries.insert(name.into(), Entry { version, sent: Some(inboxes), doubt: None, seen: None });
+                        entries.insert(
+                            name.into(),
+                            Entry { version, sent: Some(inboxes), doubt: None, sidecar: None, seen: None },
+                        );
                     }
+                    Record::Sidecar(name, version) => entries.get_mut(name)?.sidecar = Some(Box::new(version)),
                     Record::Forgotten(name) => _ = entries.remove(name),
                     Record::Open(_)
                     | Record::Closed(_)
@@ -275,14 +295,15 @@ impl Journal {
     }
 
     fn note(&mut self, record: &Record<'_>) {
-        self.records += 1;
+        // A sidecar counts with its file, or a journal that was just written anew could look bloated.
+        self.records += usize::from(!matches!(record, Record::Sidecar(..)));
         match *record {
             Record::Begun(.., track) | Record::Open(track) => _ = self.tracks.insert(track.name, track),
             Record::Closed(track) => _ = self.tracks.remove(&track.name),
             Record::Success(seconds) => self.success_s = seconds,
             Record::Inboxes(ref inboxes) => self.inboxes = self.share(inboxes),
             Record::Output(folder) => _ = self.outputs.insert(folder.into()),
-            Record::Sent(..) | Record::Forgotten(_) => {}
+            Record::Sent(..) | Record::Sidecar(..) | Record::Forgotten(_) => {}
         }
     }
 }
@@ -314,6 +335,7 @@ impl<'a> Record<'a> {
                 return;
             }
             Record::Output(folder) => (8, Some(folder), None, None),
+            Record::Sidecar(name, version) => (9, Some(name), Some(version), None),
         };
         out.push(kind);
         if let Some(name) = name {
@@ -362,6 +384,7 @@ impl<'a> Record<'a> {
                 Record::Inboxes(Inboxes(Arc::new((0..number(bytes)?).map(|_| inbox(bytes)).collect::<Option<_>>()?)))
             }
             [8] => Record::Output(name(bytes)?),
+            [9] => Record::Sidecar(name(bytes)?, version(bytes)?),
             _ => return None,
         })
     }
@@ -431,7 +454,13 @@ mod tests {
         let (bytes, last) = write(folder.path());
         let entry = |track: Option<Track>| {
             let doubt = track.map(|track| Box::new(Doubt { track, inboxes: Inboxes::default() }));
-            Ok(vec![Entry { version: VERSION, sent: track.is_none().then(Inboxes::default), doubt, seen: None }])
+            Ok(vec![Entry {
+                version: VERSION,
+                sent: track.is_none().then(Inboxes::default),
+                doubt,
+                sidecar: None,
+                seen: None,
+            }])
         };
         assert_eq!(read(folder.path(), &bytes), entry(None));
         for at in 0..bytes.len() {
@@ -452,7 +481,13 @@ mod tests {
             Inboxes(Arc::new([Inbox { cluster: ClusterId(cluster), receiver: "archive".to_owned(), id }].into()))
         };
         let doubt = Some(Box::new(Doubt { track: TRACK, inboxes: inboxes(2, None) }));
-        let entry = Entry { version: VERSION, sent: Some(inboxes(1, Some(InboxId(3)))), doubt, seen: None };
+        let entry = Entry {
+            version: VERSION,
+            sent: Some(inboxes(1, Some(InboxId(3)))),
+            doubt,
+            sidecar: Some(Box::new(VERSION)),
+            seen: None,
+        };
         journal.add_entry("c".as_ref(), &entry);
         journal.add(Record::Output("sent".as_ref()));
         journal.commit().unwrap();

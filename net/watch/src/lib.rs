@@ -22,7 +22,8 @@
 //! The library prints nothing and installs no signal handler. The kernel may send `SIGURG`, which is ignored by default, while the
 //! watcher checks a file for writers. Messages name each setting by its flag in `helio send`. See docs/design/watching.md.
 //!
-//! [`Patterns`], [`describe`] and [`may_hide_growth`] let a program that sends files once treat them as the watcher does.
+//! [`Patterns`], [`PathLabels`], [`describe`], [`add_sidecar`] and [`may_hide_growth`] let a program that sends files once
+//! treat them as the watcher does.
 
 mod backlog;
 mod claims;
@@ -40,12 +41,16 @@ mod inboxes;
 mod journal;
 mod metrics;
 mod opened;
+mod pair_removal;
+mod path_labels;
 mod patterns;
 mod places;
 mod removal;
 mod returning;
 mod scan;
 mod settings;
+mod siblings;
+mod sidecar;
 mod stamp;
 mod tracks;
 mod watcher;
@@ -53,10 +58,12 @@ mod writers;
 
 pub use connector::Connector;
 pub use description::describe;
-pub use error::Error;
+pub use error::{Error, LabelError};
 pub use event::Event;
 pub use filesystem::may_hide_growth;
 pub use journal::JournalError;
+pub use path_labels::PathLabels;
 pub use patterns::Patterns;
 pub use settings::{AfterSending, JournalPlace, Settings};
+pub use sidecar::add_sidecar;
 pub use watcher::run;

@@ -40,6 +40,16 @@ pub enum Removal {
 impl Removal {
     /// Removes the file at `path` below `root` if it is this version, and nobody writes to it. Returns whether it did.
     pub fn remove(&self, root: &Path, path: &Path, version: Version) -> io::Result<bool> {
+        self.remove_as(root, path, version, path)
+    }
+
+    /// Whether this path is taken in the folder to which files are moved.
+    pub fn has(&self, path: &Path) -> bool {
+        matches!(self, Removal::MoveTo(target) if target.path.join(path).symlink_metadata().is_ok())
+    }
+
+    /// As `remove`. A file that is moved gets the path `wanted`, or a similar one.
+    pub fn remove_as(&self, root: &Path, path: &Path, version: Version, wanted: &Path) -> io::Result<bool> {
         let _working = WORKING.read().unwrap_or_else(PoisonError::into_inner);
         let own = root.join(path);
         let metadata = match fs::symlink_metadata(&own) {
@@ -49,7 +59,7 @@ impl Removal {
         };
         let moving = match self {
             Removal::Delete => None,
-            Removal::MoveTo(target) => Some(Move::prepare(target, root, path)?),
+            Removal::MoveTo(target) => Some(Move::prepare(target, root, wanted)?),
         };
         let tag = tag_of(&metadata);
         let aside = OsString::from_iter([OsStr::new(ASIDE), OsStr::new(&tag), path.file_name().unwrap_or_default()]);
@@ -149,7 +159,7 @@ fn tag_of(metadata: &Metadata) -> String {
 }
 
 /// `cat.png`, and then `cat~TIME.png` by the file's time: a camera may use one name a million times.
-fn names_for(wanted: &Path, metadata: &Metadata) -> impl Iterator<Item = PathBuf> {
+pub fn names_for(wanted: &Path, metadata: &Metadata) -> impl Iterator<Item = PathBuf> {
     let stem = wanted.file_stem().unwrap_or_default().as_bytes();
     let end = wanted.extension().map_or_else(Vec::new, |end| [b".", end.as_bytes()].concat());
     let numbered = (metadata.mtime()..).take(10_000).map(move |number| {

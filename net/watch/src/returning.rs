@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use crate::event::Event;
 use crate::examining::Examined;
 use crate::files::Shared;
+use crate::pair_removal;
 use crate::removal::Removal;
 use crate::stamp::{Name, Stamp};
 
@@ -37,7 +38,12 @@ pub fn start_removers<'s>(scope: &'s Scope<'s, '_>, shared: &'s Shared<'s>, remo
 }
 
 fn remove(shared: &Shared<'_>, removal: &Removal, Examined { name, entry, .. }: &Examined) {
-    match removal.remove(&shared.root, Path::new(name), entry.version) {
+    let removed = match &shared.siblings {
+        Some(siblings) => pair_removal::remove(removal, siblings, &shared.root, Path::new(name), entry),
+        None => removal.remove(&shared.root, Path::new(name), entry.version),
+    };
+    match removed {
+        Ok(true) if shared.has_spent_sidecar(name) => look_again(shared, name),
         Ok(true) => {
             let mut files = shared.lock();
             files.forget(name);

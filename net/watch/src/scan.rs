@@ -8,14 +8,12 @@ use std::path::{Path, PathBuf};
 use crate::files::Shared;
 use crate::patterns::Patterns;
 use crate::removal;
+use crate::siblings::final_name;
 
 /// Entries that one step looks at.
 const STEP_ENTRIES: usize = 256;
 /// So many paths are reported, each once.
 const TOLD_MAX: usize = 1000;
-/// Programs write under such names, and rename the file when it is complete.
-const TEMPORARY_ENDS: [&str; 9] =
-    [".tmp", ".temp", ".part", ".partial", ".filepart", ".crdownload", ".download", ".swp", "~"];
 const SYSTEM_NAMES: [&str; 6] =
     ["lost+found", "System Volume Information", "$RECYCLE.BIN", "Thumbs.db", "desktop.ini", "@eaDir"];
 
@@ -35,14 +33,16 @@ impl Rules {
         self.allow(path, is_folder) && folders.all(|folder| self.allow(folder, true))
     }
 
+    /// Whether it is left out for the dot with which its name begins.
+    pub fn hide(&self, path: &Path) -> bool {
+        !self.has_hidden && path.file_name().unwrap_or_default().as_encoded_bytes().starts_with(b".")
+    }
+
     fn allow(&self, path: &Path, is_folder: bool) -> bool {
         let name = path.file_name().unwrap_or_default().as_encoded_bytes();
-        let ends_with =
-            |end: &&str| name.len() >= end.len() && name[name.len() - end.len()..].eq_ignore_ascii_case(end.as_bytes());
-        let is_temporary =
-            TEMPORARY_ENDS.iter().any(ends_with) || name.starts_with(b"~$") || name.starts_with(b".heliograph-");
+        let is_temporary = final_name(path) != path || name.starts_with(b"~$") || name.starts_with(b".heliograph-");
         (self.is_recursive || !is_folder)
-            && (self.has_hidden || !name.starts_with(b"."))
+            && !self.hide(path)
             && !is_temporary
             && !SYSTEM_NAMES.iter().any(|system| name.eq_ignore_ascii_case(system.as_bytes()))
             && !self.ignored.iter().any(|ignored| ignored == path)
@@ -72,7 +72,11 @@ impl Walk {
         let mut found = Vec::new();
         for _ in 0..STEP_ENTRIES {
             let Some((path, entry)) = self.next(shared) else { break };
-            match entry.metadata() {
+            let metadata = entry.metadata();
+            if let Some(metadata) = metadata.as_ref().ok().filter(|found| found.is_file() && !rules.hide(&path)) {
+                shared.see_sibling(&path, metadata);
+            }
+            match metadata {
                 Ok(metadata) if metadata.is_file() && rules.allow(&path, false) => found.push((path, metadata)),
                 Ok(metadata) if metadata.is_file() => self.on_left_out(shared, rules, &path),
                 Ok(metadata) if metadata.is_dir() && rules.allow(&path, true) => self.add(path),

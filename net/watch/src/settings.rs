@@ -9,6 +9,7 @@ use proto::limits::RECEIVERS_MAX;
 use proto::name::check_receiver;
 
 use crate::error::Error;
+use crate::path_labels::PathLabels;
 
 /// Begin with [`Settings::new`], and change the fields that you need. docs/watching.md explains them by their flags.
 #[derive(Clone, Debug)]
@@ -24,6 +25,10 @@ pub struct Settings {
     pub after_sending: AfterSending,
     /// Labels and content type of every image.
     pub details: Details,
+    /// Makes further labels of each file's path. A file that does not fit is passed over.
+    pub labels_from_path: Option<PathLabels>,
+    /// Each file waits for its [sidecar](client::sidecar), is sent with what that says, and is removed with it.
+    pub sidecars: bool,
     /// Also send the files in subdirectories.
     pub recursive: bool,
     /// Also send what has a name that begins with a dot.
@@ -88,6 +93,8 @@ impl Settings {
             journal,
             after_sending: AfterSending::Keep,
             details: Details::default(),
+            labels_from_path: None,
+            sidecars: false,
             recursive: false,
             hidden: false,
             include: Vec::new(),

@@ -1,1 +1,115 @@
-//! Layouts and sidecars of a receiver.
+//! `helio inbox --layout --sidecar`, and sending such an archive.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::sync::Arc;
+
+use client::{Description, Details, MemorySource, Options, Sender};
+use cluster::Process;
+use serde_json::{Value, json};
+
+use crate::watching::Ground;
+
+fn send(ground: &Ground, receiver: &str, all: impl IntoIterator<Item = Details>) {
+    let sender = Sender::connect(Options::new(ground.0.client_addresses()), "camera").unwrap();
+    let submit = |details: Details| {
+        let source = Arc::new(MemorySource(Arc::new(b"{}".to_vec())));
+        let name = if details.path().is_some() { "" } else { "bare.jpg" };
+        sender.submit_described(source, &Description::new(name, details).unwrap(), &[receiver.to_owned()]).unwrap()
+    };
+    let pending: Vec<_> = all.into_iter().map(submit).collect();
+    pending.into_iter().for_each(|image| drop(image.wait().unwrap()));
+}
+
+fn receive(ground: &Ground, words: &str) -> Vec<Value> {
+    let lines = ground.helio(&format!("inbox {words} --sidecar json --json --wait 0")).ok().stdout;
+    lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+fn labelled(path: &str, value: &str) -> Details {
+    Details::default().with_path(path).unwrap().with_label("k", value).unwrap()
+}
+
+#[test]
+fn archive_gives_the_same_details_again_also_through_a_sealed_pool() {
+    let ground = Ground::lone();
+    ground.helio("register pool --pool --seal").ok();
+    let long = "x".repeat(255);
+    let paths = ["d/a.jpg", "d/a.jpg", "d/a.jpg.json", "d/a.jpg.json.json", "d/a.json", "b.json", "b", ".json", &long];
+    let full = paths.iter().zip(-1..).map(|(path, number)| {
+        let details = labelled(path, &format!("\u{feff}ü\r\n\"{number}")).with_modified_ns(number);
+        details.with_content_type("a/b; c=d").unwrap().with_origin("first@west").unwrap()
+    });
+    send(&ground, "archive", full.chain([Details::default()]));
+    let details_of = |words: &str| {
+        let mut all = Vec::new();
+        for image in receive(&ground, &format!("{words} --layout {{sender}}/{{path}}")) {
+            let origin = image["origin"].as_str().or(image["sender"].as_str());
+            let details = ["name", "relative_path", "modified", "content_type", "labels"].map(|field| &image[field]);
+            all.push(json!([details, origin]).to_string());
+        }
+        all.sort();
+        all
+    };
+    let first = details_of("archive --out one");
+    assert_eq!(first.len(), paths.len() + 1);
+    ground.helio("send one -r --hidden --sidecar json --to pool").ok();
+    assert_eq!(details_of("pool --out two"), first);
+    ground.helio("send two/helio -r --hidden --sidecar json --to archive").ok();
+    assert_eq!(details_of("archive --out three"), first);
+
+    fs::write(ground.path("one/camera/d/a.jpg"), "[]").unwrap();
+    ground.helio("send one/camera/d/a.jpg --sidecar json --to archive").fails(10, "other bytes");
+}
+
+#[test]
+fn no_value_leads_out_of_the_folder_or_replaces_a_file() {
+    let ground = Ground::lone();
+    fs::create_dir_all(ground.path("out/trap")).unwrap();
+    symlink("../in", ground.path("out/link")).unwrap();
+    symlink("../../in/file", ground.path("out/trap/1970-01-01_a.json")).unwrap();
+    let long = "x".repeat(2000);
+    let folders = [
+        ("trap", "trap"),
+        ("..", "_."),
+        ("../in", "_._in"),
+        ("/", "_"),
+        ("", "unknown"),
+        (".heliograph-inbox", "_heliograph-inbox"),
+        ("link", "link~2"),
+        (&long, &long[..255]),
+    ];
+    send(&ground, "archive", folders.map(|(value, _)| labelled("a", value).with_modified_ns(0)));
+    let images = receive(&ground, "archive --out out --layout {label.k}/{date}_{name}");
+    for (at, (value, folder)) in folders.into_iter().enumerate() {
+        let path = format!("out/{folder}/1970-01-01_a{}", if at == 0 { "~1" } else { "" });
+        assert_eq!(images[at]["path"], path);
+        assert_eq!(images[at]["renamed"], !value.is_empty());
+        let sidecar: Value = serde_json::from_slice(&fs::read(ground.path(&(path + ".json"))).unwrap()).unwrap();
+        assert_eq!(sidecar["labels"]["k"], value);
+    }
+    assert_eq!(ground.left("in"), [""; 0]);
+    for layout in ["../{name}", "/{name}", "{name}/", "{verdict}/{name}", "{name", "{sender}"] {
+        assert_eq!(ground.helio(&format!("inbox archive --out out --layout {layout}")).code, 2, "{layout}");
+    }
+}
+
+#[test]
+fn killed_receiver_stores_each_picture_once_with_its_sidecar() {
+    let mut ground = Ground::lone();
+    let count = 60;
+    send(&ground, "archive", (0..count).map(|number| labelled("a.jpg", &number.to_string())));
+    let words = "archive --out in --layout {path}";
+    for files in (1..2 * count).step_by(30) {
+        let mut command = ground.command(&format!("inbox {words} --sidecar json --follow"));
+        let receiver = Process::start(&mut command, &ground.path("watcher.txt")).unwrap();
+        ground.until("more files", |ground| {
+            ground.left("in").iter().filter(|name| name.starts_with('a')).count() >= files
+        });
+        receiver.kill().unwrap();
+    }
+    receive(&ground, words);
+    let left = ground.left("in");
+    assert_eq!(left.len(), 1 + 2 * count, "{left:?}");
+    assert!(left[1..].chunks(2).all(|pair| pair[1] == format!("{}.json", pair[0])), "{left:?}");
+}

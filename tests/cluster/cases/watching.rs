@@ -10,36 +10,47 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use cluster::{Cluster, Problem, Process};
+use cluster::{Cluster, Problem, Process, Setup};
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster_with, register, run};
+use crate::setup::{HELIO, PATIENCE, Ran, cluster_with, register, run, wait_enabled};
 
-struct Ground(Cluster);
+pub struct Ground(pub Cluster);
 
 impl Ground {
     fn new(settings: &[&str]) -> Ground {
-        let ground = Ground(cluster_with(settings));
+        Ground::on(cluster_with(settings))
+    }
+
+    /// With a single node.
+    pub fn lone() -> Ground {
+        let mut cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
+        wait_enabled(&mut cluster, 1);
+        Ground::on(cluster)
+    }
+
+    fn on(cluster: Cluster) -> Ground {
+        let ground = Ground(cluster);
         register(&ground.0, &["archive"]);
         fs::create_dir(ground.path("in")).unwrap();
         ground
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.0.folder().join(name)
     }
 
-    fn command(&self, words: &str) -> std::process::Command {
+    pub fn command(&self, words: &str) -> std::process::Command {
         let mut command = cluster::command(HELIO);
         command.args(words.split_whitespace()).env("HELIO_NODES", self.0.client_addresses().join(","));
         command.env("XDG_CONFIG_HOME", self.path("config")).current_dir(self.0.folder());
         command
     }
 
-    fn helio(&self, words: &str) -> Ran {
+    pub fn helio(&self, words: &str) -> Ran {
         run(self.command(words))
     }
 
-    fn watch(&self, more: &str) -> Process {
+    pub fn watch(&self, more: &str) -> Process {
         let words = format!("send in --watch --to archive --journal journal --settle 100ms --scan-every 200ms {more}");
         // The figures of an earlier watcher must not count.
         let _ = fs::remove_file(self.path("journal/metrics.prom"));
@@ -47,7 +58,7 @@ impl Ground {
     }
 
     /// Writes a file with the time `second`.
-    fn write(&self, name: &str, text: &str, second: u64) {
+    pub fn write(&self, name: &str, text: &str, second: u64) {
         let path = self.path("in").join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         let mut file = File::create(path).unwrap();
@@ -55,16 +66,20 @@ impl Ground {
         file.set_modified(UNIX_EPOCH + Duration::from_secs(second)).unwrap();
     }
 
-    fn said(&self) -> String {
+    pub fn said(&self) -> String {
         fs::read_to_string(self.path("watcher.txt")).unwrap()
     }
 
-    fn until(&mut self, what: &str, is_so: impl Fn(&Ground) -> bool) {
+    pub fn until(&mut self, what: &str, is_so: impl Fn(&Ground) -> bool) {
         let since = Instant::now();
         while !is_so(self) {
             assert!(since.elapsed() < PATIENCE, "waited in vain: {what}\n{}", self.said());
             std::thread::sleep(Duration::from_millis(20));
         }
+    }
+
+    pub fn until_said(&mut self, text: &str) {
+        self.until(text, |ground| ground.said().contains(text));
     }
 
     fn metric(&self, name: &str) -> Option<f64> {
@@ -77,7 +92,7 @@ impl Ground {
             .ok()
     }
 
-    fn until_metric(&mut self, name: &str, value: u32) {
+    pub fn until_metric(&mut self, name: &str, value: u32) {
         self.until(&format!("{name} is {value}"), |ground| ground.metric(name) == Some(value.into()));
     }
 
@@ -100,7 +115,7 @@ impl Ground {
         lines.lines().map(text_of).collect()
     }
 
-    fn left(&self, folder: &str) -> Vec<String> {
+    pub fn left(&self, folder: &str) -> Vec<String> {
         let mut names: Vec<_> = fs::read_dir(self.path(folder))
             .unwrap()
             .map(|entry| entry.unwrap().file_name().display().to_string())
@@ -110,7 +125,7 @@ impl Ground {
     }
 }
 
-fn end(mut watcher: Process) {
+pub fn end(mut watcher: Process) {
     watcher.terminate().unwrap();
     assert_eq!(watcher.wait(PATIENCE).unwrap().and_then(|status| status.code()), Some(0));
 }

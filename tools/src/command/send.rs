@@ -169,7 +169,11 @@ impl Sending<'_, '_> {
             return Err(Failure::new(Cause::Unreachable, "not sent, as the cluster does not answer"));
         }
         let source = image.open(&mut self.writers, |subject, text| self.tally.warn(subject, text))?;
-        let description = image.description(&self.given, |subject, text| self.tally.warn(subject, text))?;
+        if self.arguments.sidecar.is_some() {
+            image.wait_for_sidecar(&mut self.writers)?;
+        }
+        let description =
+            image.description(&self.given, self.arguments, |subject, text| self.tally.warn(subject, text))?;
         Ok(Opened { source, description })
     }
 
@@ -178,6 +182,8 @@ impl Sending<'_, '_> {
         if self.keeps_details.get().is_none() {
             // What the user asked for is sent in any case, so that the cluster says why it cannot keep it.
             let keeps = !self.given.is_empty()
+                || self.arguments.labels_from_path.is_some()
+                || self.arguments.sidecar.is_some()
                 || self.sender.keeps_details(&self.arguments.to).map_err(|error| send_failure(&error))?;
             self.keeps_details.set(Some(keeps));
             if !keeps {

@@ -12,8 +12,7 @@ const NOTHING: [&str; 0] = [];
 
 impl Ground {
     fn of_one_node() -> Ground {
-        let mut ground =
-            Ground(Cluster::start(cluster::nodes::Setup { nodes: 1, ..cluster::nodes::Setup::new(HELIO) }).unwrap());
+        let mut ground = Ground(Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap());
         wait_enabled(&mut ground.0, 1);
         register(&ground.0, &["archive", "other"]);
         ground.write("a.jpg", "one", 1);

@@ -8,9 +8,10 @@ use clap::{Args, ValueEnum};
 use client::limits::RATE_MIN;
 use client::{ClientError, Options, Sender};
 use node::units;
-use watch::Settings;
+use watch::{PathLabels, Settings};
 
 use crate::connect::Nodes;
+use crate::details::SidecarFormat;
 
 /// What `helio send` waits for.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,12 +46,13 @@ Examples:
   helio send pictures --from camera --to gallery
   helio send -r card --label line=3 --to gallery
   helio send /srv/camera -r --watch --remove --to archive,detect
+  helio send /srv/camera -r --to line --labels-from-path '{day}/{serial}_{verdict}.jpg' --sidecar json
   convert cat.png webp:- | helio send - --name cat.webp --to gallery")]
 pub struct SendArguments {
     /// What to send, in this order. A directory stands for its files, sorted by name, without hidden ones; - is standard input.
     #[arg(required = true, value_name = "FILE|DIR|-")]
     pub files: Vec<PathBuf>,
-    /// Receivers.
+    /// Receivers: inboxes or routes.
     #[arg(long, required = true, value_delimiter = ',', value_name = "NAME,...")]
     pub to: Vec<String>,
     /// Name of the sender, as receivers see it [default: that of your key, else `helio`]
@@ -78,6 +80,14 @@ pub struct SendArguments {
     /// A label for every image; may be given up to 32 times.
     #[arg(long = "label", value_name = "KEY=VALUE")]
     pub labels: Vec<String>,
+    /// Make labels of the end of each path, as with '{day}/{serial}_{verdict}.jpg'. * and ? match without making a label, and
+    /// {verdict:pass|fail} allows only these values. A file that does not fit is reported, and not sent.
+    #[arg(long, value_name = "PATTERN")]
+    pub labels_from_path: Option<PathLabels>,
+    /// Take the labels of a.jpg from a.jpg.json or a.json, or all details if `helio inbox` wrote that file. A picture is sent only
+    /// with its whole sidecar, and --remove removes both.
+    #[arg(long, value_enum, ignore_case = true, value_name = "FORMAT", conflicts_with = "name")]
+    pub sidecar: Option<SidecarFormat>,
     /// Content type of every image [default: by the extension of its name]
     #[arg(long, value_name = "TYPE")]
     pub content_type: Option<String>,

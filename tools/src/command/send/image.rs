@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use client::file_name::{printable, printable_path};
-use client::{Description, Details, FileSource, ImageSource, MemorySource, SendError};
+use client::{Description, Details, FileSource, ImageSource, MemorySource, SendError, sidecar};
 use serde_json::Value;
 
+use super::arguments::SendArguments;
 use super::writing::{Stamp, Writers, Written};
 use crate::exit::{Cause, Failure, send_failure};
 
@@ -103,19 +104,45 @@ impl Image {
         Ok(Arc::new(FileSource::open(path).map_err(failed)?))
     }
 
+    /// Waits briefly for a sidecar that is being written. `description` reports one that is missing or unreadable.
+    pub fn wait_for_sidecar(&self, writers: &mut Writers) -> Result<(), Failure> {
+        let Some(path) = self.subject.path.as_deref().and_then(sidecar::find) else { return Ok(()) };
+        match path.metadata().and_then(|found| writers.wait_for(&path, Stamp::of(&found)?)) {
+            Ok(Written::Changing) => {
+                Err(Failure::new(Cause::File, "its sidecar keeps changing; send it when that is complete"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Whether its file was written to since `open`.
     pub fn has_changed(&self) -> bool {
         matches!(&self.origin, Origin::File(path, stamp) if matches!(stamp.newer(path), Ok(Some(_))))
     }
 
-    /// Its name and path, its time and content type, and what the user has `given` for all images.
-    pub fn description(&self, given: &Details, warn: impl Fn(&Subject, &str)) -> Result<Description, Failure> {
+    /// Its name and path, its time and content type, what the user has `given` for all images, and what its path and sidecar say.
+    pub fn description(
+        &self,
+        given: &Details,
+        arguments: &SendArguments,
+        warn: impl Fn(&Subject, &str),
+    ) -> Result<Description, Failure> {
         let modified = match &self.origin {
             Origin::File(_, stamp) => Some(stamp.modified),
             Origin::Memory(_) => None,
         };
         let warn = |text: &str| warn(&self.subject, text);
-        watch::describe(&self.subject.name, self.relative_path.as_deref(), modified, given, warn)
-            .map_err(|error| Failure::new(Cause::Usage, error))
+        let unfit = |error| Failure::new(Cause::File, error);
+        let path = self.relative_path.as_deref();
+        let mut given = given.clone();
+        if let Some(pattern) = &arguments.labels_from_path {
+            given = pattern.add_to(given, path.unwrap_or(&self.subject.name)).map_err(unfit)?;
+        }
+        let described = watch::describe(&self.subject.name, path, modified, &given, warn)
+            .map_err(|error| Failure::new(Cause::Usage, error))?;
+        match self.subject.path.as_ref().filter(|_| arguments.sidecar.is_some()) {
+            Some(file) => watch::add_sidecar(&described, &given, file).map_err(unfit),
+            None => Ok(described),
+        }
     }
 }

@@ -3,7 +3,7 @@
 //! Paths are those that `cp -r` would make in a new directory. A file has its name. A directory that is the only argument stands for
 //! its contents; beside other arguments it keeps its name, unless it is written as `DIR/.`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::fs::{self, DirEntry};
 use std::io::{self, IsTerminal, Read};
@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use client::file_name::{file_hint, name_as_text, printable, printable_path, safe_name};
+use client::sidecar;
 use proto::limits::IMAGE_BYTES_MAX;
 use watch::Patterns;
 
@@ -36,6 +37,9 @@ pub fn choose(arguments: &SendArguments) -> Result<Vec<Choice>, Failure> {
     let mut chosen = Vec::new();
     for path in &arguments.files {
         if path.as_os_str() == STDIN {
+            if arguments.sidecar.is_some() {
+                return Err(Failure::new(Cause::Usage, "standard input has no sidecar; give its labels with --label"));
+            }
             let subject = Subject { name: "standard input".to_owned(), path: None, is_name_clear: true };
             chosen.push(read_stdin().map_err(|failure| (subject, failure)));
         } else if path.is_dir() {
@@ -46,6 +50,9 @@ pub fn choose(arguments: &SendArguments) -> Result<Vec<Choice>, Failure> {
         } else {
             chosen.push(choose_file(path, "", ""));
         }
+    }
+    if arguments.sidecar.is_some() {
+        leave_out_sidecars(&mut chosen)?;
     }
     for pattern in unmatched {
         note!("helio: {pattern} matches nothing in any directory that you named");
@@ -67,6 +74,27 @@ pub fn choose(arguments: &SendArguments) -> Result<Vec<Choice>, Failure> {
         tell_renaming(image, arguments.name.is_some());
     }
     Ok(chosen)
+}
+
+/// Also those that the user named, as `*` does. Reports each that belongs to none of the pictures.
+fn leave_out_sidecars(chosen: &mut Vec<Choice>) -> Result<(), Failure> {
+    let is_sidecar = |path: &Path| sidecar::is_sidecar(path) && path.is_file();
+    let sidecars: Vec<_> = chosen.extract_if(.., |choice| path_of(choice).is_some_and(is_sidecar)).collect();
+    // A filesystem that ignores case finds A.JSON as A.json.
+    let stems: BTreeSet<_> =
+        chosen.iter().filter_map(path_of).filter_map(sidecar::find).map(|path| path.with_extension("")).collect();
+    for path in sidecars.iter().filter_map(path_of).filter(|path| !stems.contains(&path.with_extension(""))) {
+        note!("helio: {}: left out: it is a sidecar without a picture", printable_path(path));
+    }
+    if chosen.is_empty() {
+        return Err(file_failure("there are only sidecars: name their pictures, or leave out --sidecar"));
+    }
+    Ok(())
+}
+
+fn path_of(choice: &Choice) -> Option<&Path> {
+    let (Ok(Image { subject, .. }) | Err((subject, _))) = choice;
+    subject.path.as_deref()
 }
 
 /// Entries of a directory that are not sent.
@@ -115,6 +143,10 @@ impl Walk<'_> {
         let mut folders = Vec::new();
         for entry in entries {
             let path = entry.path();
+            // An archive's own files are no images, even with --hidden.
+            if self.arguments.sidecar.is_some() && entry.file_name().as_encoded_bytes().starts_with(b".heliograph-") {
+                continue;
+            }
             let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
             if !self.patterns.allow(&Path::new(inner).join(entry.file_name()), is_folder) {
                 *self.left_out.entry(LeftOut::Unwanted).or_default() += 1;

@@ -63,6 +63,8 @@ fn settings_of(arguments: &SendArguments, given: Details) -> Result<Settings, Fa
         None => AfterSending::Keep,
     };
     settings.details = given;
+    settings.labels_from_path = arguments.labels_from_path.clone();
+    settings.sidecars = arguments.sidecar.is_some();
     settings.recursive = arguments.recursive;
     settings.hidden = arguments.hidden;
     settings.include = arguments.include.clone();

@@ -1,0 +1,53 @@
+//! Removes a picture with its sidecar.
+//!
+//! The sidecar goes first. A kill in between then leaves a picture that the journal knows as sent, and never a sidecar that the
+//! next picture of that name could take for its own.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use client::sidecar;
+use proto::checksum::crc64;
+
+use crate::journal::Entry;
+use crate::removal::{Removal, names_for};
+use crate::siblings::{Siblings, is_same_name};
+use crate::sidecar::Reading;
+use crate::stamp::Stamp;
+
+/// Pictures that share a sidecar take turns, or each would leave it to the other.
+static LOCKS: [Mutex<()>; 64] = [const { Mutex::new(()) }; 64];
+
+/// As `Removal::remove`. A shared sidecar goes with the last of its pictures.
+pub fn remove(removal: &Removal, siblings: &Siblings, root: &Path, name: &Path, entry: &Entry) -> io::Result<bool> {
+    let picture = root.join(name);
+    let Some(path) = sidecar::find(&picture) else { return removal.remove(root, name, entry.version) };
+    let lock = &LOCKS[crc64(path.as_os_str().as_encoded_bytes()) as usize % LOCKS.len()];
+    let _lock = lock.lock().unwrap_or_else(PoisonError::into_inner);
+    let (metadata, version) =
+        match picture.symlink_metadata().and_then(|found| Ok((found, Reading::new(&path)?.version))) {
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => return Ok(false),
+            found => found?,
+        };
+    if Stamp::of(&metadata) != entry.version.stamp {
+        return Ok(false);
+    }
+    if !entry.has_sidecar(Some(version)) {
+        return Err(io::Error::other(
+            "its sidecar has changed since, or was not sent with it; to send both again, touch the picture or add \
+             --resend-unproven",
+        ));
+    }
+    if siblings.pictures_of(&path)?.iter().any(|other| !is_same_name(other, &picture)) {
+        return removal.remove(root, name, entry.version);
+    }
+    let extension = path.extension().unwrap_or_default();
+    let is_added = path.file_stem() == name.file_name();
+    let beside =
+        |name: &Path| if is_added { name.with_added_extension(extension) } else { name.with_extension(extension) };
+    let is_free = |name: &PathBuf| !removal.has(name) && !removal.has(&beside(name));
+    let target = names_for(name, &metadata).find(is_free).ok_or(ErrorKind::AlreadyExists)?;
+    Ok(removal.remove_as(root, &beside(name), version, &beside(&target))?
+        && removal.remove_as(root, name, entry.version, &target)?)
+}

@@ -1,0 +1,92 @@
+//! Reads the sidecar of a file, and adds what it says to the file's description.
+
+use std::fmt::Display;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use client::file_name::printable_path;
+use client::sidecar::{self, BYTES_MAX, Sidecar, merge_label};
+use client::{Description, Details};
+use proto::checksum::crc64;
+use proto::ids::Fingerprint;
+
+use crate::error::LabelError;
+use crate::opened::Opened;
+use crate::stamp::Version;
+
+/// A sidecar as it was at one moment.
+pub struct Reading {
+    pub path: PathBuf,
+    pub opened: Opened,
+    /// Of the very bytes that become labels.
+    pub version: Version,
+    bytes: Vec<u8>,
+}
+
+/// Adds the sidecar of `file` to what [`describe`](crate::describe) has made of the details `given`. A camera's sidecar adds
+/// labels. An archive's replaces all that was not given, if it is for this file's bytes. Links are followed.
+pub fn add_sidecar(described: &Description, given: &Details, file: &Path) -> Result<Description, LabelError> {
+    let path = locate(file)?;
+    let reading = path.canonicalize().and_then(|real| Reading::new(&real)).map_err(|error| unusable(&path, error))?;
+    reading.add_to(described, given, || Opened::new(&file.canonicalize()?)?.version())
+}
+
+impl Reading {
+    /// Of one that is too large, it reads only enough to show that.
+    pub fn new(path: &Path) -> io::Result<Reading> {
+        if path.is_symlink() {
+            return Err(io::Error::other("it is a symbolic link; put the file itself there"));
+        }
+        let opened = Opened::new(path)?;
+        let stamp = opened.stamp();
+        let mut bytes = vec![0; stamp.bytes.min(BYTES_MAX + 1) as usize];
+        opened.file.read_exact_at(&mut bytes, 0)?;
+        if opened.has_changed()? {
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it is still being written"));
+        }
+        Ok(Reading { path: path.to_owned(), opened, version: Version { stamp, checksum: crc64(&bytes) }, bytes })
+    }
+
+    /// See `add_sidecar`.
+    pub fn add_to(
+        &self,
+        described: &Description,
+        given: &Details,
+        picture: impl FnOnce() -> io::Result<Version>,
+    ) -> Result<Description, LabelError> {
+        let sidecar = Sidecar::read(&self.bytes[..]).map_err(|error| unusable(&self.path, error))?;
+        let (base, more) = match sidecar.content() {
+            None => (described, sidecar.description().details()),
+            Some(content) => {
+                let found = picture().map_err(|error| LabelError(format!("cannot be read: {error}")))?;
+                if content != (Fingerprint { length: found.stamp.bytes, checksum: found.checksum }) {
+                    return Err(unusable(
+                        &self.path,
+                        "it was written for other bytes; restore the picture, or send it without --sidecar",
+                    ));
+                }
+                (sidecar.description(), given)
+            }
+        };
+        more.labels()
+            .try_fold(base.details().clone(), |details, (key, value)| merge_label(details, key, value))
+            .and_then(|details| more.content_type().into_iter().try_fold(details, Details::with_content_type))
+            .and_then(|details| Description::new(base.name(), details))
+            .map_err(|error| unusable(&self.path, format!("together with --label and --labels-from-path, {error}")))
+    }
+}
+
+pub fn locate(picture: &Path) -> Result<PathBuf, LabelError> {
+    sidecar::find(picture).ok_or_else(|| {
+        LabelError(format!("its sidecar is missing; write {}.json, if only with {{}} in it", name_of(picture)))
+    })
+}
+
+pub fn unusable(sidecar: &Path, why: impl Display) -> LabelError {
+    LabelError(format!("its sidecar {} cannot be used: {why}", name_of(sidecar)))
+}
+
+fn name_of(path: &Path) -> String {
+    printable_path(path.file_name().unwrap_or_default().as_ref())
+}
