@@ -100,3 +100,9 @@ groups:
           + increase(heliograph_inbox_dropped_total[15m])) > 0
         annotations:
           summary: Images of {{ $labels.inbox }} were deleted without being received.
+      - alert: HeliographSenderSilent
+        # After a week the sender counts as retired. For those that pause at night, narrow it: {sender=~"camera-.*"}.
+        expr: (time() - max by (route, sender) (heliograph_route_sender_last_seconds) > 3600) < 7 * 86400
+        for: 5m
+        annotations:
+          summary: The route {{ $labels.route }} has accepted nothing from {{ $labels.sender }} for an hour. Check that sender's log.

@@ -61,7 +61,7 @@ Exit codes:
    0  done; for `send`: all images accepted
    1  failed in a way that has no code of its own
    2  wrong command line or configuration
-   3  refused: unknown receiver, image too large, wrong cluster, another receiver took over, --yes is missing
+   3  refused: unknown receiver, no rule matches, image too large, wrong cluster, another receiver took over, --yes is missing
    4  no node reachable, or no majority
    5  data directory in use, damaged, or not of this node
    6  port taken

@@ -33,6 +33,7 @@ mod logging;
 mod moment;
 mod new_file;
 mod picture;
+mod routes;
 mod secret_file;
 mod signals;
 mod survey;
@@ -86,6 +87,9 @@ enum Command {
     Register(command::register::RegisterArguments),
     /// List the registered names, and how many images wait for each
     List(command::list::ListArguments),
+    /// Let rules choose the inboxes for what is sent to a name
+    #[command(subcommand)]
+    Route(command::route::RouteCommand),
     /// Make keys, so that only those who have one can use a cluster
     #[command(subcommand)]
     Keys(command::keys::KeysCommand),
@@ -180,6 +184,7 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Erase(arguments) => command::erase::run(&arguments),
         Command::List(arguments) => command::list::run(&arguments),
         Command::Cluster(which) => command::cluster::run(&which),
+        Command::Route(which) => command::route::run(&which),
         Command::Keys(which) => command::keys::run(&which),
         Command::Link(which) => command::link::run(&which),
         Command::Unregister(arguments) => command::drop::run_unregister(&arguments),

@@ -1,1 +1,250 @@
-//! Routes, by the command.
+//! Routes on the command line. What keys may do with them is in `tests/cluster/keys/routes.rs`.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::thread;
+
+use client::{MemorySource, Routing, Sender};
+use cluster::address::free_ports;
+use cluster::{Cluster, Problem, Setup};
+use serde_json::{Value, json};
+
+use crate::setup::{HELIO, PATIENCE, Ran, names, run, wait_enabled};
+
+/// A cluster with the inboxes `archive`, `gallery` and `review`, and the files `a.jpg`, `b.png` and `c.jpg`.
+struct Site(Cluster);
+
+impl Site {
+    fn new(nodes: u64) -> Site {
+        let mut cluster = Cluster::start(Setup { nodes, ..Setup::new(HELIO) }).unwrap();
+        (1..=nodes).for_each(|number| wait_enabled(&mut cluster, number));
+        for name in ["a.jpg", "b.png", "c.jpg"] {
+            fs::write(cluster.folder().join(name), name).unwrap();
+        }
+        let site = Site(cluster);
+        site.helio("register archive gallery review").ok();
+        site
+    }
+
+    fn helio(&self, words: &str) -> Ran {
+        helio(&self.0, words)
+    }
+
+    /// The command succeeds, and prints `part`.
+    fn hears(&self, words: &str, part: &str) {
+        let ran = self.helio(words).ok();
+        assert!(ran.stdout.contains(part) || ran.stderr.contains(part), "{words}: {ran:?}");
+    }
+
+    fn hears_soon(&mut self, words: &str, part: &str) {
+        let check = |cluster: &mut Cluster| match helio(cluster, words) {
+            ran if ran.stdout.contains(part) => Ok(()),
+            ran => Err(Problem(format!("{ran:?}"))),
+        };
+        self.0.wait_for(part, PATIENCE, check).unwrap();
+    }
+
+    fn json(&self, words: &str) -> Value {
+        serde_json::from_str(&self.helio(&format!("{words} --json")).ok().stdout).unwrap()
+    }
+
+    /// The names of the images that `helio find` finds.
+    fn finds(&self, words: &str) -> Vec<String> {
+        let name = |line| serde_json::from_str::<Value>(line).unwrap()["name"].as_str().unwrap().to_owned();
+        self.helio(&format!("find {words} --json")).ok().stdout.lines().map(name).collect()
+    }
+}
+
+fn helio(cluster: &Cluster, words: &str) -> Ran {
+    let mut command = cluster::command(HELIO);
+    command.args(words.split(' ')).current_dir(cluster.folder()).env("XDG_STATE_HOME", cluster.folder());
+    command.env("HELIO_NODES", cluster.client_addresses().join(","));
+    run(command)
+}
+
+#[test]
+fn take_over_keeps_the_order_of_a_running_sender() {
+    let site = Site::new(3);
+    let sender = Sender::connect(site.0.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let mut sent = Vec::new();
+    let mut send_some = || {
+        let batch: Vec<String> = (sent.len()..sent.len() + 8).map(|number| number.to_string()).collect();
+        let submit = |name: &String| {
+            let source = Arc::new(MemorySource(name.clone().into_bytes().into()));
+            sender.submit(source, name, &names(&["gallery"])).unwrap()
+        };
+        for pending in batch.iter().map(submit).collect::<Vec<_>>() {
+            pending.wait().unwrap();
+        }
+        sent.extend(batch);
+    };
+    send_some();
+    thread::scope(|scope| {
+        let change = scope.spawn(|| site.hears("route add gallery --to gallery,archive", "still gets every image"));
+        (0..500).take_while(|_| !change.is_finished()).for_each(|_| send_some());
+    });
+    send_some();
+    let routed = site.finds("archive");
+    site.hears("route remove gallery --all", "gets every image again");
+    send_some();
+    assert_eq!(site.finds("gallery"), sent);
+    assert_eq!(site.finds("archive"), routed);
+    assert!(routed.len() >= 8 && sent[8..sent.len() - 8].ends_with(&routed), "{routed:?}");
+    let received = cluster::receive(site.0.options(Routing::Any, PATIENCE), "archive", routed.len(), PATIENCE).unwrap();
+    assert!(received.iter().zip(&routed).all(|(image, name)| image.bytes == name.as_bytes()));
+}
+
+#[test]
+fn refused_image_is_accepted_once_under_its_key_and_counts_survive_a_restart() {
+    let mut site = Site::new(1);
+    let send = "send a.jpg b.png c.jpg --from camera --to line --idempotency-key k";
+    site.hears("route add line --path *.JPG --to archive,gallery", "are refused");
+    site.helio("route test line b.png").fails(3, "--default");
+    let refused = site.helio(send);
+    assert!(refused.code == 3 && refused.stderr.contains("no rule"), "{refused:?}");
+    site.helio("route add line --default --to review").ok();
+    site.helio(send).ok();
+    site.helio("route add line --label note=\"a\\\nb --to review").ok();
+    site.helio("route add line --replace 1 --content-type image/jpeg --to review").ok();
+    let before = site.json("route list");
+
+    site.0.kill(1).unwrap();
+    let own = [&site.0.address(1).client, &site.0.address(1).peer].map(|text| text.parse::<SocketAddr>().unwrap());
+    let mut free = free_ports(own[0].ip(), 3).unwrap().into_iter().map(|port| SocketAddr::new(own[0].ip(), port));
+    let http = free.find(|address| !own.contains(address)).unwrap();
+    site.0.start_node_with(1, &["--http", &http.to_string()]).unwrap();
+    site.0.wait_ready(PATIENCE).unwrap();
+    site.helio(send).ok();
+    assert_eq!(site.json("route list line"), before);
+    assert_eq!(site.finds("archive"), ["a.jpg", "c.jpg"]);
+    assert_eq!(site.finds("review"), ["b.png"]);
+
+    let page = String::from_utf8(cluster::http::ask(http, "GET /metrics", &[], b"").unwrap().body).unwrap();
+    let last = before["senders"][0]["last_ms"].as_u64().unwrap() / 1000;
+    for line in [
+        r#"matched_total{route="line",rule="1"} 2"#,
+        r#"matched_total{route="line",rule="default"} 1"#,
+        r#"rule{route="line",rule="2",matches="note=\"\\\"a\\\\\\nb\"",to="review"} 1"#,
+        r#"sender_images_total{route="line",sender="camera"} 3"#,
+        &format!(r#"sender_last_seconds{{route="line",sender="camera"}} {last}"#),
+    ] {
+        assert!(page.contains(&format!("heliograph_route_{line}\n")), "{line} in {page}");
+    }
+}
+
+#[test]
+fn bytes_are_not_stored_again_for_each_target() {
+    let site = Site::new(1);
+    let targets: Vec<String> = (0..20).map(|number| format!("inbox-{number}")).collect();
+    site.helio(&format!("register {}", targets.join(" "))).ok();
+    site.helio(&format!("route add line --to {}", targets.join(","))).ok();
+    site.helio("route add line --from helio --to inbox-7").ok();
+    site.helio("send a.jpg --to line,inbox-7").ok();
+    site.hears("list", "20 images waiting");
+    let stored: Vec<u64> = site.0.status(1).unwrap().cores.iter().map(|core| core.images).collect();
+    assert_eq!(stored.iter().max(), Some(&1), "{stored:?}");
+}
+
+#[test]
+fn changes_say_what_they_mean_and_mistakes_change_nothing() {
+    let site = Site::new(1);
+    site.helio("route add line --sender cam* --label verdict=fail --to review,archive").ok();
+    site.hears("route add line --from cam* --label verdict=fail --to archive,review", "rule 1: from cam*");
+    site.helio("route add line --origin scanner --modified-since 2020-01-01 --to gallery").ok();
+    site.helio("send a.jpg --from scanner --to line").ok();
+    let before = site.json("route list");
+    for (words, code, part) in [
+        ("add line --to nobody", 3, "register"),
+        ("add other --to line", 3, "is a route"),
+        ("add line --to review,review", 2, "twice"),
+        ("add line --to review --path a?.jpg", 2, "only wildcard"),
+        ("add line --to review --from cam[12]", 2, "only wildcard"),
+        ("add line --to review --path *.jpg,*.png", 2, "not a list"),
+        ("add line --to review --path /srv/*", 2, "relative"),
+        ("add line --to review --content-type jpeg", 2, "image/jpeg"),
+        ("add line --to review --modified-since 08:00", 2, "as a date"),
+        ("add line --to review --default --label a=b", 2, "--default"),
+        ("add other --to review --replace 1", 3, "no rule 1"),
+        ("remove line", 2, "--all"),
+        ("remove line 1 9 --yes", 3, "no rule 9"),
+        ("remove line 2", 3, "scanner sent to it"),
+        ("remove line --all", 3, "refuse every image"),
+        ("list gallery", 3, "no route"),
+        ("test line --from scanner --modified 2019-01-01", 3, "refused"),
+    ] {
+        let ran = site.helio(&format!("route {words}"));
+        assert!(ran.code == code && ran.stderr.contains(part), "{words}: {ran:?}");
+    }
+    assert_eq!(site.json("route list"), before);
+    let tried = site.json("route test line x/a.jpg --from cam1 --origin scanner --label verdict=fail");
+    assert_eq!([&tried["rules"], &tried["to"]], [&json!([1, 2]), &json!(["archive", "review", "gallery"])]);
+    site.hears("route remove line 2 --yes", "removed rule 2: origin scanner");
+
+    site.hears("route add gallery --path *.png --to review", "gets only the images that match no rule");
+    site.hears("route add gallery --to archive", "NO new images. `helio route add gallery --to gallery`");
+    site.hears("route add gallery --to gallery", "still gets every image");
+    site.hears("route add line --to gallery", "not through the route");
+    site.helio("route remove gallery 1 2 --default").ok();
+    site.helio("route remove gallery 3").fails(3, "--yes");
+}
+
+#[test]
+fn other_commands_tell_a_route_from_an_inbox_and_spare_its_targets() {
+    let site = Site::new(1);
+    site.helio("route add line --to archive").ok();
+    site.helio("send a.jpg b.png --from camera --to line,gallery").ok();
+    site.hears("list line", "line is a route");
+    for words in [
+        "peek line",
+        "find line",
+        "where line 1",
+        "drop line 1 --yes",
+        "retry line --all",
+        "register line",
+        "register line --retain-for 1d",
+        "unregister line",
+        "replay line --to review",
+        "replay archive --to line --dry-run",
+        "inbox line --out got --wait 0",
+        "work line -- true",
+    ] {
+        site.helio(words).fails(3, "is a route");
+    }
+    site.helio("unregister gallery archive --yes").fails(3, "sends to 'archive'");
+    site.hears("list", "4 images waiting");
+
+    for kind in ["IMAGE/PNG", "*/jpeg", "image/png"] {
+        site.helio(&format!("replay archive --content-type {kind} --to review --idempotency-key k")).ok();
+    }
+    assert_eq!(site.finds("review --origin camera"), ["b.png", "a.jpg"]);
+    assert_eq!(site.finds("archive --origin camera --content-type image/p*"), ["b.png"]);
+    for words in ["peek review", "find review", "where review 1"] {
+        site.hears(words, "helio (origin camera)");
+    }
+}
+
+#[test]
+fn route_sends_over_a_link_to_a_route_where_an_unmatched_image_waits_for_its_rule() {
+    let mut west = Site::new(1);
+    let mut east = Site::new(1);
+    west.helio(&format!("link add east {}", east.0.address(1).client)).ok();
+    east.helio(&format!("link add west {}", west.0.address(1).client)).ok();
+    east.helio("register gallery@west").ok();
+    east.helio("route add line --from *@west --path *.jpg --to archive,gallery@west").ok();
+    west.helio("route add out --to line@east").fails(3, "helio register line@east");
+    west.helio("register line@east").ok();
+    west.helio("route add out --to line@east,archive").ok();
+    west.helio("link remove east").fails(3, "route");
+    west.helio("send a.jpg b.png c.jpg --from camera --to out").ok();
+    west.hears_soon("link list", "no rule");
+    assert_eq!(east.finds("archive"), ["a.jpg"]);
+    east.helio("route add line --default --to archive").ok();
+    east.hears_soon("peek archive", "c.jpg");
+    for site in [&west, &east] {
+        assert_eq!(site.finds("archive"), ["a.jpg", "b.png", "c.jpg"]);
+    }
+    east.hears("route list", "camera@west");
+    east.hears("link list", "nothing waits");
+    assert!(west.finds("gallery").is_empty(), "an image crosses one link at most");
+}

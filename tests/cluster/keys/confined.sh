@@ -28,6 +28,8 @@ helio keys client camera
 helio register gallery
 helio register vault --seal --seal-key vault.key
 helio register detect --pool
+helio route add line --to detect
+helio route test line cat.png
 helio link list
 helio cluster list
 helio list
@@ -35,7 +37,7 @@ helio list
 mkdir card copies
 cp "$TOOLS/images/chelsea.png" cat.png
 helio thumbnail 64 <cat.png >small.jpg
-helio send card --watch --settle 100ms --move-to sent --to detect & running="$running $!"
+helio send card --watch --settle 100ms --move-to sent --to line & running="$running $!"
 cp -p cat.png card
 await test -e sent/cat.png
 helio work detect --result-to gallery -- sh -c 'ls -l / | sort >/dev/null && timeout 60 cp -p "$@" seen.png && cat seen.png' sh {}
@@ -59,6 +61,8 @@ has_mode 640 found/*cat.png
 XDG_STATE_HOME="$PWD/state" helio replay detect --to detect
 helio where detect 1
 helio erase detect 1 --yes
+helio route list
+helio route remove line --all --yes
 helio unregister detect --yes
 await helio status
 await grep -q sign-in console.log

@@ -20,6 +20,7 @@ mod restricted;
 mod revocation;
 mod rights;
 mod rotation;
+mod routes;
 mod signing_in;
 
 use std::process::ExitCode;
@@ -32,11 +33,12 @@ fn main() -> ExitCode {
     let is_full = arguments.iter().any(|argument| argument == "--full");
     let only = arguments.iter().position(|argument| argument == "--only").and_then(|at| arguments.get(at + 1));
     type Part = fn(bool) -> Result<String, Problem>;
-    let parts: [(&str, Part, bool); 13] = [
+    let parts: [(&str, Part, bool); 14] = [
         ("admission", admission::run, false),
         ("rights", rights::run, false),
         ("restricted", restricted::run, false),
         ("history", history::run, false),
+        ("routes", routes::run, false),
         ("signing_in", signing_in::run, false),
         ("outages", outages::run, false),
         ("confined", confined::run, false),

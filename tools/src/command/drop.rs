@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 
 use clap::{Args, ValueEnum};
-use client::{Client, ClientError, Fate, InboxHistory, Query};
+use client::{Client, ClientError, Fate, InboxHistory, Query, RouteStatus};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish};
 use proto::error::Refusal;
 use proto::ids::InboxSeq;
@@ -14,6 +14,7 @@ use super::tightening::need_consent;
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::history::{self, Search};
+use crate::routes;
 use crate::table::counted;
 
 /// Images that are deleted between two moves of the progress bar.
@@ -22,7 +23,7 @@ const STEP_IMAGES: usize = 16_384;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 If images wait for a name, the command fails without --yes. With --yes it deletes them; other receivers of the same images \
-still get them. A connected receiver is told that its name is gone.
+still get them. A connected receiver is told that its name is gone. An inbox to which a route sends cannot be removed.
 
 The received images that it retains are deleted. If it has a retention of its own, the command asks first; a script needs --yes.
 
@@ -91,7 +92,7 @@ pub enum Only {
 pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
     let name = &arguments.name;
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
-    let inbox = client.inbox(name)?;
+    let inbox = routes::need_inbox(&mut client, name)?;
     let history = history::of_inbox(&mut client, name)?;
     let ending = history.as_ref().filter(|_| arguments.only != Some(Only::Waiting));
     if inbox.pool.is_some() {
@@ -245,6 +246,7 @@ fn drop_one(client: &mut Client, arguments: &DropArguments, pool: &InboxStatus) 
 /// Removes names, one after the other.
 pub fn run_unregister(arguments: &UnregisterArguments) -> Result<(), Failure> {
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    check_routes(&mut client, &arguments.names)?;
     for name in &arguments.names {
         let inbox = client.inbox(name)?;
         let history = history::of_inbox(&mut client, name)?.unwrap_or_default();
@@ -271,6 +273,25 @@ pub fn run_unregister(arguments: &UnregisterArguments) -> Result<(), Failure> {
         } else {
             say!("{name}: unregistered, {} deleted", amount(dropped.images, dropped.bytes));
             note_retained(name, retained);
+        }
+    }
+    Ok(())
+}
+
+/// The cluster would refuse a route or its target, too, but only after the names before it are gone.
+fn check_routes(client: &mut Client, names: &[String]) -> Result<(), Failure> {
+    let obstacle = |status: &RouteStatus| {
+        let route = &status.route.name;
+        if !status.has_inbox && names.contains(route) {
+            return Some(format!("'{route}' is a route, not an inbox: `helio route remove {route} --all` removes it"));
+        }
+        let target = status.route.targets().find(|target| names.iter().any(|name| name == target))?;
+        Some(format!("the route '{route}' sends to '{target}': change it first; see `helio route list {route}`"))
+    };
+    for listed in client.routes()?.iter().filter(|status| obstacle(status).is_some()) {
+        // The list may lack the latest change.
+        if let Some(text) = client.route(&listed.route.name)?.as_ref().and_then(obstacle) {
+            return Err(Failure::new(Cause::Refused, text));
         }
     }
     Ok(())

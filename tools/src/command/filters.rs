@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
-use client::{Client, ClientError, Fate, Query};
+use client::{Client, ClientError, Details, Fate, Query};
 use proto::limits::PATH_BYTES_MAX;
 use proto::name::{check_inner_name, check_name};
 use serde::Serialize;
@@ -32,7 +32,7 @@ pub struct Filters {
     /// Sent or replayed under this name.
     #[arg(long, value_name = "NAME", value_parser = parse_sender)]
     sender: Option<String>,
-    /// First sent under this name, whoever has replayed it since.
+    /// First sent under this name, whoever has replayed it or made a result of it since.
     #[arg(long, value_name = "NAME")]
     origin: Option<String>,
     /// A part of its path, or a pattern with * for the whole path or file name. Case does not count.
@@ -41,6 +41,10 @@ pub struct Filters {
     /// It has this label; may be given several times.
     #[arg(long = "label", value_name = "KEY=VALUE")]
     labels: Vec<String>,
+    /// It has this content type; * stands for any text: image/png, 'image/*'.
+    #[arg(long, value_name = "PATTERN", value_parser = parse_content_type)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content_type: Option<String>,
     /// It is in one of these states.
     #[arg(long, value_name = "STATE,...", value_delimiter = ',')]
     state: Vec<State>,
@@ -80,6 +84,7 @@ impl Filters {
         if query.path.len() > PATH_BYTES_MAX {
             return Err(Failure::new(Cause::Usage, format!("--path: a path has at most {PATH_BYTES_MAX} bytes")));
         }
+        query.content_type = self.content_type.clone().unwrap_or_default();
         query.details = details::of_labels(&self.labels)?;
         if let Some(origin) = &self.origin {
             let invalid = |error| Failure::new(Cause::Usage, format!("--origin {origin}: {error}"));
@@ -117,11 +122,12 @@ pub fn explain(client: &mut Client, query: &Query) -> Result<(), Failure> {
         explain_reach(client, query)?;
     }
     let needs_details = !query.path.is_empty()
+        || !query.content_type.is_empty()
         || query.details.labels().next().is_some()
         || query.modified_since_ms.or(query.modified_until_ms).is_some();
     if needs_details && client.seals(std::slice::from_ref(name))?.iter().any(|seal| !seal.is_empty()) {
         note!(
-            "{name}: sealing hides paths, labels and file times. Find sealed images with --since, --until and --sender."
+            "{name}: sealing hides paths, labels, types and file times. Find sealed images with --since, --until and --sender."
         );
     }
     Ok(())
@@ -150,7 +156,8 @@ fn explain_reach(client: &mut Client, query: &Query) -> Result<(), Failure> {
     Ok(())
 }
 
-fn range(prefix: &str, since: Option<&str>, until: Option<&str>) -> Result<(Option<i64>, Option<i64>), Failure> {
+/// The times of the flags `since` and `until` with this prefix.
+pub fn range(prefix: &str, since: Option<&str>, until: Option<&str>) -> Result<(Option<i64>, Option<i64>), Failure> {
     let read = |flag: &str, text: &str| {
         let ms = when::now().and_then(|now| when::parse(text, &now));
         ms.map_err(|error| Failure::new(Cause::Usage, format!("{prefix}{flag} '{text}': {error}")))
@@ -167,7 +174,17 @@ fn range(prefix: &str, since: Option<&str>, until: Option<&str>) -> Result<(Opti
     Ok((since_ms, until_ms))
 }
 
-fn parse_sender(text: &str) -> Result<String, String> {
+/// A pattern for content types.
+pub fn parse_content_type(text: &str) -> Result<String, &'static str> {
+    let is_type = Details::default().with_content_type(&text.replace('*', "x")).is_ok();
+    if !is_type || text.contains([';', ' ']) {
+        return Err("expected one type without parameters, such as image/jpeg or 'image/*'");
+    }
+    Ok(text.to_ascii_lowercase())
+}
+
+/// A sender's name, as receivers see it.
+pub fn parse_sender(text: &str) -> Result<String, String> {
     check_inner_name(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
 }
 

@@ -33,6 +33,8 @@ One line for each name:
   notes    whether it is full; of a pool, its images by their stage, and its workers; what expired or was dropped; the rules,
            limits that begin later, and the received images that it retains
 
+Routes are named below the table, and left out of the JSON.
+
 Any node answers. If it cannot reach a leader, the list may be out of date. Then a line on standard error says so, and the \
 exit code is 4.
 
@@ -84,7 +86,16 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
         if let Some(postponed) = postponed.get(&None) {
             say!("for every inbox, {}", rules::text_of_postponed(postponed));
         }
+        for status in client.routes()?.iter().filter(|status| matches(&arguments.pattern, &status.route.name)) {
+            let also = if status.has_inbox { "also " } else { "" };
+            say!("{0} is {also}a route: see `helio route list {0}`", status.route.name);
+        }
     }
+    need_contact(&page)
+}
+
+/// Fails if the node that answered has no leader.
+pub fn need_contact(page: &InboxPage) -> Result<(), Failure> {
     if !page.contact {
         let text = "no leader can be reached: recent changes may be missing from the list";
         return Err(Failure::new(Cause::Unreachable, format!("{text} (as of log index {})", page.applied)));

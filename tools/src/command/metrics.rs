@@ -1,15 +1,17 @@
-//! What a node has done and how it is, as Prometheus reads it. Labels name cores, drives, reasons, links, and a bounded number of inboxes.
+//! What a node has done and how it is, as Prometheus reads it. Labels name cores, drives, reasons, links, and a bounded number of inboxes,
+//! rules and senders.
 
 mod gauges;
 mod health;
 mod inboxes;
+mod routes;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use client::health::Health;
-use client::{ClientError, Histories, Options, report_of};
+use client::{Client, ClientError, Histories, Options, Routing, report_of};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
@@ -21,6 +23,8 @@ use proto::links::link_of;
 
 use self::gauges::{gauge, signed};
 use self::inboxes::Inboxes;
+use self::routes::Routes;
+use crate::moment::now_ms;
 use crate::{history, survey};
 
 /// How long the node may take to answer.
@@ -34,7 +38,11 @@ pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientEr
     let condition = report.condition.clone();
     let survey = survey::around(options, address, report);
     let key_until_ms = survey.keys.get(&status.node).copied();
-    let inboxes = (inboxes_max > 0).then(|| Inboxes::ask(options, inboxes_max, PATIENCE)).flatten();
+    let fixed =
+        Options { nodes: vec![address.clone()], routing: Routing::Fixed, deadline: Some(PATIENCE), ..options.clone() };
+    let mut client = (inboxes_max > 0).then(|| Client::new(fixed).ok()).flatten();
+    let inboxes = client.as_mut().and_then(|client| Inboxes::ask(client, inboxes_max, PATIENCE));
+    let routes = client.and_then(|mut client| client.routes().ok()).map(|all| Routes::new(&all, inboxes_max, now_ms()));
     let histories = history::at_node(options, address, PATIENCE);
     Ok(Reading {
         status,
@@ -43,6 +51,7 @@ pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientEr
         is_partial: survey.is_partial,
         key_until_ms,
         inboxes,
+        routes,
         histories,
     }
     .page())
@@ -57,6 +66,7 @@ struct Reading {
     is_partial: bool, // no other node was asked
     key_until_ms: Option<u64>,
     inboxes: Option<Inboxes>,
+    routes: Option<Routes>,
     histories: Option<Histories>,
 }
 
@@ -78,6 +88,7 @@ impl Collector for Reading {
         parts(&mut page, &self.status)?;
         drives(&mut page, &self.status.drives)?;
         self.inboxes.iter().try_for_each(|inboxes| inboxes.encode(&mut page))?;
+        self.routes.iter().try_for_each(|routes| routes.encode(&mut page))?;
         self.histories.iter().try_for_each(|all| retained(&mut page, all, self.inboxes.as_ref()))?;
         let help = "When the node's key expires, since 1970.";
         self.key_until_ms.map_or(Ok(()), |until_ms| gauge(&mut page, "key_expires_seconds", help, until_ms / 1000))
@@ -222,6 +233,7 @@ mod tests {
             is_partial: true,
             key_until_ms: Some(7000),
             inboxes: None,
+            routes: None,
             histories: Some(histories),
         }
         .page();

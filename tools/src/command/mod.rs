@@ -25,6 +25,7 @@ pub mod register;
 pub mod replay;
 mod retention;
 pub mod retry;
+pub mod route;
 pub mod rules;
 pub mod salvage;
 pub mod send;

@@ -26,7 +26,7 @@ use crate::exit::{Cause, Failure};
 use crate::history::Search;
 use crate::moment::now_ms;
 use crate::table::{counted, grouped};
-use crate::when;
+use crate::{routes, when};
 
 /// The pause before a full receiver is tried again.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
@@ -51,7 +51,7 @@ Examples:
 pub struct ReplayArguments {
     /// The receiver that has the images.
     pub name: String,
-    /// Who gets them; it may be the same receiver.
+    /// The inboxes that get them; it may be the same one. A replay follows no route.
     #[arg(long, required = true, value_delimiter = ',', value_name = "NAME,...")]
     pub to: Vec<String>,
     /// Send under this name; the filter is --sender [default: that of your key, else `helio`]
@@ -145,7 +145,7 @@ impl Replayer<'_> {
             ));
         }
         let (watch, mut client) = connect::watched(&arguments.nodes)?;
-        let source = client.inbox(&arguments.name)?;
+        let source = routes::need_inbox(&mut client, &arguments.name)?;
         let inboxes = check_receivers(&mut client, &source.name, &receivers)?;
         Ok(Replayer { arguments, client, watch, source, sender, receivers, inboxes })
     }
@@ -159,12 +159,12 @@ impl Replayer<'_> {
     /// Equal for the same command, whenever it runs. With a key, also for other spellings of its filters.
     fn identity(&self, query: &Query) -> String {
         let times = [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms];
-        let Query { first, last, sender, path, details, fates, .. } = query;
+        let Query { first, last, sender, path, details, fates, content_type, .. } = query;
         let command = match &self.arguments.idempotency_key {
             Some(key) => json!([key, times, first, last, sender, path, details.to_fields(), details.origin(), fates]),
             None => json!(self.arguments.filters),
         };
-        format!("{}-{:032x}", self.route(), session_key(&self.sender, &command.to_string()))
+        format!("{}-{:032x}", self.route(), session_key(&self.sender, &format!("{command}{content_type}")))
     }
 
     fn forward(&self, key: &str) -> Forward {
@@ -339,6 +339,13 @@ fn check_receivers(client: &mut Client, source: &str, receivers: &[String]) -> R
     let seal = client.seals(&[source.to_owned()])?;
     for name in receivers {
         check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
+        match routes::of_name(client, name)? {
+            Some(status) if status.has_inbox => {
+                note!("{name}: a replay goes to this inbox alone, not through its route.")
+            }
+            Some(_) => return Err(routes::no_inbox(name)),
+            None => {}
+        }
         match client.inbox(name) {
             Ok(found) => inboxes.push(found.inbox.0),
             Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => {} // The key may only send there.

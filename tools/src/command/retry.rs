@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
+use crate::routes;
 use crate::table::counted;
 
 #[derive(Args, Debug)]
@@ -38,7 +39,7 @@ pub struct RetryArguments {
 pub fn run(arguments: &RetryArguments) -> Result<(), Failure> {
     let name = &arguments.name;
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
-    let pool = client.inbox(name)?;
+    let pool = routes::need_inbox(&mut client, name)?;
     need_pool(&pool)?;
     let mut places: Vec<InboxSeq> = arguments.places.iter().copied().map(InboxSeq).collect();
     places.sort_unstable();

@@ -1,7 +1,8 @@
 //! What `helio demo --stay` keeps running for visitors with a browser.
 //!
 //! ```text
-//! cameras --> detect (pool of workers) --> review (pool, for people) --> approved
+//! cameras --> line (route) --> detect (pool of workers) --> review (pool, for people) --> approved
+//!                          \-> samples (only the JPEG files of camera-1)
 //! ```
 //! Every inbox is bounded, so it may run for days.
 
@@ -11,13 +12,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, Description, Details, Fault, Job, MemorySource, Options, Rules, Sender, Worker};
+use client::{Client, Description, Details, Fault, Job, MemorySource, Options, RouteRule, Rules, Sender, Worker};
 use cluster::{Problem, problem};
 
 use super::images::Photograph;
 use crate::picture;
 
 pub const REVIEW: &str = "review";
+const LINE: &str = "line";
+const SAMPLES: &str = "samples";
 const DETECT: &str = "detect";
 const APPROVED: &str = "approved";
 const CAMERAS: [&str; 3] = ["camera-1", "camera-2", "camera-3"];
@@ -35,14 +38,21 @@ const CUT_EVERY: u64 = 70;
 /// How often a worker looks whether it should end.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Registers the inboxes.
+/// Registers the inboxes, and makes the route.
 pub fn register(options: &Options) -> Result<(), Problem> {
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;
     let rules = Rules { max_bytes: Some(BYTES_MAX), drops_oldest: Some(true), ..Rules::default() };
-    for (name, is_pool) in [(DETECT, true), (REVIEW, true), (APPROVED, false)] {
+    for (name, is_pool) in [(DETECT, true), (REVIEW, true), (APPROVED, false), (SAMPLES, false)] {
         client.configure(name, is_pool, rules, "").map_err(problem(format!("registering {name}")))?;
     }
-    Ok(())
+    let mut sample = RouteRule::to([SAMPLES]);
+    sample.sender = CAMERAS[0].to_owned();
+    sample.path = "*.jpg".to_owned();
+    let made = client.change_route(LINE, |route| {
+        route.add(&RouteRule::to([DETECT]));
+        route.add(&sample);
+    });
+    made.map_err(problem("making the route"))
 }
 
 /// Starts cameras and workers. They end with `is_over`, and begin again after a failure: visitors are invited to kill nodes.
@@ -81,7 +91,7 @@ fn photograph(options: &Options, all: &[Photograph], taken: &mut u64, is_over: &
         let details = Details::default().with_path(&format!("{}/{name}", CAMERAS[camera]));
         let description = details.and_then(|details| Description::new(&name, details.with_label("line", &line)?));
         let (source, description) = (Arc::new(MemorySource(file)), description.map_err(problem("camera"))?);
-        let pending = senders[camera].submit_described(source, &description, &[DETECT.to_owned()]);
+        let pending = senders[camera].submit_described(source, &description, &[LINE.to_owned()]);
         pending.and_then(|pending| pending.wait()).map_err(problem("camera"))?;
         thread::sleep(Duration::from_millis(if *taken < FIRST_IMAGES { 0 } else { dice % PAUSE_MS_MAX }));
     }

@@ -141,7 +141,7 @@ pub struct KeysClientArguments {
     /// Whose key it is.
     #[arg(value_name = "NAME")]
     pub name: String,
-    /// It may send to these names.
+    /// It may send to these names. For a route, it needs no right to the inboxes behind it.
     #[arg(long, value_name = "PATTERN")]
     pub send_to: Vec<String>,
     /// It may send under these names [default: its own]

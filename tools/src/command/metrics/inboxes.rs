@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use client::{Client, Histories, InboxHistory, Options, Routing};
+use client::{Client, Histories, InboxHistory};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use proto::inboxes::InboxStatus;
@@ -20,12 +20,8 @@ pub(super) struct Inboxes {
 }
 
 impl Inboxes {
-    /// As the first node of `options` knows them; `None` if it does not say.
-    pub fn ask(options: &Options, most: usize, patience: Duration) -> Option<Inboxes> {
-        let nodes = options.nodes.get(..1)?.to_vec();
-        let mut client =
-            Client::new(Options { nodes, routing: Routing::Fixed, deadline: Some(patience), ..options.clone() })
-                .ok()?;
+    /// As the node of `client` knows them; `None` if it does not say.
+    pub fn ask(client: &mut Client, most: usize, patience: Duration) -> Option<Inboxes> {
         let (mut shown, mut all, mut after, began) = (Vec::new(), 0, String::new(), Instant::now());
         loop {
             let page = client.inboxes("", &after).ok()?;

@@ -1,0 +1,119 @@
+//! `helio route add`.
+
+use clap::Args;
+use client::{ClientError, Route, RouteRule};
+use proto::name::check_receiver;
+use serde_json::json;
+
+use super::conditions::Conditions;
+use super::{effects, list};
+use crate::connect::{self, Nodes};
+use crate::exit::{Cause, Failure};
+use crate::routes;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+An image goes to the inboxes of all rules that it matches, once to each. If it matches none, it goes to the default, or is \
+refused. A change applies to the images that are accepted after it. Repeating the command changes nothing.
+
+A route may take over the name of an inbox, so that its senders need no change. That inbox becomes the default, which gets only \
+what no rule matches. Name it in --to if it should get the rule's images, too.
+
+Examples:
+  helio route add line --to archive,detect
+  helio route add line --label verdict=fail --to review
+  helio route add line --replace 2 --label verdict=fail --from 'camera-*' --to review
+  helio route add sorted --default --to unsorted
+  helio route add gallery --to gallery,backup          a second receiver for the senders of gallery")]
+pub struct AddArguments {
+    /// The name to which senders send.
+    name: String,
+    /// The inboxes that get the images. They must be registered.
+    #[arg(long, required = true, value_delimiter = ',', value_name = "NAME,...")]
+    to: Vec<String>,
+    /// Set the inboxes for images that match no rule, in place of the former ones.
+    #[arg(long, conflicts_with_all = ["replace", "Conditions"])]
+    default: bool,
+    /// Replace the rule with this number, in one step. It keeps its number and its count.
+    #[arg(long, value_name = "NUMBER")]
+    replace: Option<u32>,
+    #[command(flatten)]
+    nodes: Nodes,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    conditions: Conditions,
+}
+
+impl AddArguments {
+    /// Sorted, so that another order makes no second rule.
+    fn targets(&self) -> Result<Vec<String>, Failure> {
+        for name in &self.to {
+            check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
+        }
+        let mut targets = self.to.clone();
+        targets.sort_unstable();
+        match targets.windows(2).find(|pair| pair[0] == pair[1]) {
+            Some(pair) => {
+                Err(Failure::new(Cause::Usage, format!("--to names '{}' twice: name each inbox once", pair[0])))
+            }
+            None => Ok(targets),
+        }
+    }
+
+    /// Returns the rule's number; the default has none. After a failure the route is as before.
+    fn apply(&self, rule: &RouteRule, route: &mut Route) -> Result<Option<u32>, Failure> {
+        if self.default {
+            route.default.clone_from(&rule.to);
+            return Ok(None);
+        }
+        let Some(number) = self.replace else { return Ok(Some(route.add(rule))) };
+        let position = list::position_of(route, number)?;
+        route.rules[position].clone_from(rule);
+        route.rules[position].number = number;
+        Ok(Some(number))
+    }
+}
+
+pub fn run(arguments: &AddArguments) -> Result<(), Failure> {
+    let name = &arguments.name;
+    let rule = arguments.conditions.rule(arguments.targets()?)?;
+    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let all = client.routes()?;
+    let before = client.route(name)?.map(|status| status.route);
+    let mut planned = before.as_deref().cloned().unwrap_or_else(|| Route::new(name));
+    let mut outcome = arguments.apply(&rule, &mut planned);
+    planned.check().map_err(|error| {
+        Failure::new(Cause::Usage, format!("the route would be too large ({error}): shorten or remove rules"))
+    })?;
+    client.change_route(name, |route| outcome = arguments.apply(&rule, route))?;
+    let number = outcome?;
+    let status = list::readable(&mut client, name)?;
+    let is_changed = before.as_deref() != Some(&planned);
+    if arguments.json {
+        let mut line = list::json_of(&status);
+        line["rule"] = json!(number);
+        line["changed"] = json!(is_changed);
+        say!("{line}");
+    } else {
+        let images =
+            number.map_or("default".to_owned(), |number| format!("rule {number}: {}", routes::conditions(&rule)));
+        say!("{name}: {images} -> {}{}", rule.to.join(", "), if is_changed { "" } else { " (as before)" });
+    }
+    match before {
+        None if status.has_inbox => {
+            note!("What is sent to '{name}' follows this route from now on. Waiting images stay.")
+        }
+        Some(before) if !before.default.is_empty() && before.default != planned.default => {
+            note!("The default was {}.", before.default.join(", "));
+        }
+        _ => {}
+    }
+    for other in all.iter().map(|other| &other.route.name).filter(|other| *other != name && rule.to.contains(other)) {
+        note!("These images go to the inbox '{other}', not through the route of that name.");
+    }
+    arguments.conditions.advise();
+    effects::remarks(&status.route, status.has_inbox).iter().for_each(|remark| note!("{remark}"));
+    Ok(())
+}

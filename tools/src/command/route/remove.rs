@@ -1,0 +1,124 @@
+//! `helio route remove`.
+
+use clap::{ArgGroup, Args};
+use client::{Route, RouteRule, RouteStatus};
+use serde_json::json;
+
+use super::{effects, list};
+use crate::command::list::age;
+use crate::command::tightening::need_consent;
+use crate::connect::{self, Nodes};
+use crate::exit::Failure;
+use crate::moment::now_ms;
+use crate::routes;
+
+#[derive(Args, Debug)]
+#[command(group = ArgGroup::new("what").required(true).multiple(true))]
+#[command(override_usage = "helio route remove [OPTIONS] <NAME> <NUMBER...|--default|--all>")]
+#[command(after_help = "\
+Accepted images stay in their inboxes, and the other rules keep their numbers. If the route is in use and images could be \
+refused afterwards, the command asks first; a script needs --yes.
+
+Examples:
+  helio route remove line 2 3
+  helio route remove line --default
+  helio route remove line --all --yes")]
+pub struct RemoveArguments {
+    /// The route.
+    name: String,
+    /// The rules, as `helio route list` numbers them.
+    #[arg(value_name = "NUMBER", group = "what")]
+    numbers: Vec<u32>,
+    /// Remove the default: images that match no rule are then refused.
+    #[arg(long, group = "what")]
+    default: bool,
+    /// Remove the whole route. An inbox of its name gets all images again.
+    #[arg(long, group = "what", conflicts_with_all = ["numbers", "default"])]
+    all: bool,
+    /// Do not ask, even if senders will be refused.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    nodes: Nodes,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+impl RemoveArguments {
+    fn removes(&self, rule: &RouteRule) -> bool {
+        self.all || self.numbers.contains(&rule.number)
+    }
+
+    fn apply(&self, route: &mut Route) {
+        route.rules.retain(|rule| !self.removes(rule));
+        if self.default || self.all {
+            route.default.clear();
+        }
+    }
+}
+
+pub fn run(arguments: &RemoveArguments) -> Result<(), Failure> {
+    let name = &arguments.name;
+    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let before = list::readable(&mut client, name)?;
+    for number in &arguments.numbers {
+        list::position_of(&before.route, *number)?;
+    }
+    let mut after = Route::clone(&before.route);
+    arguments.apply(&mut after);
+    let returns_to_inbox = arguments.all && before.has_inbox;
+    if !returns_to_inbox && let Some(risk) = risk(&before, &after) {
+        need_consent(arguments.yes, &format!("{risk}. Go on?"), &format!("{risk}. Nothing was removed"))?;
+    }
+    if arguments.all {
+        client.remove_route(name)?;
+    } else {
+        client.change_route(name, |route| arguments.apply(route))?;
+    }
+    report(arguments, &before.route, &after);
+    if returns_to_inbox {
+        note!("The inbox '{name}' gets every image again.");
+    } else if !arguments.all {
+        effects::remarks(&after, before.has_inbox).iter().for_each(|remark| note!("{remark}"));
+    }
+    Ok(())
+}
+
+/// Why senders may be refused after the change who were not before.
+fn risk(before: &RouteStatus, after: &Route) -> Option<String> {
+    let is_covered = |rule| after.rules.iter().any(|left| effects::covers(left, rule));
+    if !effects::may_refuse(after) || before.route.default.is_empty() && before.route.rules.iter().all(is_covered) {
+        return None;
+    }
+    let usage = match before.senders.iter().max_by_key(|sender| sender.last_ms) {
+        Some(sender) => format!("{} sent to it {} ago", sender.name, age(now_ms().saturating_sub(sender.last_ms))),
+        None if before.has_inbox => "the inbox of that name may have senders".to_owned(),
+        None => return None,
+    };
+    let images = if after.rules.is_empty() { "every image" } else { "images that match no remaining rule" };
+    Some(format!("'{}' would refuse {images}, and {usage}", after.name))
+}
+
+/// Prints what was removed in full, so that it can be added again.
+fn report(arguments: &RemoveArguments, before: &Route, after: &Route) {
+    let name = &arguments.name;
+    let rules = before.rules.iter().filter(|rule| arguments.removes(rule));
+    let default = if after.default.is_empty() { &before.default[..] } else { &[] };
+    if arguments.json {
+        let rules: Vec<_> = rules.map(list::json_of_rule).collect();
+        say!("{}", json!({ "name": name, "removed": { "rules": rules, "default": default, "route": arguments.all } }));
+        return;
+    }
+    for rule in rules {
+        say!("{name}: removed rule {}: {} -> {}", rule.number, routes::conditions(rule), rule.to.join(", "));
+    }
+    if !default.is_empty() {
+        say!("{name}: removed the default -> {}", default.join(", "));
+    } else if arguments.default {
+        say!("{name}: it has no default");
+    }
+    if arguments.all {
+        say!("{name}: removed the route");
+    }
+}
