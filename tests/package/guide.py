@@ -14,7 +14,9 @@ from machines import Machine, host, make_network, wait_for
 TOP = Path(__file__).parents[2]
 #: `tests/doors` and `tests/compat/format1` cover these two. Of the first, only the first requests are run here.
 HTTP_PAGE, MIGRATION_PAGE = TOP / "docs/http.md", TOP / "docs/migration.md"
-PAGES = [page.read_text() for page in sorted(TOP.glob("docs/*.md")) if page not in (HTTP_PAGE, MIGRATION_PAGE)]
+#: `tests/doors` carries the tutorial out.
+OTHER_PAGES = (HTTP_PAGE, MIGRATION_PAGE, TOP / "docs/tutorial.md")
+PAGES = [page.read_text() for page in sorted(TOP.glob("docs/*.md")) if page not in OTHER_PAGES]
 FIRST_REQUESTS = re.search("```\ncurl -X PUT .*?```", HTTP_PAGE.read_text(), re.DOTALL)[0]
 PARTS = "".join([*PAGES, FIRST_REQUESTS]).split("```")
 CONFIGURATIONS = [block for block in PARTS[1::2] if block.startswith("\nnode =")]
@@ -119,6 +121,13 @@ def history(alone: Machine) -> None:
     assert "detect: received" in said and "erased from 2 places" in said, said
     alone.run("cmp cat.png found/*1-cat.png; helio unregister detect")
     follow(alone, "helio cluster set --retain-for off", "--yes")
+
+
+def routes(alone: Machine) -> None:
+    said = follow_block(alone, "route test")
+    assert "would go to archive, review" in said and "removed rule 2" in said, said
+    alone.run("helio inbox review --out routed; cmp cat.png routed/*1-cat.png")
+    alone.run("helio route remove line --all --yes; helio unregister archive review --yes")
 
 
 def folders(alone: Machine) -> None:
@@ -296,6 +305,7 @@ def main(base: str, package: str, work: str) -> None:
         chapter(folders, own)
         chapter(pools, own)
         chapter(history, own)
+        chapter(routes, own)
         chapter(watching, own)
         chapter(http_and_seals, own)
         own.run("systemctl stop heliograph; sed -i /^gallery/d .config/heliograph/known-receivers")
