@@ -84,7 +84,7 @@ fn stay(cluster: &mut Cluster, photographs: &[Photograph], interrupt: &Arc<Atomi
     }
     pipeline::register(&options)?;
     pipeline::start(&options, photographs, interrupt);
-    note!("cameras send to the pool detect, whose workers pass some pictures on for you to review");
+    note!("cameras send through the route line to the pool detect, whose workers pass some on for review");
     note!("to see trouble, end a node: kill -9 {}", cluster.process(3).id());
     let (address, name) = (door.address(), pipeline::REVIEW);
     note!("the nodes keep running. Open http://{address}/#/inboxes/{name} in a browser; Ctrl-C ends them");
