@@ -105,6 +105,7 @@ fn changes_of_the_cluster_are_only_for_administrators() {
             ClientRequest::Probe { payload, .. } => !payload.is_empty(),
             ClientRequest::ChangeCluster { .. }
             | ClientRequest::ChangeLink { .. }
+            | ClientRequest::ChangeRoute { .. }
             | ClientRequest::GiveUp { .. }
             | ClientRequest::Restrict { .. }
             | ClientRequest::Links { .. }
