@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use client::shell::worker::{Outcome, Output};
 use client::{ClientError, DirectoryInbox, Fault, Job, KeySource, Options, Worker};
 use signal_hook::consts::{SIGKILL, SIGTERM};
 
@@ -31,7 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut threads = Vec::new();
     for _ in 0..setting("JOBS").parse::<u32>()? {
         let mut worker = open(options.clone())?.with_stop(stop.clone());
-        threads.push(std::thread::spawn(move || worker.run(handle).map_err(|error| error.to_string())));
+        threads.push(std::thread::spawn(move || worker.process(handle).map_err(|error| error.to_string())));
     }
     for thread in threads {
         thread.join().map_err(|_| "a worker has panicked")??;
@@ -51,13 +52,18 @@ fn open(options: Options) -> Result<Worker, Box<dyn Error>> {
     Ok(worker)
 }
 
-fn handle(job: &Job, bytes: Vec<u8>) -> Result<Option<Vec<u8>>, Fault> {
+fn handle(job: &Job, bytes: Vec<u8>) -> Result<Outcome, Fault> {
     let script = format!("{}{}", job.head.name, setting("ALWAYS"));
     let mut steps = script.split('.');
     let tag = steps.next().unwrap_or_default();
     let line = format!("{tag} {} {}\n", job.attempt, std::process::id());
     OpenOptions::new().append(true).open(setting("CALLS"))?.write_all(line.as_bytes())?;
 
+    let is_passed = steps.clone().any(|step| step == "pass");
+    let mut outcome =
+        if is_passed { Outcome::pass_on() } else { Outcome::result([b"seen ".as_slice(), &bytes].concat()) };
+    let crop =
+        |number: u32| Output::new(format!("crop {number} of attempt {}", job.attempt).into()).label("kind", "crop");
     for step in steps {
         match step {
             "once" if job.attempt > 1 => break,
@@ -72,12 +78,16 @@ fn handle(job: &Job, bytes: Vec<u8>) -> Result<Option<Vec<u8>>, Fault> {
             "reject" => return Err(Fault::Rejected("not a cat".to_owned())),
             "panic" => panic!("out of bounds"),
             "crash" => signal_hook::low_level::raise(SIGKILL)?,
-            "empty" => return Ok(Some(Vec::new())),
-            "huge" => return Ok(Some(vec![0; 2 << 20])),
+            "empty" => return Ok(Outcome::result(Vec::new())),
+            "huge" => return Ok(Outcome::result(vec![0; 2 << 20])),
+            "label" => outcome = outcome.label("score", 0.9).label("ok", true).label("line", 4),
+            "mislabel" => outcome = outcome.label("no key", "x"),
+            "rename" => outcome = outcome.name(format!("{tag}.json")),
+            "crops" => outcome = outcome.output(crop(1)).output(crop(2)),
             _only_a_name => {}
         }
     }
-    Ok(Some([b"seen ".as_slice(), &bytes].concat()))
+    Ok(outcome)
 }
 
 /// An inbox outlasts outages by itself. After a refused key it must be opened anew.

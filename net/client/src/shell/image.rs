@@ -31,6 +31,20 @@ pub struct Image {
     pub(super) fingerprint: Option<Fingerprint>,
     pub(super) identities: Vec<Identity>, // more than one is refused
     pub(super) previous: Option<ImageId>,
+    pub(super) seal_rule: SealRule,
+}
+
+/// What an image demands of sealing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SealRule {
+    /// It is sealed if its receivers have keys.
+    AsNeeded,
+    /// The same, but the sealed bytes are not kept for its idempotency key: any image under that will do.
+    Afresh,
+    /// It is refused unless its receivers have keys.
+    Always,
+    /// It gets `Refusal::WrongSeal` if they have.
+    Never,
 }
 
 /// By what the cluster recognises an image that another process sends again.
@@ -54,6 +68,7 @@ impl Image {
             fingerprint: None,
             identities: Vec::new(),
             previous: None,
+            seal_rule: SealRule::AsNeeded,
         }
     }
 
@@ -126,6 +141,10 @@ impl Image {
     /// It is the result of an image of a pool, which the same commit finishes. A `Worker` does that for a program.
     pub fn result_of(self, input: PoolPlace) -> Image {
         self.known_by(Identity::Result(Input { place: input.into(), is_passed: false }))
+    }
+
+    pub(super) fn seal_rule(self, seal_rule: SealRule) -> Image {
+        Image { seal_rule, ..self }
     }
 
     /// Whether a second try after a refusal would have other bytes and another id.

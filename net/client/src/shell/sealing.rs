@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use proto::checksum::session_key;
 use proto::description::Description;
+use proto::error::Refusal;
 use proto::ids::Fingerprint;
 use proto::seals::number_of;
 use tempfile::{SpooledData, SpooledTempFile};
@@ -18,12 +19,16 @@ use tempfile::{SpooledData, SpooledTempFile};
 use crate::error::{ClientError, SendError};
 use crate::limits::{SEALED_MEMORY_BYTES_MAX, SEALS_KNOWN_MAX, SUM_INLINE_BYTES_MAX};
 use crate::shell::client::AsyncClient;
-use crate::shell::image::Image;
+use crate::shell::image::{Image, SealRule};
 use crate::shell::known_receivers;
 use crate::shell::options::Options;
 use crate::shell::repeats::{Kept, Repeat, Repeats};
 use crate::shell::runtime::Runtime;
 use crate::shell::source::{FileSource, ImageSource, MemorySource, read_through};
+
+/// Why an image with `SealRule::Always` is refused.
+pub(super) const TEXT_OF_PLAIN_RECEIVERS: &str = "a sealed image is passed on only to sealed inboxes: register the receivers \
+    with --seal, or allow a plain copy with --reveal-details (`with_revealed_details` in Rust)";
 
 /// The public keys of an image's receivers, in their order; none if they want it as it is.
 type Seals = Arc<[String]>;
@@ -61,12 +66,20 @@ impl Sealing {
 
     /// Makes an image ready to be sent: sealed if its receivers have keys. `secret` is that of its own idempotency key.
     pub async fn prepare(self: &Arc<Sealing>, image: Image, secret: Option<u128>) -> Result<Outgoing, SendError> {
+        if image.seal_rule == SealRule::Never && !self.seals_of(&image.receivers).await?.is_empty() {
+            let text = "the receivers take only sealed images".to_owned();
+            return Err(SendError::Refused { refusal: Refusal::WrongSeal, text });
+        }
         if let Some(fingerprint) = image.fingerprint {
             let Image { source, description, receivers, .. } = image;
             let seals = self.number_for(source.clone(), &receivers).await?;
             return Ok(Outgoing { source, fingerprint, chunks: None, description, receivers, seals, repeat: None });
         }
         let seals = self.seals_of(&image.receivers).await?;
+        if image.seal_rule == SealRule::Always && seals.is_empty() {
+            self.forget(); // They may have keys by the next image.
+            return Err(SendError::Refused { refusal: Refusal::BadRequest, text: TEXT_OF_PLAIN_RECEIVERS.to_owned() });
+        }
         let is_light =
             seals.is_empty() && image.source.in_memory().is_some() && image.source.length() <= SUM_INLINE_BYTES_MAX;
         let own = self.clone();
@@ -74,7 +87,7 @@ impl Sealing {
     }
 
     fn read(&self, image: Image, seals: &[String], secret: Option<u128>) -> Result<Outgoing, SendError> {
-        let Image { source, description, if_plain, receivers, .. } = image;
+        let Image { source, description, if_plain, receivers, seal_rule, .. } = image;
         let failed = |error| SendError::source(description.shown(), error);
         if seals.is_empty() {
             let reading = read_through(&*source).map_err(failed)?;
@@ -100,7 +113,7 @@ impl Sealing {
             )
         };
         let outer = Description::named(seal::OUTER_NAME);
-        if let Some(secret) = secret.or(self.secret) {
+        if let Some(secret) = secret.or(self.secret).filter(|_| seal_rule != SealRule::Afresh) {
             let kept =
                 self.repeats.prepare(secret, &*source, (&description, &receivers, number), seal).map_err(failed)?;
             let Kept { source, fingerprint, seals, repeat } = kept;

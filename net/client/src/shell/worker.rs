@@ -1,10 +1,14 @@
 //! A worker of a pool: it leases one image at a time, and says how its job ended.
 
+mod content_type;
+mod describing;
+mod outcome;
 mod renewing;
 mod results;
 mod retrying;
 mod running;
 mod shift;
+mod shipment;
 mod standing;
 mod unsealing;
 
@@ -21,8 +25,12 @@ use proto::inboxes::{InboxStatus, WaitingImage};
 use proto::pools::{Back, InboxAction, InboxChanged, Work, reason_of};
 use proto::workers::fault_of_name;
 
+pub use self::content_type::{TYPE_BYTES, content_type_of};
+pub use self::describing::{
+    Changes, DescribeError, INPUT_LABEL, Lineage, OUTPUT_LABEL, OUTPUT_OF_LABEL, OUTPUTS_MAX, description_of_result,
+};
+pub use self::outcome::{Outcome, Output};
 use self::renewing::{Leased, Renewing};
-pub use self::results::{INPUT_LABEL, description_of_result};
 use self::retrying::Retrying;
 pub use self::shift::Shift;
 use self::standing::Standing;
@@ -49,8 +57,8 @@ pub struct Job {
     pub is_suspect: bool,
     lease: u64,
     pool: (ClusterId, InboxId),
-    was_sealed: bool,
-    unread: Option<Ending>, // how it ended, if the last attempt to read it failed
+    outer: Option<Box<ImageHead>>, // what the nodes know, once a sealed image is opened
+    unread: Option<Ending>,        // how it ended, if the last attempt to read it failed
 }
 
 /// Why a worker's function has no result. Any error becomes `Failed` with `?`.
@@ -161,8 +169,12 @@ impl AsyncWorker {
         };
         client.set_deadline(options.deadline);
         if pool.pool.is_none() {
-            let text =
-                format!("{name:?} is an ordered inbox: workers need a new name from `helio register NAME --pool`");
+            let text = match client.route(name).await {
+                Ok(Some(route)) if !route.has_inbox => format!(
+                    "{name:?} is a route, which holds no images: work on a pool that it leads to; see `helio route list`"
+                ),
+                _ => format!("{name:?} is an ordered inbox: workers need a new name from `helio register NAME --pool`"),
+            };
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
         options.cluster = client.cluster();
@@ -203,7 +215,8 @@ impl AsyncWorker {
         self
     }
 
-    /// The nodes may learn the name, path and labels of a sealed image through a plain result, and the reasons of its failures.
+    /// The nodes may learn the details of a sealed image through a plain result or output, and the reasons of its failures.
+    /// `Outcome::pass_on` may send the picture itself to plain receivers.
     pub fn with_revealed_details(mut self) -> Self {
         self.reveals_details = true;
         self
@@ -306,7 +319,7 @@ impl AsyncWorker {
     }
 
     fn hides(&self, job: &Job) -> bool {
-        job.was_sealed && !self.reveals_details
+        job.outer.is_some() && !self.reveals_details
     }
 
     async fn report(&mut self, job: &Job, fault: Fault, instead: Option<&str>) -> Result<Ending, ClientError> {
@@ -401,6 +414,6 @@ fn job_of((cluster, inbox): (ClusterId, InboxId), image: WaitingImage, lease: u6
         lease,
         pool: (cluster, inbox),
         unread: None,
-        was_sealed: false,
+        outer: None,
     }
 }

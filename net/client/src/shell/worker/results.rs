@@ -1,28 +1,23 @@
-//! Sends a job's result, however long its receivers or the cluster make it wait.
+//! Sends a job's outcome, however long its receivers or the cluster make it wait.
 
 use std::sync::Arc;
 
 use client_macros::blocking;
-use proto::description::{Description, Details, DetailsError};
 use proto::error::Refusal;
-use proto::ids::ImageId;
-use proto::pools::PoolPlace;
+use proto::routes::is_unrouted;
 
+use super::outcome::{Body, Outcome};
+use super::shipment::{Shipment, Terms};
 use super::{AsyncWorker, Ending, Fault, Job, Results, Worker};
 use crate::error::{ClientError, SendError};
 use crate::session::SessionFailure;
-use crate::shell::image::Image;
+use crate::shell::sealing::TEXT_OF_PLAIN_RECEIVERS;
 use crate::shell::sender::AsyncSender;
 use crate::shell::source::ImageSource;
 
-/// The label in which a result has the id of its input.
-pub const INPUT_LABEL: &str = "input";
-/// The name of a plain result of a sealed image.
-const HIDDEN_NAME: &str = "result";
-
 #[blocking(Worker)]
 impl AsyncWorker {
-    /// Results go to these receivers, from a sender of that name.
+    /// Results go to these receivers or routes, from a sender of that name.
     pub async fn with_results_to(mut self, sender: &str, receivers: &[String]) -> Result<Self, ClientError> {
         self.results = Some(Results {
             sender: AsyncSender::on(self.runtime, self.options.clone(), sender).await?,
@@ -37,53 +32,116 @@ impl AsyncWorker {
         self.results.as_ref().map_or(0, |results| results.sender.image_bytes_max())
     }
 
-    /// Sends the result and finishes the image, in one commit. The result has the image's id in `INPUT_LABEL`, and its name, path and
-    /// labels: but see `with_revealed_details`. While a receiver is full it waits, which costs no attempt. After an error it may be
-    /// called again.
+    /// As `finish`, with only a result.
     pub async fn send_result(&mut self, job: &Job, result: Arc<dyn ImageSource>) -> Result<Ending, SendError> {
+        self.finish(job, Outcome::result_from(result)).await
+    }
+
+    /// Sends the outputs. Then it sends the result and finishes the image, in one commit. They have the image's id in `INPUT_LABEL`, and
+    /// inherit its details: but see `with_revealed_details`. While a receiver is full it waits, which costs no attempt. What is invalid,
+    /// or refused by a route, fails the attempt. After an error it may be called again.
+    pub async fn finish(&mut self, job: &Job, mut outcome: Outcome) -> Result<Ending, SendError> {
         self.check_own(job)?;
-        if let Some(ending) = &job.unread {
-            return Ok(ending.clone());
+        if job.unread.is_some() || outcome.is_empty() {
+            return Ok(self.done(job).await?);
         }
-        // The cluster cannot see that a sealed result is empty.
-        if result.length() == 0 {
-            return Ok(self.report(job, Fault::Failed("its result is empty".to_owned()), None).await?);
-        }
-        let image = match self.image_of(job, result) {
-            Ok(image) => image,
-            Err(error) => {
-                return Ok(self.fail(job, Fault::Rejected(format!("its result cannot name it: {error}"))).await?);
+        // The labels of a sealed image are inside its bytes.
+        let needs_copy = matches!(outcome.body, Body::Passed) && (job.outer.is_some() || !self.pool.seal.is_empty());
+        if !needs_copy {
+            if let Some(ending) = self.ship(job, &outcome).await? {
+                return Ok(ending);
             }
-        };
+            outcome.outputs.clear();
+        }
+        let mut job = job.clone();
+        let mut picture = Vec::new();
+        if let Some(ending) = self.read_to_memory(&mut job, &mut picture).await? {
+            return Ok(ending);
+        }
+        outcome.body = Body::Copied(picture.into());
+        Ok(self.ship(&job, &outcome).await?.expect("a copy shares no bytes"))
+    }
+
+    /// `None` if the outputs are accepted, but the image cannot be passed on without an upload.
+    async fn ship(&mut self, job: &Job, outcome: &Outcome) -> Result<Option<Ending>, SendError> {
         self.renewing.set_shift(None);
         self.renewing.set_waiting(true);
-        // Another try is harmless whatever became of the last one: the input goes with the first result.
+        let mut shipment = match self.shipment_of(job, outcome).await {
+            Ok(shipment) => shipment,
+            Err(fault) => {
+                return Ok(Some(
+                    self.fail_with_summary(job, fault, "its result or an output is empty or invalid").await?,
+                ));
+            }
+        };
         let ending = loop {
-            let why = match self.offer(image.clone()).await {
-                Ok(()) => break Ending::Done,
-                Err(SendError::Refused { refusal: Refusal::NotWaiting, .. }) => break Ending::Superseded,
-                Err(SendError::Refused { refusal: Refusal::NoSpace, text }) => {
-                    format!("a result waits, since its receiver or the cluster is full: {text}")
+            let Err(error) = self.offer(&mut shipment).await else { break Ending::Done };
+            let output = shipment.next_output();
+            let what = if output.is_some() { "an output" } else { "a result" };
+            let why = match error {
+                SendError::Refused { refusal: Refusal::NotWaiting, .. } => break Ending::Superseded,
+                SendError::Refused { refusal: Refusal::WrongSeal | Refusal::VersionUnsupported, .. }
+                    if output.is_none() && matches!(outcome.body, Body::Passed) =>
+                {
+                    return Ok(None);
                 }
-                Err(
-                    error @ (SendError::Refused { refusal: Refusal::ImageTooLarge, .. } | SendError::Source { .. }),
-                ) => {
-                    return Ok(self.fail(job, Fault::Failed(format!("its result was refused: {error}"))).await?);
+                SendError::Refused { refusal: Refusal::NoSpace, text } => {
+                    format!("{what} waits, since its receiver or the cluster is full: {text}")
                 }
-                Err(error) if self.may_offer_again(&error).await => format!("a result waits: {error}"),
-                // That is no fault of this image.
-                Err(error) => return self.give_back(job).await.map_err(SendError::from).and(Err(error)),
+                // The next try opens its key anew, and learns whether another attempt has used that.
+                SendError::Refused { refusal: Refusal::DifferentBytes | Refusal::SessionUnknown, text }
+                    if output.is_some() =>
+                {
+                    format!("{what} waits: {text}")
+                }
+                error if self.may_offer_again(&error).await => format!("{what} waits: {error}"),
+                error => return self.on_refused(job, outcome, output, error).await.map(Some),
             };
             if self.retrying.is_stopped() {
                 self.give_back(job).await?;
-                return Ok(Ending::Superseded);
+                return Ok(Some(Ending::Superseded));
             }
             self.retrying.wait(self.runtime, &self.pool.name, &why).await;
         };
-        self.renewing.release();
         self.retrying.on_success(&self.pool.name);
+        if ending == Ending::Done && matches!(outcome.body, Body::Nothing) {
+            return Ok(Some(self.done(job).await?));
+        }
+        self.renewing.release();
         self.standing.on_finished();
-        Ok(ending)
+        Ok(Some(ending))
+    }
+
+    /// Fails the attempt if the error is about this image. Any other would meet all images, and is returned.
+    async fn on_refused(
+        &mut self,
+        job: &Job,
+        outcome: &Outcome,
+        output: Option<usize>,
+        error: SendError,
+    ) -> Result<Ending, SendError> {
+        let what = output.map_or_else(|| "result".to_owned(), |number| format!("output {number}"));
+        let fault = Fault::Failed(format!("its {what} was refused: {error}"));
+        let has_own_receivers = output.is_some_and(|number| !outcome.outputs[number - 1].receivers.is_empty());
+        let is_about_image = match &error {
+            SendError::Refused { refusal, text } if is_unrouted(*refusal, text) || text == TEXT_OF_PLAIN_RECEIVERS => {
+                // These reasons quote nothing that is sealed.
+                return Ok(self.report(job, fault, None).await?);
+            }
+            SendError::Refused { refusal: Refusal::ImageTooLarge | Refusal::Damaged, .. }
+            | SendError::Source { .. } => true,
+            SendError::SourceChanged { .. } => output.is_some(),
+            SendError::Refused { .. }
+            | SendError::MixedSeals { .. }
+            | SendError::KeyNotPinned { .. }
+            | SendError::Client(ClientError::NameInvalid { .. }) => has_own_receivers && self.results.is_some(),
+            _ => false,
+        };
+        if is_about_image {
+            return Ok(self.fail(job, fault).await?);
+        }
+        self.give_back(job).await?;
+        Err(error)
     }
 
     /// Only once, since a filter returns nothing on purpose.
@@ -98,25 +156,23 @@ impl AsyncWorker {
         );
     }
 
-    fn image_of(&self, job: &Job, result: Arc<dyn ImageSource>) -> Result<Image, DetailsError> {
-        let input = PoolPlace { name: self.pool.name.clone(), inbox: self.pool.inbox, place: job.head.seq };
-        let description = description_of_result(job.head.image, &job.head.name, &job.head.details)?;
-        let mut image = Image::new(result).description(description).result_of(input);
-        if self.hides(job) {
-            image.if_plain = Some(description_of_result(job.head.image, HIDDEN_NAME, &Details::default())?);
-        }
-        Ok(image)
+    async fn shipment_of(&mut self, job: &Job, outcome: &Outcome) -> Result<Shipment, Fault> {
+        let receivers = self.results.as_ref().map(|results| results.receivers.clone()).unwrap_or_default();
+        let terms = Terms { pool: self.pool.name.clone(), receivers, reveals_details: self.reveals_details };
+        let job = job.clone();
+        let outcome = outcome.clone();
+        self.runtime.offload(!outcome.is_in_memory(), move || Shipment::new(&job, &outcome, &terms)).await
     }
 
-    async fn offer(&mut self, image: Image) -> Result<(), SendError> {
-        let Some(Results { sender, name, receivers }) = &mut self.results else {
+    async fn offer(&mut self, shipment: &mut Shipment) -> Result<(), SendError> {
+        let Some(Results { sender, name, .. }) = &mut self.results else {
             let text = "a result needs receivers: see `Worker::with_results_to`".to_owned();
             return Err(SendError::Refused { refusal: Refusal::BadRequest, text });
         };
         if sender.has_ended() {
             *sender = AsyncSender::on(self.runtime, self.options.clone(), name).await?;
         }
-        sender.send(image.to(&*receivers)).await.map(drop)
+        shipment.send(sender).await
     }
 
     async fn may_offer_again(&mut self, error: &SendError) -> bool {
@@ -133,13 +189,4 @@ impl AsyncWorker {
             _ => false,
         }
     }
-}
-
-/// What the result of an image says about itself: the name, path and labels of that one, and its id in `INPUT_LABEL`.
-pub fn description_of_result(input: ImageId, name: &str, inherited: &Details) -> Result<Description, DetailsError> {
-    let mut details = inherited.path().map_or(Ok(Details::default()), |path| Details::default().with_path(path))?;
-    for (key, value) in inherited.labels().filter(|(key, _)| *key != INPUT_LABEL) {
-        details = details.with_label(key, value)?;
-    }
-    Description::new(name, details.with_label(INPUT_LABEL, &input.to_string())?)
 }

@@ -3,7 +3,6 @@
 use std::any::Any;
 use std::future::ready;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client_macros::blocking;
@@ -12,10 +11,9 @@ use futures_lite::future::block_on;
 use proto::ids::InboxSeq;
 use proto::pools::InboxAction;
 
-use super::{AsyncWorker, Ending, Fault, Job, Shift, Worker};
+use super::{AsyncWorker, Ending, Fault, Job, Outcome, Shift, Worker};
 use crate::error::{ClientError, SendError};
 use crate::limits::{LEASE_WAIT, RENEWAL_LOOK};
-use crate::shell::source::MemorySource;
 
 impl Worker {
     /// Calls `work` with each image until it is stopped, and outlasts any outage. `work` returns the bytes of the result, or `None` if
@@ -36,10 +34,24 @@ impl Worker {
     ) -> Result<(), SendError> {
         block_on(self.0.run_until_idle(idle, |job, bytes| ready(work(&job, bytes))))
     }
+
+    /// As `run`, for a function that also labels or names its result, passes the image on, or has further outputs.
+    pub fn process(&mut self, mut work: impl FnMut(&Job, Vec<u8>) -> Result<Outcome, Fault>) -> Result<(), SendError> {
+        block_on(self.0.process(|job, bytes| ready(work(&job, bytes))))
+    }
+
+    /// As `process`, but it ends like `run_until_idle`.
+    pub fn process_until_idle(
+        &mut self,
+        idle: Duration,
+        mut work: impl FnMut(&Job, Vec<u8>) -> Result<Outcome, Fault>,
+    ) -> Result<(), SendError> {
+        block_on(self.0.process_until_idle(idle, |job, bytes| ready(work(&job, bytes))))
+    }
 }
 
-/// The bytes of a result, if there is one.
-type Worked = Result<Option<Vec<u8>>, Fault>;
+/// What a function returns: by default the bytes of a result, if there is one.
+type Worked<T = Option<Vec<u8>>> = Result<T, Fault>;
 
 impl AsyncWorker {
     /// As [`Worker::run`]. A future that outlasts the pool's time for an attempt is dropped.
@@ -47,14 +59,46 @@ impl AsyncWorker {
         &mut self,
         work: impl FnMut(Job, Vec<u8>) -> F,
     ) -> Result<(), SendError> {
-        let was_endless = std::mem::replace(&mut self.retrying.is_endless, true);
-        let ended = self.run_until_idle(Duration::MAX, work).await;
-        self.retrying.is_endless = was_endless;
-        ended
+        self.work_until_stopped(work).await
     }
 
     /// As [`Worker::run_until_idle`].
     pub async fn run_until_idle<F: Future<Output = Worked>>(
+        &mut self,
+        idle: Duration,
+        work: impl FnMut(Job, Vec<u8>) -> F,
+    ) -> Result<(), SendError> {
+        self.work_until_idle(idle, work).await
+    }
+
+    /// As [`Worker::process`]. A future that outlasts the pool's time for an attempt is dropped.
+    pub async fn process<F: Future<Output = Worked<Outcome>>>(
+        &mut self,
+        work: impl FnMut(Job, Vec<u8>) -> F,
+    ) -> Result<(), SendError> {
+        self.work_until_stopped(work).await
+    }
+
+    /// As [`Worker::process_until_idle`].
+    pub async fn process_until_idle<F: Future<Output = Worked<Outcome>>>(
+        &mut self,
+        idle: Duration,
+        work: impl FnMut(Job, Vec<u8>) -> F,
+    ) -> Result<(), SendError> {
+        self.work_until_idle(idle, work).await
+    }
+
+    async fn work_until_stopped<T: Into<Outcome>, F: Future<Output = Worked<T>>>(
+        &mut self,
+        work: impl FnMut(Job, Vec<u8>) -> F,
+    ) -> Result<(), SendError> {
+        let was_endless = std::mem::replace(&mut self.retrying.is_endless, true);
+        let ended = self.work_until_idle(Duration::MAX, work).await;
+        self.retrying.is_endless = was_endless;
+        ended
+    }
+
+    async fn work_until_idle<T: Into<Outcome>, F: Future<Output = Worked<T>>>(
         &mut self,
         idle: Duration,
         mut work: impl FnMut(Job, Vec<u8>) -> F,
@@ -113,7 +157,7 @@ impl AsyncWorker {
     }
 
     /// Returns the image's place if it is done and the cluster does not know that yet; otherwise 0.
-    async fn call<F: Future<Output = Worked>>(
+    async fn call<T: Into<Outcome>, F: Future<Output = Worked<T>>>(
         &mut self,
         mut job: Job,
         work: impl FnOnce(Job, Vec<u8>) -> F,
@@ -121,14 +165,14 @@ impl AsyncWorker {
         let mut bytes = Vec::new();
         let ending = match self.read_to_memory(&mut job, &mut bytes).await? {
             Some(ending) => ending,
-            None => match self.supervise(async { work(job.clone(), bytes).await }).await {
-                Ok(None) => {
+            None => match self.supervise(async { work(job.clone(), bytes).await.map(T::into) }).await {
+                Ok(outcome) if outcome.is_empty() => {
                     self.renewing.set_waiting(true);
                     self.standing.on_finished();
                     self.warn_of_no_result(&job);
                     return Ok(job.head.seq);
                 }
-                Ok(Some(result)) => self.send_result(&job, Arc::new(MemorySource(Arc::new(result)))).await?,
+                Ok(outcome) => Box::pin(self.finish(&job, outcome)).await?,
                 Err(fault) => self.fail(&job, fault).await?,
             },
         };
@@ -147,7 +191,7 @@ impl AsyncWorker {
     }
 
     /// A blocking function has ended before its time is looked at.
-    async fn supervise(&mut self, work: impl Future<Output = Worked>) -> Worked {
+    async fn supervise(&mut self, work: impl Future<Output = Worked<Outcome>>) -> Worked<Outcome> {
         let AsyncWorker { renewing, runtime, .. } = self;
         let hung = async {
             loop {

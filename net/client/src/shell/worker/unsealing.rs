@@ -21,7 +21,7 @@ impl Worker {
         worker.begin_reading(job)?;
         let own = worker.options.seals.own.clone();
         let mut pieces = worker.pieces(job);
-        let copied = copy(&job.head, own, &mut || block_on(pieces.next()), out);
+        let copied = copy(job.stored_head(), own, &mut || block_on(pieces.next()), out);
         block_on(worker.end_reading(job, copied))
     }
 }
@@ -44,7 +44,7 @@ impl AsyncWorker {
         if !out.starts_with(seal::MAGIC) {
             return Ok(None);
         }
-        let head = job.head.clone();
+        let head = job.stored_head().clone();
         let own = self.options.seals.own.clone();
         let mut sealed = Some(std::mem::take(out));
         let open = move || {
@@ -69,13 +69,19 @@ impl AsyncWorker {
         job.unread = match copied {
             Ok(None) => None,
             Ok(Some(opened)) => {
-                job.head = opened;
-                job.was_sealed = true;
+                let outer = std::mem::replace(&mut job.head, opened);
+                job.outer.get_or_insert_with(|| Box::new(outer));
                 None
             }
             Err(error) => Some(self.on_unread(job, error).await?),
         };
         Ok(job.unread.clone())
+    }
+}
+
+impl Job {
+    fn stored_head(&self) -> &ImageHead {
+        self.outer.as_deref().unwrap_or(&self.head)
     }
 }
 

@@ -1,0 +1,214 @@
+//! What a result or a further output says about itself. The gateway describes those of its workers with this, too.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use proto::client::ImageHead;
+use proto::description::{Description, Details, DetailsError};
+use proto::ids::{ImageId, InboxId};
+use proto::limits::FILE_NAME_BYTES_MAX;
+use proto::name::check_file_name;
+
+use super::content_type::content_type_of;
+
+/// The label in which a result or output has the id of its input.
+pub const INPUT_LABEL: &str = "input";
+/// The label in which an output has its number.
+pub const OUTPUT_LABEL: &str = "output";
+/// The label that lists the pools from whose outputs an image descends. None of them makes outputs of it again.
+pub const OUTPUT_OF_LABEL: &str = "output_of";
+/// The most outputs of one image.
+pub const OUTPUTS_MAX: usize = 10_000;
+/// What stands for the name of a sealed image in a plain result.
+const HIDDEN_NAME: &str = "result";
+
+/// What a worker's function says about a result or output. The rest is inherited.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Changes {
+    /// The file name. The folder stays.
+    pub name: Option<String>,
+    /// Used without `name`. In it, `{name}`, `{stem}` and `{ext}` stand for those of the input.
+    pub name_template: Option<String>,
+    /// They replace inherited ones of their keys.
+    pub labels: BTreeMap<String, String>,
+    /// Without it, the first bytes decide, and then a new name.
+    pub content_type: Option<String>,
+}
+
+/// Why a result or output cannot be sent.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DescribeError {
+    /// A label, the content type or the path breaks the rules.
+    #[error(transparent)]
+    Details(#[from] DetailsError),
+    /// The new name is no file name.
+    #[error("the name {0:?} must be a file name of 1 to {FILE_NAME_BYTES_MAX} bytes, without a folder")]
+    Name(String),
+    /// The output's number is out of range.
+    #[error("an image has at most {OUTPUTS_MAX} outputs, numbered from 1")]
+    Number,
+    /// The input descends from an output of this pool.
+    #[error("the image comes from an output of {0:?} itself, so this would never end: keep outputs out of that pool")]
+    Circle(String),
+}
+
+/// An image of a pool, as far as its result and outputs inherit from it.
+#[derive(Clone, Debug)]
+pub struct Lineage {
+    image: ImageId,
+    name: String,
+    origin: String,
+    details: Details,
+}
+
+impl Lineage {
+    /// Of the image with this id, sender, name and details.
+    pub fn new(image: ImageId, sender: &str, name: &str, details: &Details) -> Lineage {
+        let origin = details.origin().unwrap_or(sender).to_owned();
+        Lineage { image, name: name.to_owned(), origin, details: details.clone() }
+    }
+
+    pub(super) fn of(head: &ImageHead) -> Lineage {
+        Lineage::new(head.image, &head.sender, &head.name, &head.details)
+    }
+
+    /// With only the id and the origin.
+    pub(super) fn hidden(self) -> Lineage {
+        Lineage { name: HIDDEN_NAME.to_owned(), details: Details::default(), ..self }
+    }
+
+    /// Describes a result that begins with these bytes. `TYPE_BYTES` of them are enough.
+    pub fn result(&self, changes: &Changes, first_bytes: &[u8]) -> Result<Description, DescribeError> {
+        let name = self.new_name(changes)?;
+        let content_type = content_type_of(first_bytes, name.as_deref().filter(|name| *name != self.name));
+        Ok(self.describe(name.as_deref().unwrap_or(&self.name), changes, content_type)?)
+    }
+
+    /// Describes the image itself, passed on.
+    pub fn passed(&self, changes: &Changes) -> Result<Description, DescribeError> {
+        let name = self.new_name(changes)?;
+        Ok(self.describe(name.as_deref().unwrap_or(&self.name), changes, self.details.content_type())?)
+    }
+
+    /// Describes the output with this number, from 1, which a worker of `pool` has made.
+    pub fn output(
+        &self,
+        pool: &str,
+        number: usize,
+        changes: &Changes,
+        first_bytes: &[u8],
+    ) -> Result<Description, DescribeError> {
+        if !(1..=OUTPUTS_MAX).contains(&number) {
+            return Err(DescribeError::Number);
+        }
+        let pools = match self.details.label(OUTPUT_OF_LABEL) {
+            Some(pools) if pools.split(',').any(|earlier| earlier == pool) => {
+                return Err(DescribeError::Circle(pool.to_owned()));
+            }
+            Some(pools) => format!("{pools},{pool}"),
+            None => pool.to_owned(),
+        };
+        let mut changes = changes.clone();
+        changes.set_label(OUTPUT_LABEL, number);
+        changes.set_label(OUTPUT_OF_LABEL, pools);
+        let name = self.new_name(&changes)?;
+        let content_type = content_type_of(first_bytes, name.as_deref().filter(|name| *name != self.name));
+        Ok(self.describe(&name.unwrap_or_else(|| numbered(&self.name, number)), &changes, content_type)?)
+    }
+
+    /// The idempotency key of that output.
+    pub fn output_key(&self, pool: InboxId, number: usize) -> String {
+        format!("output {} {} {number}", pool.0, self.image)
+    }
+
+    fn new_name(&self, changes: &Changes) -> Result<Option<String>, DescribeError> {
+        match changes.name.clone().or_else(|| Some(filled(changes.name_template.as_ref()?, &self.name))) {
+            Some(name) if name.is_empty() || check_file_name(&name).is_err() => {
+                Err(DescribeError::Name(name[..name.floor_char_boundary(FILE_NAME_BYTES_MAX)].to_owned()))
+            }
+            name => Ok(name),
+        }
+    }
+
+    fn describe(&self, name: &str, changes: &Changes, content_type: Option<&str>) -> Result<Description, DetailsError> {
+        let mut details = Details::default();
+        if let Some(path) = self.details.path() {
+            let folder = path.trim_end_matches(|letter| letter != '/');
+            details = details.with_path(&if name.is_empty() { path.to_owned() } else { [folder, name].concat() })?;
+        }
+        if let Some(ns) = self.details.modified_ns() {
+            details = details.with_modified_ns(ns);
+        }
+        if let Some(text) = changes.content_type.as_deref().or(content_type) {
+            details = details.with_content_type(text)?;
+        }
+        if !self.origin.is_empty() {
+            details = details.with_origin(&self.origin)?;
+        }
+        let input = self.image.to_string();
+        let mut labels: BTreeMap<&str, &str> = self.details.labels().collect();
+        labels.extend(changes.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        labels.insert(INPUT_LABEL, &input);
+        for (key, value) in labels {
+            details = details.with_label(key, value)?;
+        }
+        Description::new(name, details)
+    }
+}
+
+impl Changes {
+    /// Adds a label, or replaces the one of this key.
+    pub fn set_label(&mut self, key: &str, value: impl Display) {
+        self.labels.insert(key.to_owned(), value.to_string());
+    }
+}
+
+/// What the result of an image inherits from these details, with its id in `INPUT_LABEL`. `Lineage::result` also knows the image's
+/// sender and the result's type.
+pub fn description_of_result(input: ImageId, name: &str, inherited: &Details) -> Result<Description, DetailsError> {
+    Lineage::new(input, "", name, inherited).describe(name, &Changes::default(), None)
+}
+
+/// The stem, and the extension with its dot.
+fn split(name: &str) -> (&str, &str) {
+    name.split_at(name.rfind('.').filter(|at| *at > 0).unwrap_or(name.len()))
+}
+
+/// `STEM-N.EXT`, shortened if it must be.
+fn numbered(name: &str, number: usize) -> String {
+    let (stem, extension) = split(if name.is_empty() { OUTPUT_LABEL } else { name });
+    let end = format!("-{number}{}", &extension[..extension.floor_char_boundary(FILE_NAME_BYTES_MAX / 2)]);
+    [&stem[..stem.floor_char_boundary(FILE_NAME_BYTES_MAX - end.len())], &end].concat()
+}
+
+/// Braces in `name` stay text.
+fn filled(template: &str, name: &str) -> String {
+    let (stem, extension) = split(name);
+    let fields =
+        [("{name}", name), ("{stem}", stem), (".{ext}", extension), ("{ext}", extension.trim_start_matches('.'))];
+    let fill = |part: &str| fields.iter().find_map(|(field, text)| Some([part.strip_suffix(field)?, text].concat()));
+    template.split_inclusive('}').map(|part| fill(part).unwrap_or_else(|| part.to_owned())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FILE_NAME_BYTES_MAX, filled, numbered};
+
+    #[test]
+    fn every_input_gives_its_outputs_valid_names() {
+        let names = ["a.b.jpg", "a", ".hidden", ""].map(|name| numbered(name, 12));
+        assert_eq!(names, ["a.b-12.jpg", "a-12", ".hidden-12", "output-12"]);
+        for long in [format!("{}.jpg", "é".repeat(125)), format!("a.{}", "é".repeat(126))] {
+            let name = numbered(&long, 12);
+            assert!(name.len() <= FILE_NAME_BYTES_MAX && name.contains("-12."), "{name}");
+        }
+    }
+
+    #[test]
+    fn template_is_filled_once() {
+        assert_eq!(filled("{ext}_{stem}-small.{ext}", "{ext}.jpg"), "jpg_{ext}-small.jpg");
+        assert_eq!(filled("{name}-small.{ext}", "cat"), "cat-small");
+    }
+}

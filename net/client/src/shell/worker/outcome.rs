@@ -1,0 +1,171 @@
+//! What a worker's function makes of an image.
+
+use std::fmt::{self, Display};
+use std::sync::Arc;
+
+use super::describing::Changes;
+use crate::shell::source::{ImageSource, MemorySource};
+
+/// How a job succeeds: with a result, with the image passed on, or with neither; and with any further outputs.
+///
+/// A result inherits the image's name, path, labels, file time and origin. An invalid name or label fails the attempt.
+///
+/// ```
+/// # use client::{Outcome, Output};
+/// # let crop = vec![1];
+/// let outcome = Outcome::pass_on().label("score", 0.9).output(Output::new(crop).to(["defects"]));
+/// ```
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Outcome {
+    pub(super) body: Body,
+    pub(super) changes: Changes,
+    pub(super) outputs: Vec<Output>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Body {
+    Nothing,
+    Result(Bytes),
+    Passed,
+    /// Passed on where the stored bytes cannot be shared.
+    Copied(Bytes),
+}
+
+/// A further image that a job makes, such as a crop. It inherits like a result, and is accepted before that. Of all attempts at one
+/// image, the first output of each number counts.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Output {
+    pub(super) bytes: Bytes,
+    pub(super) changes: Changes,
+    pub(super) receivers: Vec<String>,
+}
+
+#[derive(Clone)]
+pub(super) struct Bytes(pub Arc<dyn ImageSource>);
+
+impl Outcome {
+    /// The image is done, without a result.
+    pub fn done() -> Outcome {
+        Outcome::of(Body::Nothing)
+    }
+
+    /// These bytes are the result.
+    pub fn result(bytes: Vec<u8>) -> Outcome {
+        Outcome::of(Body::Result(bytes.into()))
+    }
+
+    /// The bytes of this source are the result.
+    pub fn result_from(source: Arc<dyn ImageSource>) -> Outcome {
+        Outcome::of(Body::Result(Bytes(source)))
+    }
+
+    /// The image is its own result. It is uploaded only if it or a receiver is sealed, or the cluster is not upgraded. A sealed one
+    /// goes to plain receivers only `with_revealed_details`.
+    pub fn pass_on() -> Outcome {
+        Outcome::of(Body::Passed)
+    }
+
+    /// The result's file name.
+    pub fn name(mut self, name: impl Into<String>) -> Outcome {
+        self.changes.name = Some(name.into());
+        self
+    }
+
+    /// A label of the result. It replaces one of the same key.
+    pub fn label(mut self, key: &str, value: impl Display) -> Outcome {
+        self.changes.set_label(key, value);
+        self
+    }
+
+    /// The result's content type, instead of what its first bytes or its new name say.
+    pub fn content_type(mut self, content_type: impl Into<String>) -> Outcome {
+        self.changes.content_type = Some(content_type.into());
+        self
+    }
+
+    /// Name, labels and content type at once, instead of those given so far.
+    pub fn changes(self, changes: Changes) -> Outcome {
+        Outcome { changes, ..self }
+    }
+
+    /// Adds an output. They are numbered from 1, in the order of these calls.
+    pub fn output(mut self, output: Output) -> Outcome {
+        self.outputs.push(output);
+        self
+    }
+
+    /// Whether nothing is to be sent.
+    pub(super) fn is_empty(&self) -> bool {
+        matches!(self.body, Body::Nothing) && self.outputs.is_empty()
+    }
+
+    pub(super) fn is_in_memory(&self) -> bool {
+        let result = if let Body::Result(bytes) = &self.body { Some(bytes) } else { None };
+        self.outputs.iter().map(|output| &output.bytes).chain(result).all(|bytes| bytes.0.in_memory().is_some())
+    }
+
+    fn of(body: Body) -> Outcome {
+        Outcome { body, changes: Changes::default(), outputs: Vec::new() }
+    }
+}
+
+impl From<Option<Vec<u8>>> for Outcome {
+    fn from(result: Option<Vec<u8>>) -> Outcome {
+        result.map_or_else(Outcome::done, Outcome::result)
+    }
+}
+
+impl Output {
+    /// These bytes.
+    pub fn new(bytes: Vec<u8>) -> Output {
+        Output::from_source(Bytes::from(bytes).0)
+    }
+
+    /// The bytes of this source.
+    pub fn from_source(source: Arc<dyn ImageSource>) -> Output {
+        Output { bytes: Bytes(source), changes: Changes::default(), receivers: Vec::new() }
+    }
+
+    /// Its file name, instead of `STEM-N.EXT`.
+    pub fn name(mut self, name: impl Into<String>) -> Output {
+        self.changes.name = Some(name.into());
+        self
+    }
+
+    /// A label. It replaces one of the same key.
+    pub fn label(mut self, key: &str, value: impl Display) -> Output {
+        self.changes.set_label(key, value);
+        self
+    }
+
+    /// Its content type, instead of what its first bytes or its new name say.
+    pub fn content_type(mut self, content_type: impl Into<String>) -> Output {
+        self.changes.content_type = Some(content_type.into());
+        self
+    }
+
+    /// Name, labels and content type at once, instead of those given so far.
+    pub fn changes(self, changes: Changes) -> Output {
+        Output { changes, ..self }
+    }
+
+    /// Adds receivers. Without any, it goes to those of results.
+    pub fn to(mut self, receivers: impl IntoIterator<Item = impl Into<String>>) -> Output {
+        self.receivers.extend(receivers.into_iter().map(Into::into));
+        self
+    }
+}
+
+impl From<Vec<u8>> for Bytes {
+    fn from(bytes: Vec<u8>) -> Bytes {
+        Bytes(Arc::new(MemorySource(Arc::new(bytes))))
+    }
+}
+
+impl fmt::Debug for Bytes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.0.length())
+    }
+}

@@ -1,0 +1,147 @@
+//! The images of one job's outcome, as far as they are not accepted yet. Any number of shipments can share a sender.
+
+use std::collections::BTreeMap;
+
+use proto::description::Description;
+use proto::error::Refusal;
+use proto::pools::PoolPlace;
+
+use super::content_type::TYPE_BYTES;
+use super::describing::{Changes, DescribeError, Lineage};
+use super::outcome::{Body, Bytes, Outcome};
+use super::{Fault, Job};
+use crate::error::SendError;
+use crate::shell::image::{Image, SealRule};
+use crate::shell::sender::AsyncSender;
+
+/// Outputs of one job that are under way together.
+const OUTPUTS_AT_ONCE: usize = 16;
+
+/// See the top of this file.
+#[derive(Debug)]
+pub(super) struct Shipment {
+    outputs: BTreeMap<usize, (String, Image)>, // by number, with their idempotency keys
+    result: Option<Image>,
+}
+
+/// What a shipment needs to know of its worker.
+#[derive(Clone, Debug)]
+pub(super) struct Terms {
+    pub pool: String,
+    pub receivers: Vec<String>,
+    pub reveals_details: bool,
+}
+
+impl Shipment {
+    /// Checks all of the outcome, so that nothing is sent of an invalid one. It reads the first bytes of each source.
+    pub fn new(job: &Job, outcome: &Outcome, terms: &Terms) -> Result<Shipment, Fault> {
+        let outer = job.outer.as_deref().filter(|_| !terms.reveals_details);
+        let views = Views { whole: Lineage::of(&job.head), plain: outer.map(|outer| Lineage::of(outer).hidden()) };
+        let mut outputs = BTreeMap::new();
+        for (number, output) in (1..).zip(&outcome.outputs) {
+            let what = format!("output {number}");
+            let first = first_bytes(&output.bytes, &what)?;
+            let receivers = if output.receivers.is_empty() { &terms.receivers } else { &output.receivers };
+            let image = Image::new(output.bytes.0.clone()).to(receivers).seal_rule(SealRule::Afresh);
+            let image = views
+                .describe(image, |input| input.output(&terms.pool, number, &output.changes, &first))
+                .map_err(|error| Fault::Failed(format!("its {what} cannot be sent: {error}")))?;
+            outputs.insert(number, (views.whole.output_key(job.head.inbox, number), image));
+        }
+        let place = PoolPlace { name: terms.pool.clone(), inbox: job.head.inbox, place: job.head.seq };
+        let changes = &outcome.changes;
+        let result = match &outcome.body {
+            Body::Nothing => return Ok(Shipment { outputs, result: None }),
+            Body::Result(bytes) => {
+                let first = first_bytes(bytes, "result")?;
+                views.describe(Image::new(bytes.0.clone()).result_of(place), |input| input.result(changes, &first))
+            }
+            Body::Passed => {
+                let image = Image::passed_on(place, job.head.fingerprint).seal_rule(SealRule::Never);
+                views.describe(image, |input| input.passed(changes))
+            }
+            Body::Copied(bytes) => {
+                let rule = if outer.is_some() { SealRule::Always } else { SealRule::AsNeeded };
+                let image = Image::new(bytes.0.clone()).result_of(place).seal_rule(rule);
+                views.describe(image, |input| input.passed(changes))
+            }
+        };
+        match result {
+            Ok(image) => Ok(Shipment { outputs, result: Some(image.to(&terms.receivers)) }),
+            // The image's own labels leave no room, so another attempt cannot help.
+            Err(error) if *changes == Changes::default() => {
+                Err(Fault::Rejected(format!("its result cannot name it: {error}")))
+            }
+            Err(error) => Err(Fault::Failed(format!("its result cannot be sent: {error}"))),
+        }
+    }
+
+    /// The number of the first output that is not accepted.
+    pub fn next_output(&self) -> Option<usize> {
+        self.outputs.keys().next().copied()
+    }
+
+    /// Sends the outputs, and then the result. An error is that of `next_output`, or else of the result. Another call is harmless
+    /// whatever became of this one: outputs have keys, and the input goes with the first result.
+    pub async fn send(&mut self, sender: &AsyncSender) -> Result<(), SendError> {
+        while !self.outputs.is_empty() {
+            self.send_some_outputs(sender).await?;
+        }
+        if let Some(result) = &self.result {
+            sender.send(result.clone()).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_some_outputs(&mut self, sender: &AsyncSender) -> Result<(), SendError> {
+        let mut opening = Vec::new();
+        for (number, (key, image)) in self.outputs.iter().take(OUTPUTS_AT_ONCE) {
+            opening.push((*number, image.clone(), sender.open_key(key).await?));
+        }
+        let mut started = Vec::new();
+        for (number, image, key) in opening {
+            started.push((number, async { sender.start(image.under(key.await?)).await }.await));
+        }
+        let mut all = Ok(());
+        for (number, start) in started {
+            let sent = match start {
+                Ok(pending) => pending.await.map(drop),
+                // Only from `start` does that prove that an earlier attempt's output is accepted, and not just under way.
+                Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(()),
+                Err(error) => Err(error),
+            };
+            if sent.is_ok() {
+                self.outputs.remove(&number);
+            }
+            all = all.and(sent);
+        }
+        all
+    }
+}
+
+/// The input, and what a plain image may show of it if that is less.
+struct Views {
+    whole: Lineage,
+    plain: Option<Lineage>,
+}
+
+impl Views {
+    fn describe(
+        &self,
+        mut image: Image,
+        describe: impl Fn(&Lineage) -> Result<Description, DescribeError>,
+    ) -> Result<Image, DescribeError> {
+        image.if_plain = self.plain.as_ref().map(&describe).transpose()?;
+        Ok(image.description(describe(&self.whole)?))
+    }
+}
+
+fn first_bytes(Bytes(source): &Bytes, what: &str) -> Result<Vec<u8>, Fault> {
+    // The cluster cannot see that a sealed image is empty.
+    if source.length() == 0 {
+        return Err(Fault::Failed(format!("its {what} is empty")));
+    }
+    let mut first = vec![0; source.length().min(TYPE_BYTES as u64) as usize];
+    source.read_at(0, &mut first).map_err(|error| Fault::Failed(format!("its {what} cannot be read: {error}")))?;
+    Ok(first)
+}
