@@ -472,6 +472,39 @@ def result_has_the_details_of_its_image_and_the_sender_of_the_key(stage):
     equal(stage.cluster.request("GET", f"inboxes/{stage.receiver}/1"), b"seen cat")
 
 
+@scenario()
+def result_is_named_and_labelled_and_its_crops_wait_for_room(stage):
+    stage.limit_results(1)
+    stage.send("bad.crops.mislabel", "cat.label.rename.crops")
+    stage.start()
+    matches(stage.failed("bad"), "label")
+    stage.until("the first crop", stage.results)
+    stage.limit_results(3)
+    stage.until("the result", lambda: "cat" not in stage.work())
+    *crops, result = stage.cluster.images(stage.receiver)
+    equal(sorted(crop["name"] for crop in crops), ["cat.label.rename-1.crops", "cat.label.rename-2.crops"])
+    equal([result["name"], result["content_type"], result["origin"]], ["cat.json", "application/json", "camera"])
+    equal(result["labels"], {"input": crops[0]["labels"]["input"], "line": "4", "ok": "true", "score": "0.9"})
+
+
+@scenario()
+def route_sorts_a_passed_image_and_a_second_attempt_repeats_no_crop(stage):
+    route = f"sorted-{stage.pool}"
+    name = "cat.pass.label.crops"
+    stage.cluster.run("route", "add", route, "--label", "kind=crop", "--to", stage.receiver)
+    stage.allow("--receive", stage.pool, "--send-to", route)
+    stage.send(name)
+    stage.start(results=route, pass_on=1)
+    matches(stage.failed("cat"), "cannot be routed")
+    equal(len(stage.results()), 2)
+    stage.cluster.run("route", "add", route, "--label", "score=0.9", "--to", stage.receiver)
+    stage.cluster.run("retry", stage.pool, "--all")
+    stage.until("the result", lambda: not stage.work())
+    images = stage.cluster.images(stage.receiver)
+    equal(sorted((image["origin"], image["labels"].get("output", "")) for image in images), [("camera", number) for number in ("", "1", "2")])
+    equal(stage.cluster.request("GET", f"inboxes/{stage.receiver}/3"), name.encode())
+
+
 @scenario(MODULES)
 def result_comes_from_the_pool_if_the_key_allows_that(stage):
     stage.allow(*stage.rights, "--send-as", "*")

@@ -8,6 +8,9 @@ steps, and returns "seen " and the image's bytes.
     hang     for ever                              panic          the language's odd end: signal, panic, CancelledError, throw null
     lazy     modules read only after waiting       crash, exit    kill -9 of the worker; Python's SystemExit
     empty, huge, number    results that no cluster takes
+    label    score=0.9, ok=true and line=4         mislabel       an invalid label
+    rename   to TAG.json                           crops          two outputs "crop N of attempt A", with kind=crop
+    pass     passes the image on; the command does so with all images, if PASS_ON is set
 
 The environment has ROLE (work or receive), INBOX, RESULTS, JOBS, WORKER (its name), ALWAYS (steps for every image), PATIENCE (the
 timeout of ordinary calls), SEAL_KEY and REVEAL. SIGTERM makes the program stop its workers.
@@ -242,5 +245,6 @@ def arguments_of(settings, script):
     if settings["role"] == "receive":
         return ["inbox", *arguments, "--out=received"]
     flags = {"results": "--result-to={}", "jobs": "--jobs={}", "worker": "--name={}", "seal_key": "--seal-key={}", "reveal": "--reveal-details"}
+    flags["pass_on"] = "--pass-on"
     arguments += [flag.format(settings[name]) for name, flag in flags.items() if name in settings]
     return ["work", *arguments, "--", "sh", script, "{}"]

@@ -11,10 +11,10 @@ use cluster::{Cluster, Setup};
 use crate::setup::{HELIO, PATIENCE, Ran, names, run, wait_enabled};
 
 /// One node with the pool `detect` and the receiver `review`.
-struct Ground(Cluster);
+pub struct Ground(Cluster);
 
 impl Ground {
-    fn new() -> Ground {
+    pub fn new() -> Ground {
         let mut setup = Setup { nodes: 1, ..Setup::new(HELIO) };
         setup.settings.push("image_bytes_max = 1048576".to_owned());
         let mut ground = Ground(Cluster::start(setup).unwrap());
@@ -24,14 +24,15 @@ impl Ground {
         ground
     }
 
-    fn helio(&self, words: &str, more: &[&str]) -> Ran {
+    pub fn helio(&self, words: &str, more: &[&str]) -> Ran {
         let mut command = cluster::command(HELIO);
         command.args(words.split(' ')).args(more).current_dir(self.0.folder());
         command.env("HELIO_NODES", self.0.client_addresses().join(","));
+        command.env("XDG_CONFIG_HOME", self.0.folder()).env("XDG_STATE_HOME", self.0.folder());
         run(command).ok()
     }
 
-    fn options(&self) -> Options {
+    pub fn options(&self) -> Options {
         self.0.options(Routing::Home, PATIENCE)
     }
 
@@ -46,11 +47,11 @@ impl Ground {
         self.helio(words, &["--", "sh", "-c", script]).stderr
     }
 
-    fn worker(&self, pool: &str, to: &str) -> Worker {
+    pub fn worker(&self, pool: &str, to: &str) -> Worker {
         Worker::open(self.options(), pool).unwrap().with_results_to(pool, &names(&[to])).unwrap()
     }
 
-    fn waiting(&self, name: &str) -> u64 {
+    pub fn waiting(&self, name: &str) -> u64 {
         Client::new(self.options()).unwrap().inbox(name).unwrap().images
     }
 }

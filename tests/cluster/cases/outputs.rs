@@ -1,1 +1,160 @@
 //! What a worker adds to its results.
+
+use std::time::Duration;
+
+use client::shell::worker::{Outcome, Output};
+use client::{Client, Description, Details, Ending, Image, RouteRule, Sender, Worker};
+use proto::ids::InboxSeq;
+
+use crate::handlers::Ground;
+use crate::setup::PATIENCE;
+
+const PICTURE: &[u8] = b"raw picture";
+
+impl Ground {
+    fn shoot(&self, to: &str) {
+        let details = Details::default().with_path("day/cat.raw").unwrap().with_modified_ns(7);
+        let details = details.with_content_type("image/x-raw").unwrap().with_label("line", "3").unwrap();
+        let image = Image::from_bytes(PICTURE.to_vec(), "").description(Description::new("", details).unwrap());
+        Sender::connect(self.options(), "camera").unwrap().send(image.to([to])).unwrap();
+    }
+
+    /// Runs the script for the images of a pool, and returns what the worker said.
+    fn drain(&self, words: &str, script: &str) -> String {
+        self.helio(&format!("work {words}"), &["--", "sh", "-c", script]).stderr
+    }
+
+    fn route(&self, name: &str, to: &str) {
+        Client::new(self.options()).unwrap().change_route(name, |route| _ = route.add(&RouteRule::to([to]))).unwrap();
+    }
+
+    /// What the nodes know of each image: path, origin, time, type, and labels other than `input`.
+    fn listed(&self, name: &str) -> Vec<String> {
+        let page = Client::new(self.options()).unwrap().waiting(name, InboxSeq(0), true).unwrap();
+        let line = |name: &str, details: &Details| {
+            let mut words = vec![details.path().unwrap_or(name).to_owned()];
+            words.extend(details.origin().map(str::to_owned));
+            words.extend(details.modified_ns().map(|ns| ns.to_string()));
+            words.extend(details.content_type().map(str::to_owned));
+            let labels = details.labels().filter(|(key, _)| *key != "input");
+            words.extend(labels.map(|(key, value)| format!("{key}={value}")));
+            words.join(" ")
+        };
+        page.images.iter().map(|image| line(&image.name, &image.details)).collect()
+    }
+
+    fn first_bytes(&self, name: &str) -> Vec<u8> {
+        client::Inbox::open(self.options(), name).unwrap().receive(PATIENCE).unwrap().unwrap().bytes
+    }
+}
+
+#[test]
+fn origin_time_and_labels_last_through_a_chain_of_pools() {
+    let ground = Ground::new();
+    ground.helio("register crop --pool --attempts 1", &[]);
+    ground.helio("register count --pool --attempts 1", &[]);
+    ground.route("next", "crop");
+    ground.shoot("detect");
+    let script = r#"echo spoilt >{}; echo '{"line": 4, "box": {"x": 0.5}, "@type": "image/x-cat"}'"#;
+    ground.drain("detect --pass-on --result-to next --label model=v2", script);
+    assert_eq!(ground.listed("crop"), ["day/cat.raw camera 7 image/x-cat box.x=0.5 line=4 model=v2"]);
+
+    let script = r#"cat; echo "model=$HELIO_IMAGE_ORIGIN" >$HELIO_RESULT_LABELS; cd $HELIO_OUTPUTS
+        cp {} a; echo GIF89a >b.png; printf 'line=5\r\n@name=ear.png' >b.png.labels"#;
+    ground.drain("crop --result-to count --outputs-to review --result-name {stem}.json", script);
+    assert_eq!(ground.listed("count"), ["day/cat.json camera 7 application/json box.x=0.5 line=4 model=camera"]);
+
+    let mut worker = ground.worker("count", "review");
+    worker.run_until_idle(Duration::from_millis(100), |_, _| Ok(Some(b"1".to_vec()))).unwrap();
+    let expected = [
+        "day/a camera 7 box.x=0.5 line=4 model=v2 output=1 output_of=crop",
+        "day/ear.png camera 7 image/gif box.x=0.5 line=5 model=v2 output=2 output_of=crop",
+        "day/cat.json camera 7 box.x=0.5 line=4 model=camera",
+    ];
+    assert_eq!(ground.listed("review"), expected);
+    assert_eq!(ground.first_bytes("review"), PICTURE);
+}
+
+#[test]
+fn image_stays_unless_all_that_its_command_made_is_accepted() {
+    let ground = Ground::new();
+    let pass = "--pass-on --result-to review";
+    let cases = [
+        (pass, "echo loading", "line 1 has no '='"),
+        (pass, "cp {} $HELIO_OUTPUTS; echo @name=../a", "without a folder"),
+        (pass, "mkfifo $HELIO_RESULT_LABELS", "not a regular file"),
+        (pass, "mkdir $HELIO_OUTPUTS/a", "not a regular file"),
+        (pass, "touch $HELIO_OUTPUTS/a", "output 1 is empty"),
+        ("--jobs 1", "cp {} $HELIO_OUTPUTS", "needs --result-to"),
+    ];
+    for (flags, script, reason) in cases {
+        ground.shoot("detect");
+        let said = ground.drain(&format!("detect {flags}"), script);
+        assert!(said.contains(reason), "{said}");
+    }
+    let mut worker = ground.worker("detect", "review");
+    for receiver in ["nobody", "no name"] {
+        ground.shoot("detect");
+        let job = worker.take(PATIENCE).unwrap().unwrap();
+        let ending = worker.finish(&job, Outcome::pass_on().output(Output::new(vec![1]).to([receiver])));
+        assert!(matches!(ending, Ok(Ending::Fault(_))), "{ending:?}");
+    }
+    assert_eq!(ground.waiting("detect"), cases.len() as u64 + 2);
+    assert_eq!(ground.waiting("review"), 0);
+}
+
+#[test]
+fn outputs_that_come_back_to_their_pool_get_none_of_their_own() {
+    let ground = Ground::new();
+    ground.helio("register other --pool", &[]);
+    ground.route("line", "detect");
+    let refusal = Worker::open(ground.options(), "line").unwrap_err().to_string();
+    assert!(refusal.contains("is a route"), "{refusal}");
+    ground.shoot("line");
+    let crop = || ground.drain("detect --outputs-to line,other", "cp {} $HELIO_OUTPUTS");
+    assert!(crop().contains("would never end"));
+    ground.drain("other --result-to line", "cat");
+    assert!(crop().contains("would never end"));
+    assert_eq!([ground.waiting("detect"), ground.waiting("other")], [2, 0]);
+}
+
+#[test]
+fn sealed_picture_and_its_details_come_out_only_on_request() {
+    let ground = Ground::new();
+    for pool in ["first", "second"] {
+        ground.helio(&format!("register {pool} --pool --attempts 1 --seal --seal-key {pool}.key"), &[]);
+    }
+    ground.shoot("detect");
+    ground.drain("detect --pass-on --result-to first", "echo a=1");
+    ground.drain("first --seal-key first.key --pass-on --result-to second", "echo b=2");
+    assert_eq!(ground.listed("second"), [seal::OUTER_NAME]);
+
+    let words = "second --seal-key second.key --pass-on --result-to review";
+    assert!(ground.drain(words, "true").contains("only to sealed inboxes"));
+    assert_eq!(ground.waiting("review"), 0);
+    ground.helio("retry second --all", &[]);
+    ground.drain(&format!("{words} --reveal-details"), "true");
+    assert_eq!(ground.listed("review"), ["day/cat.raw camera 7 image/x-raw a=1 b=2 line=3"]);
+    assert_eq!(ground.first_bytes("review"), PICTURE);
+
+    ground.shoot("first");
+    let words = "first --seal-key first.key --result-to detect --result-name {stem}.txt --label c=3";
+    ground.drain(words, "echo 1 | tee $HELIO_OUTPUTS/a");
+    assert_eq!(ground.listed("detect"), ["a camera c=3 output=1 output_of=first", "result.txt camera text/plain c=3"]);
+}
+
+#[test]
+fn second_attempt_repeats_no_sealed_output() {
+    let ground = Ground::new();
+    ground.helio("register vault --seal --seal-key vault.key", &[]);
+    ground.shoot("detect");
+    for (bytes, is_done) in [(2 << 20, false), (1, true)] {
+        let mut worker = ground.worker("detect", "vault");
+        let job = worker.take(PATIENCE).unwrap().unwrap();
+        let outputs = (0..20).map(|number| Output::new(vec![number]));
+        let ending = worker.finish(&job, outputs.fold(Outcome::result(vec![0; bytes]), Outcome::output)).unwrap();
+        assert_eq!(ending == Ending::Done, is_done, "{ending:?}");
+        assert_eq!(ground.waiting("vault"), 20 + u64::from(is_done));
+        ground.helio("retry detect --all", &[]);
+    }
+}

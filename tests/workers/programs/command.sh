@@ -15,7 +15,18 @@ for step in $HELIO_IMAGE_PATH$ALWAYS; do
         crash) kill -9 "$PPID" $$ ;;
         empty) exit 0 ;;
         huge) exec head -c 2097152 /dev/zero ;;
+        label) printf 'score=0.9\nok=true\nline=4\n' >>"$HELIO_RESULT_LABELS" ;;
+        mislabel) echo "no key=x" >>"$HELIO_RESULT_LABELS" ;;
+        rename) echo "@name=$tag.json" >>"$HELIO_RESULT_LABELS" ;;
+        crops)
+            for number in 1 2; do
+                crop=$HELIO_OUTPUTS/${HELIO_IMAGE_PATH%.*}-$number.${HELIO_IMAGE_PATH##*.}
+                printf 'crop %s of attempt %s' "$number" "$HELIO_IMAGE_ATTEMPT" >"$crop"
+                echo kind=crop >"$crop.labels"
+            done
+            ;;
     esac
 done
+[ -z "$PASS_ON" ] || exit 0
 printf 'seen '
 exec cat "$1"

@@ -2,8 +2,10 @@
 
 mod arguments;
 mod child;
+mod collecting;
 pub mod guard;
 mod killing;
+mod labels;
 mod running;
 mod scratch;
 
@@ -15,10 +17,12 @@ use std::thread;
 use std::time::Duration;
 
 use client::file_name::printable;
-use client::{ClientError, Ending, Fault, FileSource, Job, Options, Worker};
+use client::{Client, ClientError, Ending, Fault, FileSource, Job, Options, Worker};
+use proto::links::is_remote;
 use serde_json::json;
 
 pub use self::arguments::WorkArguments;
+use self::collecting::Unusable;
 use self::guard::Guard;
 use self::scratch::{Download, Scratch};
 use crate::connect::{self, Watch};
@@ -35,6 +39,7 @@ const REST: Duration = Duration::from_secs(2);
 
 /// Works until the pool is drained, or until interrupted.
 pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
+    arguments.check()?;
     let mut options = connect::options(&arguments.nodes)?;
     options.seals.own = connect::own_seal_key(arguments.seal_key.as_deref(), &arguments.name)?;
     options.seals.pinned.clone_from(&arguments.receiver_key);
@@ -91,8 +96,15 @@ fn open(arguments: &WorkArguments, options: &Options, first: Option<&Worker>) ->
     };
     let worker = if arguments.follow { worker.with_endless_retries() } else { worker };
     let worker = if arguments.reveal_details { worker.with_revealed_details() } else { worker };
-    if arguments.result_to.is_empty() {
+    if !arguments.sends() {
         return Ok(worker);
+    }
+    if first.is_none() && !arguments.outputs_to.is_empty() {
+        // A mistyped name would fail one image after another.
+        let mut client = Client::new(options.clone())?;
+        for name in arguments.outputs_to.iter().filter(|name| !is_remote(name)) {
+            client.inbox(name)?;
+        }
     }
     let own = options.key.as_ref().and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
     let sender = arguments.from.clone().or(own).unwrap_or_else(|| arguments.name.clone());
@@ -154,9 +166,17 @@ impl Hand<'_> {
         // The name of a sealed image is known only now.
         let input = scratch.path(&child::file_name(&job.head.name));
         std::fs::rename(scratch.path("partial"), &input)?;
-        let result = (!self.arguments.result_to.is_empty()).then(|| scratch.create("result")).transpose()?;
+        std::fs::create_dir(scratch.path(collecting::OUTPUTS))?;
+        let result = (!self.arguments.result_to.is_empty()).then(|| scratch.create(collecting::PRINTED)).transpose()?;
         let output = result.as_ref().map(|file| running::Output { file, bytes_max: self.worker.result_bytes_max() });
-        let task = child::Task { command: &self.arguments.command, job, input: &input, output, guard: self.guard };
+        let task = child::Task {
+            command: &self.arguments.command,
+            job,
+            input: &input,
+            scratch: &scratch,
+            output,
+            guard: self.guard,
+        };
         let failed = task.run(|| self.worker.overtime()).map_err(|error| {
             let program = Path::new(&task.command[0]);
             let is_there = error.kind() == ErrorKind::NotFound && program.is_file();
@@ -179,16 +199,12 @@ impl Hand<'_> {
             }
             return Ok(self.worker.fail_with_summary(job, fault, &summary)?);
         }
-        match result.map(FileSource::of).transpose()? {
-            Some(result) if client::ImageSource::length(&result) > 0 => {
-                self.worker.send_result(job, Arc::new(result)).map_err(|error| Trouble::Final(send_failure(&error)))
+        match collecting::outcome(self.arguments, &scratch, result.map(FileSource::of).transpose()?) {
+            Ok(outcome) => self.worker.finish(job, outcome).map_err(|error| Trouble::Final(send_failure(&error))),
+            Err(Unusable { summary, detail: None }) => self.fail(job, summary),
+            Err(Unusable { summary, detail: Some(detail) }) => {
+                Ok(self.worker.fail_with_summary(job, Fault::Failed(format!("{summary}: {detail}")), summary)?)
             }
-            Some(_) if !self.arguments.allow_empty => {
-                let reason =
-                    "the command wrote no result to standard output; with --allow-empty, such an image is done";
-                self.fail(job, reason)
-            }
-            _ => Ok(self.worker.done(job)?),
         }
     }
 

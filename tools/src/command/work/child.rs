@@ -12,8 +12,10 @@ use std::time::Duration;
 use client::{Fault, Job};
 use serde_json::{Map, Value};
 
+use super::collecting::{LABELS, OUTPUTS};
 use super::guard::Guard;
 use super::running::{End, Output, Running};
+use super::scratch::Scratch;
 
 /// `EX_DATAERR` of sysexits.h.
 const REJECTED: i32 = 65;
@@ -31,6 +33,7 @@ pub struct Task<'a> {
     pub command: &'a [OsString],
     pub job: &'a Job,
     pub input: &'a Path,
+    pub scratch: &'a Scratch,
     pub output: Option<Output<'a>>,
     pub guard: &'a Guard,
 }
@@ -69,6 +72,7 @@ impl Task<'_> {
         ];
         let mut command = Command::new(&self.command[0]);
         command.args(self.command[1..].iter().map(|argument| with_file(argument, self.input))).envs(environment);
+        command.env("HELIO_RESULT_LABELS", self.scratch.path(LABELS)).env("HELIO_OUTPUTS", self.scratch.path(OUTPUTS));
         if self.output.is_some() {
             // Not the file itself: whoever opens /dev/stdout would truncate that, and it does not show when the last writer has left.
             command.stdout(Stdio::piped());
