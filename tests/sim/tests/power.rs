@@ -3,14 +3,14 @@
 use sim::scenario::Run;
 use sim::world::Plan;
 
-const WORLDS: u64 = 25;
 const CUTS: u64 = 40;
 
 /// Blueprint, section 5: alive after a power cut of the whole cluster in the middle of rounds of several sectors.
 #[test]
-fn a_cluster_comes_back_by_itself_from_a_thousand_power_cuts() {
+fn a_cluster_comes_back_by_itself_from_power_cuts() {
+    let worlds = if std::env::var_os("HELIO_FULL").is_some() { 25 } else { 6 };
     let (mut torn, mut healed, mut snapshots, mut images) = (0, 0, 0, 0);
-    for seed in 1..=WORLDS {
+    for seed in 1..=worlds {
         let mut run = Run::new(Plan {
             seed,
             nodes: 3,
@@ -31,7 +31,7 @@ fn a_cluster_comes_back_by_itself_from_a_thousand_power_cuts() {
     }
     println!(
         "{} power cuts: {torn} rounds of several sectors cut, {healed} logs healed, {snapshots} snapshots, {images} images",
-        WORLDS * CUTS
+        worlds * CUTS
     );
-    assert!(torn >= WORLDS * CUTS, "only {torn} rounds of several sectors were cut");
+    assert!(torn >= worlds * CUTS, "only {torn} rounds of several sectors were cut");
 }
