@@ -223,6 +223,7 @@ impl<'a> Examiner<'a> {
         if let Some((known, (reading, _))) = known.as_ref().zip(present) {
             check_unspent(known, version, reading)?;
         }
+        let replaces = known.as_ref().is_some_and(|known| known.version.checksum != version.checksum);
         let entry = self.entry_of(known, version, &opened);
         let file =
             Examined { name: name.clone(), entry, removal_wait: wait.saturating_sub(both_steady), _claim: claim };
@@ -232,6 +233,13 @@ impl<'a> Examiner<'a> {
         }
         if is_share && let Some(rest) = (self.settings.settle + cache_time).checked_sub(steady) {
             return Ok(Verdict::Wait(rest));
+        }
+        // It may be early for this picture, or a late correction for the last one. Holding the picture back could lose it.
+        let lead_ns =
+            present.map_or(0, |(reading, _)| stamp.modified_ns.saturating_sub(reading.version.stamp.modified_ns));
+        if replaces && Duration::from_nanos(lead_ns.try_into().unwrap_or(0)) > self.settings.settle {
+            let text = "its sidecar was written while the previous picture had this name, and may describe that; use unique names, or a longer --settle";
+            self.shared.events.note_on(&self.shared.path(name), text);
         }
         self.parcel_of(file, opened, sidecar?.map(|(reading, _)| reading)).map(Box::new).map(Verdict::Send)
     }

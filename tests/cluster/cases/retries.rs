@@ -84,6 +84,7 @@ fn attempt_on(connection: &mut Connection, id: ClusterId, image: ImageId, receiv
         after: None,
         input: None,
         passes: false,
+        output: 0,
     };
     connection.send(&ClientRequest::Begin(begin), &[]).unwrap();
     connection.flush().unwrap();
@@ -206,6 +207,7 @@ fn upload_to_a_name_that_is_unregistered_is_refused_at_once_and_stays_refused() 
         after: None,
         input: None,
         passes: false,
+        output: 0,
     };
     let announce = |connection: &mut Connection| {
         connection.send(&ClientRequest::Begin(begin.clone()), &[]).unwrap();

@@ -248,3 +248,22 @@ fn route_sends_over_a_link_to_a_route_where_an_unmatched_image_waits_for_its_rul
     east.hears("link list", "nothing waits");
     assert!(west.finds("gallery").is_empty(), "an image crosses one link at most");
 }
+
+#[test]
+fn new_target_catches_up_without_a_duplicate() {
+    let site = Site::new(1);
+    for words in [
+        "route add line --to archive",
+        "send a.jpg --to line",
+        "route add line --to review",
+        "send b.png --to line",
+        "route add line --to review",
+        "replay archive --before-route line --to review",
+    ] {
+        site.helio(words).ok();
+    }
+    assert_eq!(site.finds("review"), ["b.png", "a.jpg"]);
+    fs::write(site.0.folder().join("a.jpg.json"), "{}").unwrap();
+    site.hears("send a.jpg a.jpg.json --to gallery", "--sidecar json");
+    site.hears("inbox review --out out --layout {label.Serial}/{name}", "no label \"Serial\"");
+}

@@ -57,6 +57,9 @@ pub struct ReplayArguments {
     /// Send under this name; the filter is --sender [default: that of your key, else `helio`]
     #[arg(long, value_name = "NAME")]
     pub from: Option<String>,
+    /// Only images that were accepted before this route was last changed: those that a new rule has missed.
+    #[arg(long, value_name = "ROUTE")]
+    pub before_route: Option<String>,
     /// Only say what a new replay would send.
     #[arg(long)]
     pub dry_run: bool,
@@ -86,6 +89,12 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
     }
     let mut replayer = Replayer::connect(arguments)?;
     query.inbox = replayer.source.inbox;
+    if let Some(name) = &arguments.before_route {
+        let unknown = || {
+            Failure::new(Cause::Usage, format!("--before-route: {name:?} is none of the routes in `helio route list`"))
+        };
+        query.before = Some(replayer.client.route(name)?.ok_or_else(unknown)?.revision);
+    }
     if arguments.dry_run {
         return replayer.rehearse(query);
     }
@@ -164,7 +173,8 @@ impl Replayer<'_> {
             Some(key) => json!([key, times, first, last, sender, path, details.to_fields(), details.origin(), fates]),
             None => json!(self.arguments.filters),
         };
-        format!("{}-{:032x}", self.route(), session_key(&self.sender, &format!("{command}{content_type}")))
+        let command = json!([command, content_type, self.arguments.before_route]).to_string();
+        format!("{}-{:032x}", self.route(), session_key(&self.sender, &command))
     }
 
     fn forward(&self, key: &str) -> Forward {
@@ -197,7 +207,7 @@ impl Replayer<'_> {
         // A session's id is the record that opened it. So the end stays the same if this key is used again.
         let earlier = self.client.forward(&self.forward(&key), &[])?;
         let session = earlier.session.0;
-        query.before = Some(LogIndex(session));
+        query.before = query.before.into_iter().chain([LogIndex(session)]).min();
         let (places, _) = self.select(query)?;
         let passed = places.iter().take_while(|place| *place <= earlier.upto.0).count() as u64;
         let skipped = passed.saturating_sub(earlier.images);

@@ -1,6 +1,7 @@
 //! A template for the paths of received files. `naming` and `directory` treat its result like a path from a sender.
 
 use std::str::FromStr;
+use std::sync::{Arc, Once};
 
 use proto::client::ImageHead;
 use proto::limits::{FILE_NAME_BYTES_MAX, PATH_BYTES_MAX};
@@ -49,7 +50,7 @@ pub struct LayoutError(String);
 enum Piece {
     Text(String),
     Path,
-    Label(String),
+    Label(String, Arc<Once>), // with the warning that an image lacks it
     Field(Value),
 }
 
@@ -101,7 +102,15 @@ impl Layout {
         let texts = self.0.iter().map(|piece| match piece {
             Piece::Text(text) => text.clone(),
             Piece::Path => own_path(head),
-            Piece::Label(key) => or_unknown(head.details.label(key).map(str::to_owned)),
+            Piece::Label(key, warning) => {
+                let value = head.details.label(key);
+                if value.is_none() {
+                    warning.call_once(|| {
+                        tracing::warn!("an image has no label {key:?}; the layout has `{UNKNOWN}` for all such")
+                    });
+                }
+                or_unknown(value.map(str::to_owned))
+            }
             Piece::Field(value) => or_unknown(value(head)),
         });
         texts.collect()
@@ -114,7 +123,7 @@ impl Piece {
             return Ok(Piece::Path);
         }
         if let Some(key) = field.strip_prefix("label.").filter(|key| check_name(key).is_ok()) {
-            return Ok(Piece::Label(key.to_owned()));
+            return Ok(Piece::Label(key.to_owned(), Arc::new(Once::new())));
         }
         FIELDS.iter().find(|(name, _)| *name == field).map(|(_, value)| Piece::Field(*value)).ok_or_else(|| {
             let known = FIELDS.map(|(name, _)| name).join(", ");

@@ -115,5 +115,6 @@ pub fn ready(session: u64, sequence: u64, receivers: &[u64]) -> RecordBody {
         after: None,
         input: None,
         routed: None,
+        output: None,
     })
 }

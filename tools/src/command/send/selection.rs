@@ -53,6 +53,13 @@ pub fn choose(arguments: &SendArguments) -> Result<Vec<Choice>, Failure> {
     }
     if arguments.sidecar.is_some() {
         leave_out_sidecars(&mut chosen)?;
+    } else if let Some(path) =
+        chosen.iter().filter_map(path_of).find(|path| sidecar::is_json(path) && path.with_extension("").is_file())
+    {
+        note!(
+            "helio: {} and its like are sent as images; with --sidecar json they give labels instead",
+            printable_path(path)
+        );
     }
     for pattern in unmatched {
         note!("helio: {pattern} matches nothing in any directory that you named");
@@ -84,7 +91,10 @@ fn leave_out_sidecars(chosen: &mut Vec<Choice>) -> Result<(), Failure> {
     let stems: BTreeSet<_> =
         chosen.iter().filter_map(path_of).filter_map(sidecar::find).map(|path| path.with_extension("")).collect();
     for path in sidecars.iter().filter_map(path_of).filter(|path| !stems.contains(&path.with_extension(""))) {
-        note!("helio: {}: left out: it is a sidecar without a picture", printable_path(path));
+        note!(
+            "helio: {}: left out: it is a sidecar without a picture, or its picture has another",
+            printable_path(path)
+        );
     }
     if chosen.is_empty() {
         return Err(file_failure("there are only sidecars: name their pictures, or leave out --sidecar"));
