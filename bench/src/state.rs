@@ -163,6 +163,7 @@ fn accept(
         after: None,
         input: None,
         routed: None,
+        output: None,
     };
     match growing.apply(RecordBody::Ready(ready)) {
         Outcome::Ready(_) => Ok(()),

@@ -442,6 +442,9 @@ pub struct Begin {
     pub input: Option<Box<PoolPlace>>,
     /// The result shares the bytes of its `input`, so none follow. Needs `Version::ROUTES`.
     pub passes: bool,
+    /// Unless it is 0, this is no result, but that further output of `input`, which stays. Input and number are its idempotency key, for
+    /// all senders: a number that was accepted is `Repeated`, and one that skips another is `Withdrawn`. Needs `Version::ROUTES`.
+    pub output: u32,
 }
 
 /// What accompanies a chunk's bytes.

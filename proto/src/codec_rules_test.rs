@@ -259,6 +259,7 @@ fn broken_rules_of_other_peer_messages_are_named() {
             after: None,
             input: None,
             passes: false,
+            output: 0,
         }))
     };
     refuse(intent(0, &["a"]), "fingerprint.length is 0, expected 1 to 1073741824");

@@ -442,6 +442,7 @@ fn list_that_refers_to_one_long_string_many_times_is_refused_before_it_takes_mem
         seals: 0,
         details: None,
         passes: false,
+        output: 0,
     };
     let root = request::Begin::create(&mut builder, &args);
     builder.finish_minimal(root);

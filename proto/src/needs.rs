@@ -17,7 +17,9 @@ impl RecordBody {
         match self {
             RecordBody::ChangeHistory(_) | RecordBody::Forward(_) => Version::HISTORY,
             RecordBody::ChangeRoute(_) => Version::ROUTES,
-            RecordBody::Ready(ready) if ready.routed.is_some() || ready.passes() => Version::ROUTES,
+            RecordBody::Ready(ready) if ready.routed.is_some() || ready.passes() || ready.output.is_some() => {
+                Version::ROUTES
+            }
             RecordBody::Capacity(_) => Version::PAGES,
             RecordBody::Enable { version, is_new: _ } => *version,
             RecordBody::ChangeInbox(_, None) => Version::POOLS,
@@ -64,7 +66,7 @@ impl LeaderRequest {
             LeaderRequest::ChangeInbox(..) => Version::POOLS,
             LeaderRequest::ChangeHistory(_) | LeaderRequest::Forward(_) => Version::HISTORY,
             LeaderRequest::ChangeRoute(_) => Version::ROUTES,
-            LeaderRequest::Intent(intent) if intent.passes => Version::ROUTES,
+            LeaderRequest::Intent(intent) if intent.passes || intent.output > 0 => Version::ROUTES,
             LeaderRequest::Postpone(_) => Version::EVIDENCE,
             LeaderRequest::Intent(intent) if intent.input.is_some() => Version::POOLS,
             LeaderRequest::Intent(intent) => intent.description.details().needs().max(needs_of_order(intent.after)),

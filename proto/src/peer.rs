@@ -26,7 +26,7 @@ use crate::members::ClusterChange;
 use crate::pages::PageRef;
 use crate::pools::{InboxChange, InboxChanged, PoolPlace};
 use crate::postponing::Postponement;
-use crate::record::Copies;
+use crate::record::{Copies, Output};
 use crate::routes::RouteChange;
 use crate::terms::SignIn;
 use crate::versions::{Span, Version};
@@ -591,6 +591,21 @@ pub struct Intent {
     pub input: Option<Box<PoolPlace>>,
     /// See `Begin::passes`.
     pub passes: bool,
+    /// See `Begin::output`.
+    pub output: u32,
+}
+
+impl Intent {
+    /// The image of a pool that it finishes.
+    pub fn finishes(&self) -> Option<(InboxId, InboxSeq)> {
+        self.input.as_ref().filter(|_| self.output == 0).map(|input| (input.inbox, input.place))
+    }
+
+    /// For `Ready::output`.
+    pub fn as_output(&self) -> Option<Box<Output>> {
+        let input = self.input.as_ref().filter(|_| self.output > 0)?;
+        Some(Box::new(Output { input: (input.inbox, input.place), number: self.output }))
+    }
 }
 
 /// An answer of the leader.

@@ -274,6 +274,8 @@ pub struct Ready {
     pub input: Option<(InboxId, InboxSeq)>,
     /// If the sender named a route.
     pub routed: Option<Box<Routed>>,
+    /// See `Begin::output`.
+    pub output: Option<Box<Output>>,
 }
 
 impl Ready {
@@ -281,4 +283,14 @@ impl Ready {
     pub fn passes(&self) -> bool {
         self.input.is_some() && self.holders.is_empty()
     }
+}
+
+/// Which further output of a pool's image a `Ready` record is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
+#[wire(table = record::Output)]
+pub struct Output {
+    /// That image.
+    pub input: (InboxId, InboxSeq),
+    /// From 1.
+    pub number: u32,
 }

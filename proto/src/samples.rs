@@ -269,6 +269,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
             after: None,
             input: None,
             passes: false,
+            output: 0,
         }),
         ClientRequest::Begin(Begin {
             key: 5,
@@ -285,6 +286,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
             after: None,
             input: None,
             passes: false,
+            output: 0,
         }),
         ClientRequest::Chunk(ChunkHead { image: IMAGE, offset: CHUNK_OFFSET, crc32: 0x89ab_cdef }),
         ClientRequest::OpenInbox {
@@ -848,6 +850,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
             after: None,
             input: None,
             passes: false,
+            output: 0,
         }),
         LeaderRequest::Withdraw {
             image: IMAGE,
@@ -984,6 +987,10 @@ pub fn records() -> Vec<Record> {
         .chain([
             RecordBody::ChangeRoute(routes::change()),
             RecordBody::Ready(Ready {
+                output: Some(crate::record::Output { input: (INBOX, InboxSeq(6)), number: 2 }.into()),
+                ..ready()
+            }),
+            RecordBody::Ready(Ready {
                 routed: Some(routes::routed().into()),
                 holders: Vec::new(),
                 input: Some((INBOX, InboxSeq(6))),
@@ -1098,6 +1105,7 @@ pub fn ready() -> Ready {
         after: None,
         input: None,
         routed: None,
+        output: None,
     }
 }
 

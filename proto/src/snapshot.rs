@@ -303,6 +303,8 @@ pub struct OutItem {
     pub worker: String,
     /// The last lease that ran out, until its worker has said how the attempt ended; or 0.
     pub lapsed: u64,
+    /// Its further outputs that were accepted, in all attempts.
+    pub outputs: u32,
 }
 
 /// The last image with an ETag from one sender to one receiver under one path.

@@ -118,6 +118,7 @@ fn record(index: u64) -> Option<Record> {
             after: None,
             input: None,
             routed: None,
+            output: None,
         }),
     };
     Some(Record { time_ms: 1_763_800_000_000 + index, behind_s: 0, body })

@@ -193,7 +193,7 @@ pub struct NodeConfig {
     /// Host names of the S3 door before which clients may put a bucket, as in BUCKET.NAME. localhost always is one
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub s3_domains: Vec<String>,
-    /// So many inboxes get metrics of their own. Any key can then read their names; 0 means 100, or none with --key
+    /// So many inboxes get metrics of their own, and ten times as many rules and senders of routes. Any key can then read their names; 0 means 100, or none with --key
     #[arg(long, value_name = "COUNT")]
     pub metrics_inboxes: u16,
     /// Let other machines use plain HTTP, and connect although this node has no key. Without one, whoever reaches it can read and delete all images.

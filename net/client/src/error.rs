@@ -331,7 +331,9 @@ fn failure_line(failure: &SessionFailure) -> String {
         }
         SessionFailure::SessionUnknown { text } => refusal_line(Refusal::SessionUnknown, text),
         SessionFailure::Superseded { text } => refusal_line(Refusal::Superseded, text),
-        SessionFailure::UnknownReceiver { name } => format!("no client {name:?} is registered: register it first"),
+        SessionFailure::UnknownReceiver { name } => {
+            format!("no client {name:?} is registered: register it first, unless it is a route")
+        }
         SessionFailure::InboxChanged { expected, found } => format!(
             "the name has a new inbox ({found}, it was {expected}): start the receiver again, with a new \
              directory if it writes files"

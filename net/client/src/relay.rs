@@ -293,6 +293,7 @@ impl RelaySession {
             after: None,
             input: None,
             passes: false,
+            output: 0,
         };
         actions.push(Action::Send { link: up.link, request: ClientRequest::Begin(begin) });
     }

@@ -34,11 +34,12 @@ pub struct ImageJob {
     pub seals: u64,
 }
 
-/// The image of a pool that a result finishes.
+/// The image of a pool of which a result or output is made.
 #[derive(Clone, Debug)]
 pub(crate) struct Input {
     pub place: Box<PoolPlace>,
     pub is_passed: bool, // the result shares its bytes
+    pub output: u32,     // see `Begin::output`
 }
 
 /// The place of an image in the session of an idempotency key.
@@ -76,6 +77,8 @@ pub enum SenderInput {
     SubmitResult(ImageJob, Details, Box<PoolPlace>),
     /// The same without sending bytes: see `Begin::passes`. Only for a cluster that has enabled `Version::ROUTES`.
     SubmitPass(ImageJob, Details, Box<PoolPlace>),
+    /// Send a further output: see `Begin::output`. Only for a cluster that has enabled `Version::ROUTES`.
+    SubmitOutput(ImageJob, Details, Box<PoolPlace>, u32),
     /// A node has said that the cluster has enabled this version.
     Enabled(Version),
     /// Forget this image: its bytes cannot be read any more. No later event names it.

@@ -10,7 +10,7 @@ from typing import Any
 from ._door import Door, is_key_refused
 from ._errors import ForeignError, HeliographError, StoppedError
 from ._job import Job
-from ._log import LOG, Reminder, warn
+from ._log import Reminder, warn
 from ._outage import Outages
 from ._outcome import Part
 from ._source import Picture, picture_of
@@ -36,7 +36,6 @@ class Results:
         self._chosen_sender = sender
         self._sender = sender or pool
         self._has_warned = False
-        self._has_warned_of_sender = False
         self._full = Reminder()
 
     async def prepare(self, door: Door) -> None:
@@ -51,8 +50,6 @@ class Results:
         if not parts:
             self._warn_of_no_result()
             await door.json("POST", job.lease.pool.path(f"images/{job.image.place}/done"), expects="images")
-        if len(parts) > 1:
-            self._warn_of_own_sender()
         for part in parts:
             try:
                 if not await self._send(door, job, part):
@@ -119,13 +116,6 @@ class Results:
         allowed = [sender for sender in senders if _allows(rights["send_as"], sender)]
         self._sender = (allowed or senders)[0]
         return bool(allowed) and all(_allows(rights["send_to"], name) for name in to.split(","))
-
-    def _warn_of_own_sender(self) -> None:
-        """Each sender has its own idempotency keys."""
-        if self._sender not in (self._pool, self._chosen_sender) and not self._has_warned_of_sender:
-            self._has_warned_of_sender = True
-            text = "%s sends outputs as %s, so a worker with another key may repeat them: give all keys `--send-as %s`"
-            LOG.warning(text, self._outages.who, self._sender, self._pool)
 
     def _warn_of_no_result(self) -> None:
         """Only once, since a filter returns nothing on purpose."""

@@ -42,7 +42,6 @@ export class Results {
   readonly #from: string | undefined;
   #defaultFrom: string | undefined;
   #hasWarned = false;
-  #hasWarnedOfSender = false;
 
   constructor(pool: string, to: string, from?: string) {
     this.#pool = pool;
@@ -68,7 +67,6 @@ export class Results {
         throw OF_IMAGE.includes(status) || (part.to !== undefined && OF_RECEIVERS.includes(status)) ? new HeliographError(422, message) : error;
       }
     }
-    if (parts.length > 1) this.#warnOfOwnSender();
     return true;
   }
 
@@ -96,13 +94,6 @@ export class Results {
     }
     full.end(`${subject}: the result is delivered`);
     return true;
-  }
-
-  /** Each sender has its own idempotency keys. */
-  #warnOfOwnSender(): void {
-    if (!this.#defaultFrom || this.#defaultFrom === this.#pool || this.#hasWarnedOfSender) return;
-    this.#hasWarnedOfSender = true;
-    warn(`outputs are sent as ${this.#defaultFrom}, so a worker with another key may repeat them: give all keys \`--send-as ${this.#pool}\``);
   }
 
   /** Only once, since a filter returns nothing on purpose. */

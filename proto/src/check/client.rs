@@ -111,7 +111,12 @@ impl Begin {
         image(self.image)?;
         client_name("sender", &self.sender)?;
         receiver_names(&self.receivers, self.origin.is_some())?;
-        range("passes", self.passes.into(), 0, self.input.is_some().into())?;
+        range(
+            "passes and output",
+            u64::from(self.passes) + u64::from(self.output > 0),
+            0,
+            self.input.is_some().into(),
+        )?;
         self.input.iter().try_for_each(|input| input.check())?;
         self.origin.into_iter().chain(self.after).try_for_each(image)?;
         file_name(self.description.name())

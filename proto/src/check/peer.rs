@@ -179,7 +179,12 @@ impl LeaderRequest {
             LeaderRequest::SignIn(_) => Ok(()),
             LeaderRequest::Intent(intent) => {
                 intent.input.iter().try_for_each(|input| input.check())?;
-                range("passes", intent.passes.into(), 0, intent.input.is_some().into())?;
+                range(
+                    "passes and output",
+                    u64::from(intent.passes) + u64::from(intent.output > 0),
+                    0,
+                    intent.input.is_some().into(),
+                )?;
                 image(intent.image)?;
                 intent.after.map_or(Ok(()), image)?;
                 fingerprint(intent.fingerprint)?;

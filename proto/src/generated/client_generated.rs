@@ -618,6 +618,7 @@ impl<'a> Begin<'a> {
   pub const VT_AFTER: ::flatbuffers::VOffsetT = 28;
   pub const VT_INPUT: ::flatbuffers::VOffsetT = 30;
   pub const VT_PASSES: ::flatbuffers::VOffsetT = 32;
+  pub const VT_OUTPUT: ::flatbuffers::VOffsetT = 34;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -631,6 +632,7 @@ impl<'a> Begin<'a> {
     let mut builder = BeginBuilder::new(_fbb);
     builder.add_seals(args.seals);
     builder.add_low_water(args.low_water);
+    builder.add_output(args.output);
     if let Some(x) = args.input { builder.add_input(x); }
     if let Some(x) = args.after { builder.add_after(x); }
     if let Some(x) = args.details { builder.add_details(x); }
@@ -753,6 +755,13 @@ impl<'a> Begin<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Begin::VT_PASSES, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn output(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Begin::VT_OUTPUT, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Begin<'_> {
@@ -776,6 +785,7 @@ impl ::flatbuffers::Verifiable for Begin<'_> {
      .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>("input", Self::VT_INPUT, false)?
      .visit_field::<bool>("passes", Self::VT_PASSES, false)?
+     .visit_field::<u32>("output", Self::VT_OUTPUT, false)?
      .finish();
     Ok(())
   }
@@ -796,6 +806,7 @@ pub struct BeginArgs<'a> {
     pub after: Option<&'a super::ids::ImageId>,
     pub input: Option<::flatbuffers::WIPOffset<super::ids::PoolPlace<'a>>>,
     pub passes: bool,
+    pub output: u32,
 }
 impl<'a> Default for BeginArgs<'a> {
   #[inline]
@@ -816,6 +827,7 @@ impl<'a> Default for BeginArgs<'a> {
       after: None,
       input: None,
       passes: false,
+      output: 0,
     }
   }
 }
@@ -886,6 +898,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BeginBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Begin::VT_PASSES, passes, false);
   }
   #[inline]
+  pub fn add_output(&mut self, output: u32) {
+    self.fbb_.push_slot::<u32>(Begin::VT_OUTPUT, output, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BeginBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     BeginBuilder {
@@ -925,6 +941,7 @@ impl ::core::fmt::Debug for Begin<'_> {
       ds.field("after", &self.after());
       ds.field("input", &self.input());
       ds.field("passes", &self.passes());
+      ds.field("output", &self.output());
       ds.finish()
   }
 }

@@ -1274,6 +1274,7 @@ impl<'a> Intent<'a> {
   pub const VT_AFTER: ::flatbuffers::VOffsetT = 24;
   pub const VT_INPUT: ::flatbuffers::VOffsetT = 26;
   pub const VT_PASSES: ::flatbuffers::VOffsetT = 28;
+  pub const VT_OUTPUT: ::flatbuffers::VOffsetT = 30;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1287,6 +1288,7 @@ impl<'a> Intent<'a> {
     let mut builder = IntentBuilder::new(_fbb);
     builder.add_seals(args.seals);
     builder.add_low_water(args.low_water);
+    builder.add_output(args.output);
     if let Some(x) = args.input { builder.add_input(x); }
     if let Some(x) = args.after { builder.add_after(x); }
     if let Some(x) = args.details { builder.add_details(x); }
@@ -1393,6 +1395,13 @@ impl<'a> Intent<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Intent::VT_PASSES, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn output(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Intent::VT_OUTPUT, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Intent<'_> {
@@ -1414,6 +1423,7 @@ impl ::flatbuffers::Verifiable for Intent<'_> {
      .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>("input", Self::VT_INPUT, false)?
      .visit_field::<bool>("passes", Self::VT_PASSES, false)?
+     .visit_field::<u32>("output", Self::VT_OUTPUT, false)?
      .finish();
     Ok(())
   }
@@ -1432,6 +1442,7 @@ pub struct IntentArgs<'a> {
     pub after: Option<&'a super::ids::ImageId>,
     pub input: Option<::flatbuffers::WIPOffset<super::ids::PoolPlace<'a>>>,
     pub passes: bool,
+    pub output: u32,
 }
 impl<'a> Default for IntentArgs<'a> {
   #[inline]
@@ -1450,6 +1461,7 @@ impl<'a> Default for IntentArgs<'a> {
       after: None,
       input: None,
       passes: false,
+      output: 0,
     }
   }
 }
@@ -1512,6 +1524,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> IntentBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Intent::VT_PASSES, passes, false);
   }
   #[inline]
+  pub fn add_output(&mut self, output: u32) {
+    self.fbb_.push_slot::<u32>(Intent::VT_OUTPUT, output, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> IntentBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     IntentBuilder {
@@ -1547,6 +1563,7 @@ impl ::core::fmt::Debug for Intent<'_> {
       ds.field("after", &self.after());
       ds.field("input", &self.input());
       ds.field("passes", &self.passes());
+      ds.field("output", &self.output());
       ds.finish()
   }
 }

@@ -747,6 +747,7 @@ impl<'a> Ready<'a> {
   pub const VT_AFTER: ::flatbuffers::VOffsetT = 22;
   pub const VT_INPUT: ::flatbuffers::VOffsetT = 24;
   pub const VT_ROUTED: ::flatbuffers::VOffsetT = 26;
+  pub const VT_OUTPUT: ::flatbuffers::VOffsetT = 28;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -759,6 +760,7 @@ impl<'a> Ready<'a> {
   ) -> ::flatbuffers::WIPOffset<Ready<'bldr>> {
     let mut builder = ReadyBuilder::new(_fbb);
     builder.add_low_water(args.low_water);
+    if let Some(x) = args.output { builder.add_output(x); }
     if let Some(x) = args.routed { builder.add_routed(x); }
     if let Some(x) = args.input { builder.add_input(x); }
     if let Some(x) = args.after { builder.add_after(x); }
@@ -858,6 +860,13 @@ impl<'a> Ready<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Routed>>(Ready::VT_ROUTED, None)}
   }
+  #[inline]
+  pub fn output(&self) -> Option<Output<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Output>>(Ready::VT_OUTPUT, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Ready<'_> {
@@ -878,6 +887,7 @@ impl ::flatbuffers::Verifiable for Ready<'_> {
      .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, false)?
      .visit_field::<super::ids::InboxPlace>("input", Self::VT_INPUT, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Routed>>("routed", Self::VT_ROUTED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Output>>("output", Self::VT_OUTPUT, false)?
      .finish();
     Ok(())
   }
@@ -895,6 +905,7 @@ pub struct ReadyArgs<'a> {
     pub after: Option<&'a super::ids::ImageId>,
     pub input: Option<&'a super::ids::InboxPlace>,
     pub routed: Option<::flatbuffers::WIPOffset<Routed<'a>>>,
+    pub output: Option<::flatbuffers::WIPOffset<Output<'a>>>,
 }
 impl<'a> Default for ReadyArgs<'a> {
   #[inline]
@@ -912,6 +923,7 @@ impl<'a> Default for ReadyArgs<'a> {
       after: None,
       input: None,
       routed: None,
+      output: None,
     }
   }
 }
@@ -970,6 +982,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReadyBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Routed>>(Ready::VT_ROUTED, routed);
   }
   #[inline]
+  pub fn add_output(&mut self, output: ::flatbuffers::WIPOffset<Output<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Output>>(Ready::VT_OUTPUT, output);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReadyBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ReadyBuilder {
@@ -1004,6 +1020,7 @@ impl ::core::fmt::Debug for Ready<'_> {
       ds.field("after", &self.after());
       ds.field("input", &self.input());
       ds.field("routed", &self.routed());
+      ds.field("output", &self.output());
       ds.finish()
   }
 }
@@ -3902,6 +3919,120 @@ impl ::core::fmt::Debug for Capacity<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Capacity");
       ds.field("capacity", &self.capacity());
+      ds.finish()
+  }
+}
+pub enum OutputOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Output<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Output<'a> {
+  type Inner = Output<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Output<'a> {
+  pub const VT_INPUT: ::flatbuffers::VOffsetT = 4;
+  pub const VT_NUMBER: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Output { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args OutputArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Output<'bldr>> {
+    let mut builder = OutputBuilder::new(_fbb);
+    builder.add_number(args.number);
+    if let Some(x) = args.input { builder.add_input(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn input(&self) -> &'a super::ids::InboxPlace {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::InboxPlace>(Output::VT_INPUT, None).unwrap()}
+  }
+  #[inline]
+  pub fn number(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Output::VT_NUMBER, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Output<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<super::ids::InboxPlace>("input", Self::VT_INPUT, true)?
+     .visit_field::<u32>("number", Self::VT_NUMBER, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct OutputArgs<'a> {
+    pub input: Option<&'a super::ids::InboxPlace>,
+    pub number: u32,
+}
+impl<'a> Default for OutputArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    OutputArgs {
+      input: None, // required field
+      number: 0,
+    }
+  }
+}
+
+pub struct OutputBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OutputBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_input(&mut self, input: &super::ids::InboxPlace) {
+    self.fbb_.push_slot_always::<&super::ids::InboxPlace>(Output::VT_INPUT, input);
+  }
+  #[inline]
+  pub fn add_number(&mut self, number: u32) {
+    self.fbb_.push_slot::<u32>(Output::VT_NUMBER, number, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> OutputBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    OutputBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Output<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Output::VT_INPUT,"input");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Output<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Output");
+      ds.field("input", &self.input());
+      ds.field("number", &self.number());
       ds.finish()
   }
 }

@@ -2186,6 +2186,7 @@ impl<'a> Out<'a> {
   pub const VT_WAS_FAILED: ::flatbuffers::VOffsetT = 18;
   pub const VT_WORKER: ::flatbuffers::VOffsetT = 20;
   pub const VT_LAPSED: ::flatbuffers::VOffsetT = 22;
+  pub const VT_OUTPUTS: ::flatbuffers::VOffsetT = 24;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2204,6 +2205,7 @@ impl<'a> Out<'a> {
     builder.add_record(args.record);
     builder.add_place(args.place);
     builder.add_inbox(args.inbox);
+    builder.add_outputs(args.outputs);
     if let Some(x) = args.worker { builder.add_worker(x); }
     if let Some(x) = args.work { builder.add_work(x); }
     builder.add_was_failed(args.was_failed);
@@ -2281,6 +2283,13 @@ impl<'a> Out<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Out::VT_LAPSED, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn outputs(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Out::VT_OUTPUTS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Out<'_> {
@@ -2299,6 +2308,7 @@ impl ::flatbuffers::Verifiable for Out<'_> {
      .visit_field::<bool>("was_failed", Self::VT_WAS_FAILED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("worker", Self::VT_WORKER, false)?
      .visit_field::<u64>("lapsed", Self::VT_LAPSED, false)?
+     .visit_field::<u32>("outputs", Self::VT_OUTPUTS, false)?
      .finish();
     Ok(())
   }
@@ -2314,6 +2324,7 @@ pub struct OutArgs<'a> {
     pub was_failed: bool,
     pub worker: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub lapsed: u64,
+    pub outputs: u32,
 }
 impl<'a> Default for OutArgs<'a> {
   #[inline]
@@ -2329,6 +2340,7 @@ impl<'a> Default for OutArgs<'a> {
       was_failed: false,
       worker: None,
       lapsed: 0,
+      outputs: 0,
     }
   }
 }
@@ -2379,6 +2391,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OutBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Out::VT_LAPSED, lapsed, 0);
   }
   #[inline]
+  pub fn add_outputs(&mut self, outputs: u32) {
+    self.fbb_.push_slot::<u32>(Out::VT_OUTPUTS, outputs, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> OutBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     OutBuilder {
@@ -2407,6 +2423,7 @@ impl ::core::fmt::Debug for Out<'_> {
       ds.field("was_failed", &self.was_failed());
       ds.field("worker", &self.worker());
       ds.field("lapsed", &self.lapsed());
+      ds.field("outputs", &self.outputs());
       ds.finish()
   }
 }

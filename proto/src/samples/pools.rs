@@ -72,6 +72,7 @@ pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> Piece {
             was_failed: true,
             worker: String::new(),
             lapsed: 0,
+            outputs: 0,
         }],
         spent: vec![SpentItem { inbox: id, lease: 7, until_ms: 15 }],
         undelivered: vec![UndeliveredItem { log_ms: 10, ..image }],

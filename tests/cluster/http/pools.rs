@@ -94,7 +94,8 @@ fn outputs_arrive_once_and_results_keep_their_origin_through_two_pools() {
     detect("outputs/0?to=out", b"crop").fails(422, "from 1");
     detect("outputs/1?to=sort", b"refused").fails(422, "cannot be routed");
     let tries = [b"\xff\xd8\xff\xe0", b"\xff\xd8\xff\xe0", b"else"];
-    assert_eq!(tries.map(|crop| detect("outputs/1?to=out", crop).status), [201, 201, 208]);
+    assert_eq!(tries.map(|crop| detect("outputs/1?to=out", crop).status), [201, 208, 208]);
+    detect("outputs/3?to=detect", b"early").fails(422, "order");
     detect("outputs/2?to=out", b"refused").fails(507, "output 2");
     any("PUT /v1/inboxes/out/rules?max_images=0", b"");
     assert_eq!(detect("outputs/2?to=out&file_name=c.json&label=line=5", b"{}").status, 201);

@@ -188,6 +188,7 @@ fn begin(session: u64, key: u128, sequence: u64, receiver: String, cluster: Clus
         after: None,
         input: None,
         passes: false,
+        output: 0,
     })
 }
 

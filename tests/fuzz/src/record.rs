@@ -193,6 +193,7 @@ fn ready(script: &mut Script<'_>, model: &Model) -> Ready {
         after: None,
         input: None,
         routed: None,
+        output: None,
     }
 }
 

@@ -68,6 +68,7 @@ enum Doing {
     Working { place: InboxSeq, until_us: u64 },
     Renewing(InboxSeq),
     Sending(InboxSeq),
+    SendingOutput(InboxSeq),
     Telling,
 }
 
@@ -181,6 +182,9 @@ impl Worker {
                 let is_accepted = matches!(outcome, Outcome::Accepted(_));
                 assert!(!is_accepted || common.finished.insert(*place), "two results were accepted for place {place}");
                 rest(common)
+            }
+            (&Doing::SendingOutput(place), _) if self.sender.outcomes.pop().is_some() => {
+                Doing::Working { place, until_us: now_us }
             }
             (_, None) => return,
             (Doing::Registering, Some(Ok(Answer::InboxChanged(changed)))) => {
@@ -330,6 +334,17 @@ impl Worker {
             ),
             7 if place.0.is_multiple_of(2) => {
                 (InboxAction::Discard { places: vec![place], is_received: false, lease }, Doing::Telling)
+            }
+            13.. if self.pool == 0
+                && common.pools[1].0 > 0
+                && !common.is_ending
+                && world.checks.enabled() >= Version::ROUTES =>
+            {
+                let (content, length) = common.next_image();
+                self.sender.input = Some(PoolPlace { name: POOLS[0].to_owned(), inbox: common.pools[0], place });
+                self.sender.output = 1 + u32::from(common.random.chance(30));
+                self.sender.submit(world, content, &[POOLS[1].to_owned()], length);
+                return Some(Doing::SendingOutput(place));
             }
             8.. if self.pool == 0 && common.pools[1].0 > 0 => {
                 self.send_result(world, common, place);

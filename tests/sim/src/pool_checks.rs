@@ -2,7 +2,7 @@
 //!
 //! - An image goes only when it is done, has got its result, is discarded, or a limit says so; never early, and never while leased
 //!   unless a worker finishes it.
-//! - A result is accepted if and only if its input goes with the same record.
+//! - A result is accepted if and only if its input goes with the same record. Of its outputs, exactly the next one is.
 //! - A lease has one image, and an image one lease. Only its worker or its time ends a lease.
 //! - Attempts never exceed the limit, and fall only when they are given back or renewed. A lease that ran out is refunded once at most.
 //! - A worker that the leader has passed over gets no retry before that is overdue.
@@ -26,6 +26,7 @@ type Place = (InboxId, InboxSeq);
 struct Image {
     work: Option<Work>,
     accepted_ms: u64,
+    outputs: u32,
     lease: u64,         // the last one
     lapsed: u64,        // the last one that ran out, until its worker speaks
     worker: String,     // the last one
@@ -104,6 +105,19 @@ impl PoolChecks {
         {
             assert!(self.images.contains_key(&input) && !now.contains_key(&input), "a second result for {input:?}");
             self.results += 1;
+        }
+        if let RecordBody::Ready(ready) = record
+            && let Some(output) = &ready.output
+            && *outcome != Outcome::Ignored
+        {
+            let is_next = |input: &&mut Image| input.outputs + 1 == output.number;
+            let input = self.images.get_mut(&output.input).filter(is_next);
+            // It has no source while it is being erased.
+            let is_due = input.is_some() && state.source_at(output.input).is_some();
+            match outcome.accepted() {
+                Some(_) => input.expect("only the next output counts").outputs += 1,
+                None => assert!(!is_due, "{output:?} is refused"),
+            }
         }
         for (place, image) in &self.images {
             assert!(

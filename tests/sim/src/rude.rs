@@ -178,6 +178,7 @@ impl Rude {
             after: None,
             input: None,
             passes: false,
+            output: 0,
         })
     }
 

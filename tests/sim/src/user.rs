@@ -44,6 +44,8 @@ pub struct SenderUser {
     pub changes_next: bool,
     /// The next image is the result of this one.
     pub input: Option<PoolPlace>,
+    /// Unless it is 0, it is that further output instead.
+    pub output: u32,
     /// Outcomes of images, not yet taken.
     pub outcomes: Vec<Outcome>,
     /// The image accepted last, with its records.
@@ -246,6 +248,7 @@ impl SenderUser {
             input: None,
             outcomes: Vec::new(),
             accepted: None,
+            output: 0,
         };
         user.step(world, SenderInput::Start);
         user
@@ -272,6 +275,9 @@ impl SenderUser {
         let job = ImageJob { key, receivers: receivers.to_vec(), fingerprint, name, seals: 0 };
         let input = match (&mut self.chain, self.input.take()) {
             (Some(chain), _) => chain.open(job, details),
+            (None, Some(input)) if self.output > 0 => {
+                SenderInput::SubmitOutput(job, details, Box::new(input), std::mem::take(&mut self.output))
+            }
             (None, Some(input)) => SenderInput::SubmitResult(job, details, Box::new(input)),
             (None, None) => SenderInput::SubmitWith(job, details),
         };

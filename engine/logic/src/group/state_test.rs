@@ -80,6 +80,7 @@ impl Feed {
             after: None,
             input: None,
             routed: None,
+            output: None,
         }));
         match outcome {
             Outcome::Ready(ready) => ready.len(),

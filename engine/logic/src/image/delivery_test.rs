@@ -299,6 +299,7 @@ fn image_without_room_is_withdrawn_once() {
         after: None,
         input: None,
         passes: false,
+        output: 0,
     };
     home.client(ClientRequest::Begin(begin));
     let from = Address { node: NodeId(1), core: CoreId(1) };

@@ -146,7 +146,7 @@ impl Ingest {
             return cx.out.push(Effect::ClientRest { conn });
         }
         // The leader must not hear of an input that this key may not touch.
-        let without_input = fault.as_ref().map(|_| Begin { input: None, passes: false, ..begin.clone() });
+        let without_input = fault.as_ref().map(|_| Begin { input: None, passes: false, output: 0, ..begin.clone() });
         let (request, resumes) = (ask_leader(cx, without_input.as_ref().unwrap_or(&begin)), begin.resumes);
         let inboxes = inboxes_of(cx, &begin);
         let is_spread = self.is_spread(cx, &inboxes.as_ref().unwrap_or(&begin.receivers)[0], &begin.sender);
@@ -663,6 +663,7 @@ fn ask_leader(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
         after: begin.after,
         input: begin.input.clone(),
         passes: begin.passes,
+        output: begin.output,
     });
     cx.requests.ask(cx.me, cx.now, Purpose::Image(ObjectId { image, fingerprint }), intent, cx.out)
 }
@@ -692,7 +693,7 @@ fn check(cx: &Context<'_>, begin: &Begin) -> Option<(Refusal, String)> {
 }
 
 fn is_same(one: &Begin, other: &Begin) -> bool {
-    (one.image, one.fingerprint, &one.description, &one.receivers, one.origin, &one.input, one.passes)
+    (one.image, one.fingerprint, &one.description, &one.receivers, one.origin, &one.input, one.passes, one.output)
         == (
             other.image,
             other.fingerprint,
@@ -701,5 +702,6 @@ fn is_same(one: &Begin, other: &Begin) -> bool {
             other.origin,
             &other.input,
             other.passes,
+            other.output,
         )
 }

@@ -59,6 +59,7 @@ fn ready(sequence: u64, receivers: &[InboxId]) -> RecordBody {
         after: None,
         input: None,
         routed: None,
+        output: None,
     })
 }
 
@@ -86,6 +87,7 @@ fn intent(key: u128) -> Intent {
         after: None,
         input: None,
         passes: false,
+        output: 0,
     }
 }
 

@@ -150,12 +150,18 @@ impl SenderSession {
             SenderInput::Tick => self.tick_at = now_us,
             SenderInput::Submit(job) => self.on_submit(now_us, (job, Details::default(), None), None, actions),
             SenderInput::SubmitWith(job, details) => self.on_submit(now_us, (job, details, None), None, actions),
+            SenderInput::SubmitOutput(job, details, place, output) => {
+                self.on_submit(now_us, (job, details, None), Some(Input { place, is_passed: false, output }), actions)
+            }
             SenderInput::SubmitPass(job, details, place) => {
-                self.on_submit(now_us, (job, details, None), Some(Input { place, is_passed: true }), actions)
+                self.on_submit(now_us, (job, details, None), Some(Input { place, is_passed: true, output: 0 }), actions)
             }
-            SenderInput::SubmitResult(job, details, place) => {
-                self.on_submit(now_us, (job, details, None), Some(Input { place, is_passed: false }), actions)
-            }
+            SenderInput::SubmitResult(job, details, place) => self.on_submit(
+                now_us,
+                (job, details, None),
+                Some(Input { place, is_passed: false, output: 0 }),
+                actions,
+            ),
             SenderInput::SubmitKeyed(job, details, keyed) => {
                 self.on_submit(now_us, (job, details, Some(keyed)), None, actions)
             }
@@ -712,6 +718,7 @@ impl SenderSession {
             after: flight.is_chained().then(before).flatten().map(|(_, earlier)| earlier.image),
             input: input.as_ref().map(|input| input.place.clone()),
             passes: flight.passes(),
+            output: input.as_ref().map_or(0, |input| input.output),
         };
         actions.push(Action::Send { link: up.link, request: ClientRequest::Begin(begin) });
     }

@@ -1,5 +1,6 @@
 //! What a sender is to send.
 
+use std::num::NonZeroU32;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -39,8 +40,6 @@ pub struct Image {
 pub(super) enum SealRule {
     /// It is sealed if its receivers have keys.
     AsNeeded,
-    /// The same, but the sealed bytes are not kept for its idempotency key: any image under that will do.
-    Afresh,
     /// It is refused unless its receivers have keys.
     Always,
     /// It gets `Refusal::WrongSeal` if they have.
@@ -92,7 +91,7 @@ impl Image {
     /// An image of a pool as its own result, with a new `description`. No bytes are sent or stored, so its receivers must have the pool's
     /// public key, if any. A `Worker` does that for a program.
     pub fn passed_on(input: PoolPlace, fingerprint: Fingerprint) -> Image {
-        let input = Input { place: input.into(), is_passed: true };
+        let input = Input { place: input.into(), is_passed: true, output: 0 };
         Image::from_bytes(Vec::new(), "").fingerprint(fingerprint).known_by(Identity::Result(input))
     }
 
@@ -140,11 +139,17 @@ impl Image {
 
     /// It is the result of an image of a pool, which the same commit finishes. A `Worker` does that for a program.
     pub fn result_of(self, input: PoolPlace) -> Image {
-        self.known_by(Identity::Result(Input { place: input.into(), is_passed: false }))
+        self.known_by(Identity::Result(Input { place: input.into(), is_passed: false, output: 0 }))
     }
 
     pub(super) fn seal_rule(self, seal_rule: SealRule) -> Image {
         Image { seal_rule, ..self }
+    }
+
+    /// It is a further output of an image of a pool that was leased. Send them in the order of their numbers. One whose number was accepted
+    /// before, from any sender, gets `Refusal::Repeated`.
+    pub fn output_of(self, input: PoolPlace, number: NonZeroU32) -> Image {
+        self.known_by(Identity::Result(Input { place: input.into(), is_passed: false, output: number.get() }))
     }
 
     /// Whether a second try after a refusal would have other bytes and another id.

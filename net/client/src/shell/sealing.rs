@@ -87,7 +87,7 @@ impl Sealing {
     }
 
     fn read(&self, image: Image, seals: &[String], secret: Option<u128>) -> Result<Outgoing, SendError> {
-        let Image { source, description, if_plain, receivers, seal_rule, .. } = image;
+        let Image { source, description, if_plain, receivers, .. } = image;
         let failed = |error| SendError::source(description.shown(), error);
         if seals.is_empty() {
             let reading = read_through(&*source).map_err(failed)?;
@@ -113,7 +113,7 @@ impl Sealing {
             )
         };
         let outer = Description::named(seal::OUTER_NAME);
-        if let Some(secret) = secret.or(self.secret).filter(|_| seal_rule != SealRule::Afresh) {
+        if let Some(secret) = secret.or(self.secret) {
             let kept =
                 self.repeats.prepare(secret, &*source, (&description, &receivers, number), seal).map_err(failed)?;
             let Kept { source, fingerprint, seals, repeat } = kept;

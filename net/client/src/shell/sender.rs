@@ -310,9 +310,9 @@ impl AsyncSender {
         if input.is_some() && !self.has_enabled(Version::POOLS).await? {
             return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text: TEXT_OF_NO_POOLS.to_owned() });
         }
-        if input.as_ref().is_some_and(|input| input.is_passed) && !self.can_pass().await? {
+        if input.as_ref().is_some_and(|input| input.is_passed || input.output > 0) && !self.can_pass().await? {
             let text =
-                "passing an image on needs a newer version on all nodes: upgrade those that `helio status` names"
+                "outputs and passing on need a newer version on all nodes: upgrade those that `helio status` names"
                     .to_owned();
             return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text });
         }

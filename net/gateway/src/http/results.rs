@@ -4,6 +4,7 @@
 
 mod changes;
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use axum::Json;
@@ -146,7 +147,7 @@ const _: () = assert!(OUTPUTS_MAX == 10_000);
 /// Send a further output of an image, such as a crop, before its result
 ///
 /// It inherits as a result does, has its number in the label `output`, and by default the name STEM-NUMBER.EXT. Each number arrives
-/// once, in however many attempts, if they all have the same `from`. 404 if the image is gone.
+/// once, in however many attempts. Send them in order. 404 if the image is gone, or was never leased.
 #[utoipa::path(
     post, path = "/v1/pools/{name}/images/{place}/outputs/{number}", tag = "pools",
     params(
@@ -161,8 +162,8 @@ const _: () = assert!(OUTPUTS_MAX == 10_000);
     ),
     request_body(description = "The output. No form.", content((Binary = "application/octet-stream"))),
     responses(
-        (status = 201, description = "Accepted, now or before.", body = Receipt),
-        (status = 208, description = "An earlier attempt sent another output with this number: go on.", body = EarlierOutput),
+        (status = 201, description = "Accepted.", body = Receipt),
+        (status = 208, description = "An output with this number was accepted before: go on.", body = EarlierOutput),
     ),
 )]
 async fn send_output(
@@ -184,7 +185,8 @@ async fn send_output(
             lineage.output(&input.place.name, number, &changes, &first_bytes(&image).await?).map_err(invalid)?;
         let mut way = input.way(address, &description, &changes).await?;
         way.hide_details(&image, &notes).await.map_err(of_image)?;
-        Ok(match way.send_output(lineage.output_key(input.place.inbox, number), image, notes.clone()).await? {
+        let number = NonZeroU32::new(number as u32).expect("describing it has checked that");
+        Ok(match way.send_output((input.place.clone(), number), image, notes.clone()).await? {
             Some(receipt) => created(&receipt, &description, &notes).into_response(),
             None => (StatusCode::ALREADY_REPORTED, Json(EarlierOutput { was_sent: true })).into_response(),
         })

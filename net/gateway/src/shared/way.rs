@@ -1,5 +1,6 @@
 //! Hands an image that is whole at this gateway to the cluster.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
@@ -44,9 +45,9 @@ pub struct Way {
     receivers: Vec<String>,
     described: Described,
     key: Option<String>,
-    after: Option<ImageId>,   // the last image under that key
-    input: Option<PoolPlace>, // whose result it is
-    is_output: bool,
+    after: Option<ImageId>,     // the last image under that key
+    input: Option<PoolPlace>,   // whose result it is
+    output: Option<NonZeroU32>, // or which further output
     bytes_max: u64,
 }
 
@@ -68,7 +69,7 @@ impl Way {
             key,
             after: None,
             input: None,
-            is_output: false,
+            output: None,
         })
     }
 
@@ -150,11 +151,20 @@ impl Way {
         self.offer(image, notes).await?.map_err(problem_of)
     }
 
-    /// As `send`, for a worker's output. `None` if an earlier attempt's image was accepted under its key.
-    pub async fn send_output(self, key: String, image: Spooled, notes: Notes) -> Result<Option<Receipt>, Problem> {
-        let way = Way { key: Some(key), is_output: true, ..self };
+    /// As `send`, for a worker's output. `None` if one of this number was accepted before.
+    pub async fn send_output(
+        self,
+        (input, number): (PoolPlace, NonZeroU32),
+        image: Spooled,
+        notes: Notes,
+    ) -> Result<Option<Receipt>, Problem> {
+        let way = Way { output: Some(number), ..self.of_result(input) };
         match way.offer(image, notes).await? {
-            Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(None),
+            Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => Ok(None),
+            Err(SendError::Refused { refusal: Refusal::Withdrawn, .. }) => Err(Problem::new(
+                StatusCode::UNPROCESSABLE_ENTITY,
+                "send outputs one by one, in the order of their numbers",
+            )),
             outcome => Ok(Some(outcome?)),
         }
     }
@@ -235,15 +245,12 @@ impl Way {
             image = image.after(previous);
         }
         if let Some(input) = self.input.take() {
-            image = image.result_of(input);
+            image = match self.output {
+                Some(number) => image.output_of(input, number),
+                None => image.result_of(input),
+            };
         }
-        match sender.start(image).await?.await {
-            // Only from `start` does this prove that another image is accepted. A repeated request finds out.
-            Err(SendError::Refused { refusal: Refusal::DifferentBytes, text }) if self.is_output => {
-                Err(SendError::Refused { refusal: Refusal::Busy, text })
-            }
-            outcome => outcome,
-        }
+        sender.start(image).await?.await
     }
 }
 

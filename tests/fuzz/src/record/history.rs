@@ -160,6 +160,7 @@ impl Cluster {
             seals: 0,
             after: None,
             input: None,
+            output: 0,
             passes: false,
         }
     }
@@ -178,6 +179,7 @@ impl Cluster {
             after: None,
             input: intent.input.as_ref().map(|input| (input.inbox, input.place)),
             routed: addressed.routed,
+            output: None,
         }))
     }
 }

@@ -161,6 +161,7 @@ impl Desk for LeaderDesk<'_> {
                     after: None,
                     input: None,
                     passes: false,
+                    output: 0,
                 };
                 if key.is_none() && (self.admission.undecided.is_wanted(image) || self.is_of_link(image)) {
                     return answer(self.out, asker, LeaderAnswer::Noted);

@@ -44,6 +44,7 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
         after: None,
         input: None,
         passes: false,
+        output: 0,
     };
     let withdraw = |if_abandoned: bool| LeaderRequest::Withdraw {
         image,
@@ -115,6 +116,7 @@ fn image_in_the_session_of_somebody_else_is_refused() {
         after: None,
         input: None,
         passes: false,
+        output: 0,
     };
     let is_refused = |key: u128| admit(LeaderRequest::Intent(intent(key))) == (Vec::new(), 1);
     assert!(!is_refused(1) && is_refused(2));

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::description::Description;
 use proto::error::Refusal;
-use proto::ids::{Address, Fingerprint, Holder, ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
+use proto::ids::{Address, Fingerprint, Holder, ImageId, RequestId, Sequence, SessionId};
 use proto::peer::{Intent, LeaderAnswer};
 use proto::record::{Ready, RecordBody};
 use proto::routes::TEXT_OF_UNROUTED;
@@ -79,31 +79,7 @@ impl Undecided {
         queue.low_water = queue.low_water.max(intent.low_water);
         let open = self.images.entry(image).or_default();
         open.heard_us = now_us;
-        let is_same = |wanted: &&mut Wanted| {
-            let Intent {
-                key: _,
-                image: _,
-                low_water: _,
-                after: _,
-                fingerprint,
-                description,
-                receivers,
-                origin,
-                seals,
-                input,
-                passes,
-            } = &wanted.intent;
-            (fingerprint, description, receivers, origin, seals, input, passes)
-                == (
-                    &intent.fingerprint,
-                    &intent.description,
-                    &intent.receivers,
-                    &intent.origin,
-                    &intent.seals,
-                    &intent.input,
-                    &intent.passes,
-                )
-        };
+        let is_same = |wanted: &&mut Wanted| identity_of(&wanted.intent) == identity_of(&intent);
         let count = open.wanted.len();
         self.followers.extend(intent.after.map(|after| (after, image.session)));
         match open.wanted.iter_mut().find(is_same) {
@@ -272,7 +248,7 @@ impl Open {
                 return None;
             }
             holders.truncate(copies); // The others free theirs.
-            let input = input_of(&wanted.intent);
+            let input = wanted.intent.finishes();
             match state.address(&wanted.intent) {
                 Ok(Addressed { inboxes: receivers, routed, .. }) => {
                     let description = kept_of(description, state.enabled());
@@ -288,6 +264,7 @@ impl Open {
                         after,
                         input,
                         routed,
+                        output: wanted.intent.as_output(),
                     };
                     Some(RecordBody::Ready(ready))
                 }
@@ -315,7 +292,7 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
     // Who only wants it refused does not name them.
     let names = || receivers.iter().map(String::as_str);
     let content = (!receivers.is_empty())
-        .then(|| with_input(content_of(description, names(), origin.as_ref()), input_of(intent)));
+        .then(|| with_input(content_of(description, names(), origin.as_ref()), intent.finishes()));
     let mut standing = state.standing(image, low_water, fingerprint, content);
     if standing == Standing::Refused(Refusal::DifferentBytes)
         && origin.is_none()
@@ -342,9 +319,23 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
     }
 }
 
-/// The image of a pool whose result is wanted.
-fn input_of(intent: &Intent) -> Option<(InboxId, InboxSeq)> {
-    intent.input.as_ref().map(|input| (input.inbox, input.place))
+/// What is equal in all intents for one image.
+fn identity_of(intent: &Intent) -> impl PartialEq {
+    let Intent {
+        key: _,
+        image: _,
+        low_water: _,
+        after: _,
+        fingerprint,
+        description,
+        receivers,
+        origin,
+        seals,
+        input,
+        passes,
+        output,
+    } = intent;
+    (fingerprint, description, receivers, origin, seals, input, passes, output)
 }
 
 fn text_of(refusal: Refusal, image: ImageId) -> String {

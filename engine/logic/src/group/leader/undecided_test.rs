@@ -60,6 +60,7 @@ fn intent(session: SessionId, sequence: u64, low_water: u64, receivers: &[&str])
         after: None,
         input: None,
         passes: false,
+        output: 0,
     }
 }
 

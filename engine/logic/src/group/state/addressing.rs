@@ -29,13 +29,17 @@ pub struct Addressed<'a> {
 impl State {
     /// All receivers of an image, or why none gets it.
     pub fn address<'a>(&self, intent: &'a Intent) -> Result<Addressed<'a>, (Refusal, String)> {
+        // First, since the receivers that have it may be full by now.
+        if intent.as_output().and_then(|output| self.fault_of_output(&output)) == Some(Refusal::Repeated) {
+            return Err((Refusal::Repeated, "an output with this number was accepted before".to_owned()));
+        }
         let mut addressed = self.resolve(intent)?;
         let input = intent.input.as_deref();
         let seals = match input.filter(|_| intent.passes) {
             Some(input) => self.seals_to_share(&input.name, &addressed.names)?,
             None => intent.seals,
         };
-        let image = (intent.fingerprint.length, input.map(|input| (input.inbox, input.place)));
+        let image = (intent.fingerprint.length, intent.finishes());
         if Mutant::FullTargetSkipped.is_planted() && addressed.routed.is_some() && addressed.names.len() > 1 {
             let is_full =
                 |name| self.inboxes_for(intent.image.session, std::slice::from_ref(name), image, seals).is_err();
@@ -92,10 +96,13 @@ impl State {
                         "no rule of {name:?} matches it; `helio route add {name} --default --to INBOX` takes such images"
                     ));
                 }
-                if let Some(input) = intent.input.as_ref().filter(|input| choice.targets.contains(&input.name.as_str()))
+                if let Some(input) = intent
+                    .input
+                    .as_ref()
+                    .filter(|input| intent.output == 0 && choice.targets.contains(&input.name.as_str()))
                 {
                     return refused(format!(
-                        "{name:?} leads this result back into its pool {:?}; send results to another route",
+                        "{name:?} leads this result back into its pool {:?}; send results to another route, which `helio route add` makes",
                         input.name
                     ));
                 }

@@ -1,7 +1,9 @@
 //! Who gets the next attempt at an image of a pool, and what an attempt costs the image when it ends without success.
 
+use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{Back, PLACES_MAX, REASON_OF_TIME, Stage, reason_of};
+use proto::record::Output;
 use proto::rules::Rules;
 use proto::snapshot::OutItem;
 use proto::versions::Version;
@@ -102,6 +104,20 @@ impl State {
             out.until_ms = 0;
         }
         self.set_out(place, Some(out));
+    }
+
+    /// Outputs count only in the order of their numbers. So one number tells all attempts which have arrived.
+    pub(super) fn fault_of_output(&self, output: &Output) -> Option<Refusal> {
+        match self.outs.images.get(&output.input).filter(|out| !self.is_erased(out.record)) {
+            None => Some(Refusal::NotWaiting),
+            Some(out) if output.number <= out.outputs => Some(Refusal::Repeated),
+            Some(out) => (output.number - out.outputs > 1).then_some(Refusal::Withdrawn),
+        }
+    }
+
+    /// An output was accepted.
+    pub(super) fn note_output(&mut self, output: &Output) {
+        self.set_out(output.input, Some(OutItem { outputs: output.number, ..self.outs.images[&output.input].clone() }));
     }
 
     fn lapsed_place(&self, lease: LeaseId) -> Option<Place> {

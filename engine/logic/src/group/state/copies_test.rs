@@ -39,6 +39,7 @@ fn with_image() -> State {
             after: None,
             input: None,
             routed: None,
+            output: None,
         }),
     );
     state

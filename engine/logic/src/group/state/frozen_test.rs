@@ -152,6 +152,7 @@ impl Life {
             after: None,
             input: None,
             routed: None,
+            output: None,
         }));
         if self.noise.below(30) == 0 {
             let (image, fingerprint) =

@@ -103,6 +103,7 @@ impl Site {
             after: None,
             input: input.map(|place| (self.id("pool"), InboxSeq(place))),
             routed: None,
+            output: None,
         }
     }
 

@@ -69,6 +69,7 @@ impl Feed {
             after: None,
             input: None,
             routed: None,
+            output: None,
         }))
     }
 }

@@ -187,6 +187,7 @@ mod tests {
                     after: None,
                     input: None,
                     routed: None,
+                    output: None,
                 }),
             );
         }

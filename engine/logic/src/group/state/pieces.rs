@@ -102,7 +102,7 @@ impl State {
             + self.readies.table.changed_rows()
             + self.places.changed_rows()
             + self.retained.table.changed_rows();
-        SNAPSHOT_ITEM_BYTES * (items + self.numbered() + pages / 2) + 2 * ROW_BYTES * changed
+        SNAPSHOT_ITEM_BYTES * (items + self.numbered() + pages / 2) + 2 * ROW_BYTES * changed + self.route_bytes()
     }
 
     /// Bytes of the descriptions that no snapshot has taken out of memory.

@@ -201,6 +201,7 @@ impl State {
             was_failed: false,
             worker: String::new(),
             lapsed: 0,
+            outputs: 0,
         };
         self.set_out((inbox, place), Some(out));
     }

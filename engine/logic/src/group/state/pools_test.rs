@@ -73,6 +73,7 @@ impl Feed {
             after: None,
             input: input.map(|place| (self.inbox, InboxSeq(place))),
             routed: None,
+            output: None,
         }
     }
 

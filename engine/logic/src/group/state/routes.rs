@@ -18,7 +18,7 @@ use super::{Outcome, State, text_of_unknown};
 use crate::seam::mutant::{Mutant, sized};
 use crate::seam::view::Routes;
 
-/// About what a remembered sender takes in a message.
+/// About what a remembered sender, or a short rule, takes in a message.
 const SENDER_BYTES: usize = 200;
 
 impl State {
@@ -56,6 +56,15 @@ impl State {
             page.routes.push(shown);
         }
         page
+    }
+
+    /// About what all routes take in a snapshot.
+    pub(super) fn route_bytes(&self) -> u64 {
+        self.routes
+            .all
+            .values()
+            .map(|status| ((status.matched.len() + status.senders.len()) * SENDER_BYTES) as u64)
+            .sum()
     }
 
     /// Why no inbox has this name, with the remedy.
@@ -148,7 +157,9 @@ impl State {
         };
         status.matched = route.rules.iter().map(|rule| count_of(rule.number)).collect();
         status.id = id.unwrap_or(InboxId(index.0));
-        status.revision = index;
+        if status.route != route {
+            status.revision = index;
+        }
         status.route = route;
         status
     }

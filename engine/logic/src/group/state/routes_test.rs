@@ -83,6 +83,7 @@ impl Site {
             after: None,
             input: None,
             passes: false,
+            output: 0,
         }
     }
 
@@ -105,7 +106,8 @@ impl Site {
             holders: if intent.passes { Vec::new() } else { vec![holder(1), holder(2)] },
             origin: intent.origin.clone(),
             after: None,
-            input: intent.input.as_ref().map(|input| (input.inbox, input.place)),
+            input: intent.finishes(),
+            output: intent.as_output(),
             routed: addressed.routed,
         })
     }
@@ -566,4 +568,20 @@ fn replay_of_a_passed_image_keeps_its_labels_and_origin_after_its_source_is_gone
     let found = site.find(Query::of("b")).remove(0);
     let expected = Description::new("checked.png", label("verdict=fail").with_origin("cam").unwrap()).unwrap();
     assert_eq!((found.original_record, found.description, site.stored.len()), (owner, expected, 1));
+}
+
+#[test]
+fn outputs_count_once_and_in_order_whoever_sends_them_until_their_input_is_gone() {
+    let mut site = Site::new();
+    site.send(&["pool"]);
+    let send = |site: &mut Site, sender, output| {
+        let intent = Intent { input: site.passing("a").input, output, ..site.intent(sender, "a") };
+        site.deliver(&intent)
+    };
+    site.lease(1);
+    assert_eq!([2, 1, 1].map(|number| send(&mut site, "gpu-1", number)), ["Withdrawn", "a", "Repeated"]);
+    site.work("pool", InboxAction::GiveBack { lease: 1, how: Back::Reject, reason: String::new() });
+    site.work("pool", InboxAction::Revive { places: vec![InboxSeq(1)] });
+    assert_eq!([1, 2].map(|number| send(&mut site, "gpu-2", number)), ["Repeated", "a"]);
+    assert_eq!([site.pass_to("b"), send(&mut site, "gpu-1", 3)], ["b", "NotWaiting"]);
 }

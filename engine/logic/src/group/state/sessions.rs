@@ -243,6 +243,7 @@ impl State {
             {
                 Some(Refusal::Damaged)
             }
+            _ if let Some(output) = &record.output => self.fault_of_output(output),
             Some(slip) if self.first_attempt(slip).is_some() => Some(Refusal::Repeated),
             _ => None,
         };
@@ -284,6 +285,7 @@ impl State {
             modified: if has_history { modified_of(&record.description) } else { 0 },
             is_erased: false,
         };
+        record.output.iter().for_each(|output| self.note_output(output));
         if let Some(routed) = &record.routed {
             self.count_routed(routed, &self.shown_sender(&state.sender));
         }

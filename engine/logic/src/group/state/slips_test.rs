@@ -91,6 +91,7 @@ impl Feed {
             after: None,
             input: None,
             routed: None,
+            output: None,
         }));
         assert_eq!(self.state.next_of(session), Some(Sequence(2)), "it is decided");
         outcome.accepted().is_some()

@@ -151,6 +151,9 @@ impl Driver {
                 self.running.insert(job.key, image);
                 self.step(match (keyed, input) {
                     (Some(keyed), _) => SenderInput::SubmitKeyed(job, details, keyed),
+                    (None, Some(Input { place, output: output @ 1.., .. })) => {
+                        SenderInput::SubmitOutput(job, details, place, output)
+                    }
                     (None, Some(input)) if input.is_passed => SenderInput::SubmitPass(job, details, input.place),
                     (None, Some(input)) => SenderInput::SubmitResult(job, details, input.place),
                     (None, None) => SenderInput::SubmitWith(job, details),

@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use proto::client::ImageHead;
 use proto::description::{Description, Details, DetailsError};
-use proto::ids::{ImageId, InboxId};
+use proto::ids::ImageId;
 use proto::limits::FILE_NAME_BYTES_MAX;
 use proto::name::check_file_name;
 
@@ -116,11 +116,6 @@ impl Lineage {
         let name = self.new_name(&changes)?;
         let content_type = content_type_of(first_bytes, name.as_deref().filter(|name| *name != self.name));
         Ok(self.describe(&name.unwrap_or_else(|| numbered(&self.name, number)), &changes, content_type)?)
-    }
-
-    /// The idempotency key of that output.
-    pub fn output_key(&self, pool: InboxId, number: usize) -> String {
-        format!("output {} {} {number}", pool.0, self.image)
     }
 
     fn new_name(&self, changes: &Changes) -> Result<Option<String>, DescribeError> {

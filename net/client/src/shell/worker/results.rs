@@ -88,12 +88,6 @@ impl AsyncWorker {
                 SendError::Refused { refusal: Refusal::NoSpace, text } => {
                     format!("{what} waits, since its receiver or the cluster is full: {text}")
                 }
-                // The next try opens its key anew, and learns whether another attempt has used that.
-                SendError::Refused { refusal: Refusal::DifferentBytes | Refusal::SessionUnknown, text }
-                    if output.is_some() =>
-                {
-                    format!("{what} waits: {text}")
-                }
                 error if self.may_offer_again(&error).await => format!("{what} waits: {error}"),
                 error => return self.on_refused(job, outcome, output, error).await.map(Some),
             };

@@ -1,6 +1,7 @@
 //! The images of one job's outcome, as far as they are not accepted yet. Any number of shipments can share a sender.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 
 use proto::description::Description;
 use proto::error::Refusal;
@@ -20,7 +21,7 @@ const OUTPUTS_AT_ONCE: usize = 16;
 /// See the top of this file.
 #[derive(Debug)]
 pub(super) struct Shipment {
-    outputs: BTreeMap<usize, (String, Image)>, // by number, with their idempotency keys
+    outputs: BTreeMap<usize, Image>, // by number
     result: Option<Image>,
 }
 
@@ -37,18 +38,20 @@ impl Shipment {
     pub fn new(job: &Job, outcome: &Outcome, terms: &Terms) -> Result<Shipment, Fault> {
         let outer = job.outer.as_deref().filter(|_| !terms.reveals_details);
         let views = Views { whole: Lineage::of(&job.head), plain: outer.map(|outer| Lineage::of(outer).hidden()) };
+        let place = PoolPlace { name: terms.pool.clone(), inbox: job.head.inbox, place: job.head.seq };
         let mut outputs = BTreeMap::new();
         for (number, output) in (1..).zip(&outcome.outputs) {
             let what = format!("output {number}");
             let first = first_bytes(&output.bytes, &what)?;
             let receivers = if output.receivers.is_empty() { &terms.receivers } else { &output.receivers };
-            let image = Image::new(output.bytes.0.clone()).to(receivers).seal_rule(SealRule::Afresh);
+            let image = Image::new(output.bytes.0.clone())
+                .to(receivers)
+                .output_of(place.clone(), NonZeroU32::new(number as u32).expect("they count from 1"));
             let image = views
                 .describe(image, |input| input.output(&terms.pool, number, &output.changes, &first))
                 .map_err(|error| Fault::Failed(format!("its {what} cannot be sent: {error}")))?;
-            outputs.insert(number, (views.whole.output_key(job.head.inbox, number), image));
+            outputs.insert(number, image);
         }
-        let place = PoolPlace { name: terms.pool.clone(), inbox: job.head.inbox, place: job.head.seq };
         let changes = &outcome.changes;
         let result = match &outcome.body {
             Body::Nothing => return Ok(Shipment { outputs, result: None }),
@@ -70,7 +73,7 @@ impl Shipment {
             Ok(image) => Ok(Shipment { outputs, result: Some(image.to(&terms.receivers)) }),
             // The image's own labels leave no room, so another attempt cannot help.
             Err(error) if *changes == Changes::default() => {
-                Err(Fault::Rejected(format!("its result cannot name it: {error}")))
+                Err(Fault::Rejected(format!("its result has no room for the label `input`: {error}")))
             }
             Err(error) => Err(Fault::Failed(format!("its result cannot be sent: {error}"))),
         }
@@ -82,7 +85,7 @@ impl Shipment {
     }
 
     /// Sends the outputs, and then the result. An error is that of `next_output`, or else of the result. Another call is harmless
-    /// whatever became of this one: outputs have keys, and the input goes with the first result.
+    /// whatever became of this one: each number counts once, and the input goes with the first result.
     pub async fn send(&mut self, sender: &AsyncSender) -> Result<(), SendError> {
         while !self.outputs.is_empty() {
             self.send_some_outputs(sender).await?;
@@ -94,28 +97,21 @@ impl Shipment {
     }
 
     async fn send_some_outputs(&mut self, sender: &AsyncSender) -> Result<(), SendError> {
-        let mut opening = Vec::new();
-        for (number, (key, image)) in self.outputs.iter().take(OUTPUTS_AT_ONCE) {
-            opening.push((*number, image.clone(), sender.open_key(key).await?));
-        }
         let mut started = Vec::new();
-        for (number, image, key) in opening {
-            started.push((number, async { sender.start(image.under(key.await?)).await }.await));
+        for (number, image) in self.outputs.iter().take(OUTPUTS_AT_ONCE) {
+            started.push((*number, sender.start(image.clone()).await));
         }
-        let mut all = Ok(());
-        for (number, start) in started {
-            let sent = match start {
-                Ok(pending) => pending.await.map(drop),
-                // Only from `start` does that prove that an earlier attempt's output is accepted, and not just under way.
-                Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(()),
-                Err(error) => Err(error),
-            };
-            if sent.is_ok() {
-                self.outputs.remove(&number);
+        // After a refused one, the cluster refuses the others.
+        for (number, pending) in started {
+            match pending?.await {
+                Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => {
+                    tracing::warn!(number, "an earlier attempt has sent this output, so it is not sent again")
+                }
+                sent => drop(sent?),
             }
-            all = all.and(sent);
+            self.outputs.remove(&number);
         }
-        all
+        Ok(())
     }
 }
 
