@@ -113,7 +113,9 @@ impl RouteModel {
             });
             let kept = |rule: &RouteRule| (rule.number, counts.matched.get(&rule.number).copied().unwrap_or(0));
             counts.matched = route.rules.iter().map(kept).collect();
-            counts.revision = self.revision;
+            if self.revisions.get(&counts.revision) != Some(&route) {
+                counts.revision = self.revision;
+            }
             self.revisions.insert(self.revision, route);
         }
         assert!(state.routes().keys().eq(self.present.keys()), "other routes exist after {change:?}");
