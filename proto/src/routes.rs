@@ -156,22 +156,43 @@ impl RouteRule {
 /// Whether a pattern is empty, or fits a content type without its parameters, in upper or lower case.
 pub fn has_type(pattern: &str, content_type: Option<&str>) -> bool {
     pattern.is_empty()
-        || content_type
-            .and_then(|text| text.split(';').next())
-            .is_some_and(|text| matches(&lower(pattern), &lower(text.trim_end())))
+        || content_type.and_then(|text| text.split(';').next()).is_some_and(|text| fits(pattern, text.trim_end()))
 }
 
-/// Whether a pattern fits a whole path or its file name.
-pub fn has_path(pattern: &str, path: &str) -> bool {
-    matches(pattern, path) || path.rsplit_once('/').is_some_and(|(_, name)| matches(pattern, name))
+/// Whether a pattern fits a whole path or its file name. ASCII letters match in either case.
+fn has_path(pattern: &str, path: &str) -> bool {
+    fits(pattern, path) || !pattern.contains('/') && path.rsplit_once('/').is_some_and(|(_, name)| fits(pattern, name))
 }
 
-fn lower(text: &str) -> Cow<'_, str> {
-    if text.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
-        text.into()
-    } else {
-        text.to_lowercase().into()
+/// Texts are short, and most rules fail at once. So a plain walk beats lowering both and preparing a search for each part.
+fn fits(pattern: &str, text: &str) -> bool {
+    let mut pattern = pattern.as_bytes();
+    let mut text = text.as_bytes();
+    let mut retry = None; // what follows the last star, and from where that was tried
+    loop {
+        match (pattern, text) {
+            ([b'*'], _) | ([], []) => return true,
+            ([b'*', rest @ ..], _) => {
+                pattern = rest;
+                retry = Some((rest, text));
+            }
+            ([wanted, rest @ ..], [found, more @ ..]) if wanted.eq_ignore_ascii_case(found) => {
+                pattern = rest;
+                text = more;
+            }
+            _ => {
+                let Some((rest, [_, more @ ..])) = retry else { return false };
+                pattern = rest;
+                text = more;
+                retry = Some((rest, more));
+            }
+        }
     }
+}
+
+/// For the letters whose case `fits` does not know.
+fn lower(text: &str) -> Cow<'_, str> {
+    if text.is_ascii() { text.into() } else { text.to_lowercase().into() }
 }
 
 /// A route, and what it has done.
@@ -254,5 +275,27 @@ impl Routed {
             .map(|code| *code as usize)
             .filter(move |code| code / RULES_MAX == name)
             .map(|code| code % RULES_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn walk_agrees_with_the_patterns_of_keys_but_ignores_case() {
+        let words = |letters: [char; 3]| {
+            (0..=4).flat_map(move |length| {
+                (0..3usize.pow(length))
+                    .map(move |code| String::from_iter((0..length).map(|at| letters[code / 3usize.pow(at) % 3])))
+            })
+        };
+        for pattern in words(['a', 'é', '*']) {
+            for text in words(['a', 'é', 'A']) {
+                assert_eq!(
+                    super::fits(&pattern, &text),
+                    super::matches(&pattern, &text.to_lowercase()),
+                    "{pattern} {text}"
+                );
+            }
+        }
     }
 }

@@ -274,7 +274,8 @@ impl LeaderDesk<'_> {
             let text = "only images that come over a link name another cluster's image";
             return refuse(self.out, asker, Refusal::BadRequest, text);
         }
-        if !self.admission.undecided.want(state, asker, intent, self.now.mono_us) {
+        let choice = addressed.into_choice();
+        if !self.admission.undecided.want(state, asker, intent, choice, self.now.mono_us) {
             return refuse(self.out, asker, Refusal::Busy, "the leader has too many images under way; try again");
         }
         self.admission.advance(state, image.session);

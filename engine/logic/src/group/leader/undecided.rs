@@ -53,6 +53,7 @@ struct Open {
 #[derive(Debug)]
 struct Wanted {
     intent: Intent,
+    choice: Option<Addressed<'static>>,
     askers: Vec<Asker>,
     heard_us: u64,
 }
@@ -64,7 +65,14 @@ impl Undecided {
     }
 
     /// An ingest asks for an image that is open. Returns false if there is no room for it.
-    pub fn want(&mut self, state: &State, asker: Asker, intent: Intent, now_us: u64) -> bool {
+    pub fn want(
+        &mut self,
+        state: &State,
+        asker: Asker,
+        intent: Intent,
+        choice: Option<Addressed<'static>>,
+        now_us: u64,
+    ) -> bool {
         let image = intent.image;
         if !self.images.contains_key(&image) && self.images.len() >= UNDECIDED_MAX {
             // The next image of a session must not wait for its later ones.
@@ -92,7 +100,7 @@ impl Undecided {
                 }
             }
             None if count >= INTENTS_AN_IMAGE => return false,
-            None => open.wanted.push(Wanted { intent, askers: vec![asker], heard_us: now_us }),
+            None => open.wanted.push(Wanted { intent, choice, askers: vec![asker], heard_us: now_us }),
         }
         true
     }
@@ -120,7 +128,7 @@ impl Undecided {
         let open = self.images.entry(image).or_default();
         open.heard_us = now_us;
         if let Some((asker, intent)) = asker {
-            open.wanted.push(Wanted { intent, askers: vec![asker], heard_us: now_us });
+            open.wanted.push(Wanted { intent, choice: None, askers: vec![asker], heard_us: now_us });
         }
         self.queues.entry(image.session).or_default();
         !std::mem::replace(&mut open.is_proposed, true)
@@ -249,7 +257,7 @@ impl Open {
             }
             holders.truncate(copies); // The others free theirs.
             let input = wanted.intent.finishes();
-            match state.address(&wanted.intent) {
+            match state.address_again(&wanted.intent, wanted.choice.as_ref()) {
                 Ok(Addressed { inboxes: receivers, routed, .. }) => {
                     let description = kept_of(description, state.enabled());
                     let origin = origin.clone();

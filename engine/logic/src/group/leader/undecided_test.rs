@@ -77,7 +77,7 @@ fn record_names_as_many_holders_as_the_cluster_keeps_copies() {
     let ((state, session), mut undecided, mut records) = (cluster(), Undecided::default(), Vec::new());
     let intent = intent(session, 1, 1, &["a"]);
     stored_everywhere(&mut undecided, intent.image);
-    assert!(undecided.want(&state, asker(), intent, 0));
+    assert!(undecided.want(&state, asker(), intent, None, 0));
     undecided.advance(&state, session, &mut records);
     let [RecordBody::Ready(ready)] = &records[..] else { panic!("{records:?}") };
     assert_eq!(ready.holders.len(), 2);
@@ -103,7 +103,7 @@ fn image_that_is_refused_for_the_later_ones_stays_within_the_window_of_its_sessi
     let (first, second) = (2 * SESSION_WINDOW, 2 * SESSION_WINDOW + 1);
     let mut stuck = Vec::new();
     for now_us in [1, WITHDRAW_AFTER_US + 1] {
-        assert!(undecided.want(&state, asker(), intent(session, second, first, &["a"]), now_us));
+        assert!(undecided.want(&state, asker(), intent(session, second, first, &["a"]), None, now_us));
         stuck = undecided.look_after(&state, now_us);
     }
     let image = ImageId { session, sequence: Sequence(first) };
@@ -136,7 +136,7 @@ fn chain(state: &mut State, undecided: &mut Undecided) -> [Intent; 3] {
 
 fn records_after(state: &State, undecided: &mut Undecided, intent: &Intent) -> Vec<RecordBody> {
     let mut records = Vec::new();
-    assert!(undecided.want(state, asker(), intent.clone(), 0));
+    assert!(undecided.want(state, asker(), intent.clone(), None, 0));
     undecided.advance(state, intent.image.session, &mut records);
     records
 }

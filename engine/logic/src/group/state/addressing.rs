@@ -16,7 +16,7 @@ use super::links::sender_of;
 use crate::seam::mutant::Mutant;
 
 /// Who gets an image.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Addressed<'a> {
     /// The receivers, without routes.
     pub names: Cow<'a, [String]>,
@@ -26,14 +26,35 @@ pub struct Addressed<'a> {
     pub routed: Option<Box<Routed>>,
 }
 
+impl Addressed<'_> {
+    /// For `State::address_again`, if routes have chosen.
+    pub fn into_choice(self) -> Option<Addressed<'static>> {
+        Some(Addressed { routed: Some(self.routed?), names: self.names.into_owned().into(), inboxes: Vec::new() })
+    }
+}
+
 impl State {
     /// All receivers of an image, or why none gets it.
     pub fn address<'a>(&self, intent: &'a Intent) -> Result<Addressed<'a>, (Refusal, String)> {
+        self.address_again(intent, None)
+    }
+
+    /// The same. It spares the rules if they are still those that made an `earlier` choice.
+    pub fn address_again<'a>(
+        &self,
+        intent: &'a Intent,
+        earlier: Option<&Addressed<'static>>,
+    ) -> Result<Addressed<'a>, (Refusal, String)> {
         // First, since the receivers that have it may be full by now.
         if intent.as_output().and_then(|output| self.fault_of_output(&output)) == Some(Refusal::Repeated) {
             return Err((Refusal::Repeated, "an output with this number was accepted before".to_owned()));
         }
-        let mut addressed = self.resolve(intent)?;
+        let mut addressed = match earlier {
+            Some(earlier @ Addressed { routed: Some(routed), .. }) if routed.revision == self.routes.revision => {
+                earlier.clone()
+            }
+            _ => self.resolve(intent)?,
+        };
         let input = intent.input.as_deref();
         let seals = match input.filter(|_| intent.passes) {
             Some(input) => self.seals_to_share(&input.name, &addressed.names)?,

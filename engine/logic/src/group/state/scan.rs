@@ -8,10 +8,10 @@ use std::ops::RangeInclusive;
 
 use proto::description::{Description, Packed};
 use proto::finding::{Fate, Findings, Query};
-use proto::grants::Grant;
+use proto::grants::{Grant, matches};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::WAITING_PAGE;
-use proto::routes::{has_path, has_type};
+use proto::routes::has_type;
 
 use super::image_rows::{ACCEPTED, ImageRow, MODIFIED, RECORD, SEQUENCE, SESSION};
 use super::{ReadyState, State};
@@ -201,7 +201,7 @@ impl Scan {
         }
         let path = path.to_lowercase();
         match wanted.contains('*') {
-            true => has_path(wanted, &path),
+            true => matches(wanted, &path) || path.rsplit_once('/').is_some_and(|(_, name)| matches(wanted, name)),
             false => path.contains(wanted),
         }
     }
