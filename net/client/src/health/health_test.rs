@@ -115,6 +115,13 @@ fn copies_and_votes_in_doubt_do_not_count() {
 }
 
 #[test]
+fn copies_whose_scrub_is_late_are_not_promised_but_every_node_may_restart() {
+    let mut answers = cluster(2, "v v v");
+    answers[1].0.scrub_seconds = 100_000;
+    check(&answers, "degraded late_scrub:2 | 0 | 1 2 3");
+}
+
+#[test]
 fn node_that_is_behind_may_not_know_what_it_lacks() {
     let changes: [fn(&mut NodeStatus); 4] = [
         |it| it.applied = LogIndex(10),
