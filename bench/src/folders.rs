@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use client::{Client, Options, Routing};
+use client::{Client, Options, Routing, Rules};
 use cluster::ledger::bytes_of;
 use serde_json::json;
 
@@ -18,13 +18,15 @@ use crate::stream::{self, Plan};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVER: &str = "bench";
+const POOL: &str = "bench-pool";
 /// How long the rate of `bench images` is measured in each round.
 const STREAM_TIME: Duration = Duration::from_secs(2);
 /// Each route, what it is compared with, and the share of that which it should reach.
-const ROUTES: [(&str, &str, f64); 3] = [
+const ROUTES: [(&str, &str, f64); 4] = [
     ("helio inbox, 16 KiB", "cp -r and sync", 0.5),
     ("helio send, 256 KiB", "bench images", 0.8),
     ("with --idempotency-key", "helio send", 0.8),
+    ("helio inbox of a pool, 256 KiB", "an ordered inbox", 0.8),
 ];
 
 /// `bench folders`. Starts three nodes on loopback. Exit code 1 if a file was lost, changed, or came twice or out of order.
@@ -69,20 +71,23 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
         Ground { helio, folder: cluster.folder().to_owned(), options: cluster.options(Routing::Home, PATIENCE) };
     let mut client = Client::new(ground.options.clone()).map_err(|error| error.to_string())?;
     client.register(RECEIVER).map_err(|error| error.to_string())?;
+    client.configure(POOL, true, Rules::default(), "").map_err(failed("registering"))?;
     let small = ground.source("small", arguments.files, 16 << 10)?;
     let large = ground.source("large", arguments.files / 5, 256 << 10)?;
     ground.stream(&large)?; // Files, connections and caches are ready after this.
 
     let mut rates: [[Vec<f64>; 2]; ROUTES.len()] = Default::default();
     for round in 0..arguments.rounds {
-        ground.send(&small, &[])?;
-        let (received, copied) = (ground.receive(&small)?, ground.copy(&small)?);
-        let sent = ground.send(&large, &[])?;
-        ground.receive(&large)?;
-        let keyed = ground.send(&large, &["--idempotency-key", &format!("round-{round}")])?;
-        ground.receive(&large)?;
+        ground.send(RECEIVER, &small, &[])?;
+        let (received, copied) = (ground.receive(RECEIVER, &small)?, ground.copy(&small)?);
+        let sent = ground.send(RECEIVER, &large, &[])?;
+        ground.receive(RECEIVER, &large)?;
+        let keyed = ground.send(RECEIVER, &large, &["--idempotency-key", &format!("round-{round}")])?;
+        let ordered = ground.receive(RECEIVER, &large)?;
+        ground.send(POOL, &large, &[])?;
+        let pooled = ground.receive(POOL, &large)?;
         for ([own, limit], found) in
-            rates.iter_mut().zip([(received, copied), (sent, ground.stream(&large)?), (keyed, sent)])
+            rates.iter_mut().zip([(received, copied), (sent, ground.stream(&large)?), (keyed, sent), (pooled, ordered)])
         {
             own.push(found.0);
             limit.push(found.1);
@@ -116,14 +121,14 @@ impl Ground {
         Ok(Source { path, files, bytes })
     }
 
-    fn send(&self, source: &Source, flags: &[&str]) -> Result<f64, String> {
-        self.rate(source, [self.helio(&["send", "--to", RECEIVER]).args(flags).arg(&source.path)])
+    fn send(&self, name: &str, source: &Source, flags: &[&str]) -> Result<f64, String> {
+        self.rate(source, [self.helio(&["send", "--to", name]).args(flags).arg(&source.path)])
     }
 
     /// Also compares what arrived, in its order, with the source.
-    fn receive(&self, source: &Source) -> Result<f64, String> {
+    fn receive(&self, name: &str, source: &Source) -> Result<f64, String> {
         let out = self.folder.join("received");
-        let rate = self.rate(source, [self.helio(&["inbox", RECEIVER, "--wait", "0", "--out"]).arg(&out)])?;
+        let rate = self.rate(source, [self.helio(&["inbox", name, "--wait", "0", "--out"]).arg(&out)])?;
         let entries = fs::read_dir(&out).map_err(failed("received files"))?.flatten();
         let mut names: Vec<_> = entries.map(|entry| entry.file_name()).collect();
         names.retain(|name| !name.as_encoded_bytes().starts_with(b"."));

@@ -21,7 +21,7 @@ use crate::failure::failed;
 use crate::load::{Load, Snapshot};
 use crate::numbers::{PERCENTILES, at_us, percentiles_json, round, table};
 use crate::stream::{self, Outcome, Plan};
-use crate::{loopback, model, node, pool, routes};
+use crate::{ceiling, loopback, node, pool, routes};
 
 /// Durable writes of each baseline.
 const FLOOR_COUNT: usize = 300;
@@ -32,6 +32,8 @@ const HOPS: f64 = 7.0;
 /// Durable writes of 1 MiB that are under way while the disk's limit is measured, and for how long.
 const LIMIT_WRITERS: usize = 8;
 const LIMIT_TIME: Duration = Duration::from_millis(400);
+/// The longest that the ceiling is measured after each step.
+const CEILING_TIME: Duration = Duration::from_secs(2);
 /// Copies of each image, by default.
 const COPIES: f64 = 2.0;
 /// Kernel ticks in a second.
@@ -102,7 +104,7 @@ struct Costs {
     image_write: f64,
     log_write: f64,
     hop: f64,
-    model: f64,              // all of them together, by three nodes that share this machine
+    model: f64,              // the mean time of the ceiling, with one in flight
     disk_mb_per_second: f64, // not a latency: what the disk writes durably
 }
 
@@ -121,6 +123,7 @@ struct Step {
     outcome: Outcome,
     seconds: f64,
     spent: Counts,
+    ceiling: f64, // images a second
     load: Load,
 }
 
@@ -177,7 +180,15 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
         let outcome = stream::run(&options, &plan)?;
         let seconds = outcome.times.last().map_or(begin.elapsed(), |last| *last).as_secs_f64();
         let spent = Counts::now(&processes[1..], &arguments.dir).since(counts);
-        steps.push(Step { in_flight, outcome, seconds, spent, load: before.until(Snapshot::now(&processes)) });
+        let load = before.until(Snapshot::now(&processes));
+        let ceiling = ceiling::rate(
+            &arguments.dir,
+            mean,
+            plan.in_flight.saturating_mul(plan.senders),
+            plan.duration.min(CEILING_TIME),
+        )
+        .map_err(failed("the ceiling"))?;
+        steps.push(Step { in_flight, outcome, seconds, spent, ceiling, load });
     }
     let costs = baseline(&arguments.dir, mean)?;
     let report = Report { arguments, mean, costs, steps };
@@ -238,7 +249,7 @@ fn baseline(dir: &Path, image_bytes: usize) -> Result<Costs, String> {
         Ok::<f64, String>(samples.percentile(50.0).as_secs_f64() * 1e6)
     };
     let trips = loopback::round_trips(ROUND_TRIP_TIME).map_err(failed("loopback baseline"))?;
-    let model = at_us(&model::acceptances(dir, blocks, FLOOR_COUNT).map_err(failed("bare model"))?, 50.0);
+    let model = 1e6 / ceiling::rate(dir, blocks, 1, LIMIT_TIME).map_err(failed("the ceiling"))?;
     let disk_mb_per_second = disk_limit(dir).map_err(failed("the disk's limit"))?;
     Ok(Costs {
         image_write: p50(blocks)?,
@@ -391,11 +402,17 @@ impl Report<'_> {
             })
             .collect();
         println!("{}", table(&head, &rows));
-        let Costs { image_write, log_write, hop, model, disk_mb_per_second } = self.costs;
+        let Costs { image_write, log_write, hop, disk_mb_per_second, .. } = self.costs;
         println!(
             "baseline: durable write of an image {image_write:.0} us, of the log {log_write:.0} us, one hop over loopback {hop:.0} us"
         );
-        println!("bare model: three nodes on this disk that only transfer and write, 1 in flight: p50 {model:.0} us");
+        for step in &self.steps {
+            let percent = step.per_second() / step.ceiling * 100.0;
+            println!(
+                "{} in flight: {percent:.0} % of the ceiling, which only transfers and writes: {:.0} images/s",
+                step.in_flight, step.ceiling
+            );
+        }
         let share = |step: &Step| format!("{:.0} % with {} in flight", self.disk_share(step) * 100.0, step.in_flight);
         let shares: Vec<String> = self.steps.iter().map(share).collect();
         println!("the disk writes {disk_mb_per_second:.0} MB/s durably; {COPIES} copies take {}", shares.join(", "));
@@ -415,6 +432,7 @@ impl Report<'_> {
                 "delivered": percentiles_json(&step.outcome.delivered), "ratio_to_baseline": round(self.ratio(step)),
                 "each": { "node_cpu_us": cpu, "client_cpu_us": client, "disk_writes": writes, "disk_flushes": flushes, "packets": packets },
                 "audit": { "good": step.outcome.audit.is_good(), "text": step.outcome.audit.to_string() },
+                "ceiling_per_second": round(step.ceiling), "ceiling_share": (step.per_second() / step.ceiling * 1e3).round() / 1e3,
                 "load": step.load.json(), "disk_share": (self.disk_share(step) * 1e3).round() / 1e3,
             })
         });

@@ -1,6 +1,7 @@
 //! `bench`: measures the physical limits of this machine, and how close the cluster comes to them.
 
 mod backlog;
+mod ceiling;
 mod commit;
 mod copies;
 mod cores;
@@ -16,7 +17,6 @@ mod images;
 mod links;
 mod load;
 mod loopback;
-mod model;
 mod node;
 mod nodes;
 mod numbers;
