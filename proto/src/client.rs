@@ -18,6 +18,7 @@
 
 use wire_derive::Wire;
 
+use crate::batches::Leases;
 use crate::condition::Condition;
 use crate::counts::Counts;
 use crate::description::{Description, Details};
@@ -778,6 +779,14 @@ pub enum ClientReply {
         /// The routes.
         page: RoutePage,
     },
+    /// Answers a `Lease` for a batch, unless `InboxChanged` says that there is no image.
+    #[wire(kind = 0x0224)]
+    Leased {
+        /// From the request.
+        request: RequestId,
+        /// The images.
+        leases: Leases,
+    },
 }
 
 impl ClientReply {
@@ -820,6 +829,7 @@ impl ClientReply {
             | ClientReply::Histories { .. }
             | ClientReply::Forwarded { .. }
             | ClientReply::Routes { .. }
+            | ClientReply::Leased { .. }
             | ClientReply::Previewed { .. }
             | ClientReply::Postponed { .. }
             | ClientReply::Peeked { .. }

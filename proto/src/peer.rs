@@ -10,6 +10,7 @@
 
 use wire_derive::Wire;
 
+use crate::batches::Leases;
 use crate::capacity::Capacity;
 use crate::chain::Comparison;
 use crate::description::Description;
@@ -663,6 +664,8 @@ pub enum LeaderAnswer {
     InboxChanged(#[wire(name = changed)] InboxChanged),
     /// To `Forward`.
     Forwarded(#[wire(name = forwarded)] Forwarded),
+    /// See `ClientReply::Leased`.
+    Leased(#[wire(name = leases)] Leases),
 }
 
 /// A raft message, field by field (raft 0.7 `eraftpb::Message`), never protobuf.

@@ -12,7 +12,7 @@ use crate::ids::{
 };
 use crate::links::{LinkChange, Origin};
 use crate::members::{Leaving, Seat, Settings};
-use crate::pools::InboxChange;
+use crate::pools::{InboxAction, InboxChange};
 use crate::postponing::Postponement;
 use crate::ring::Member;
 use crate::routes::{RouteChange, Routed};
@@ -232,6 +232,13 @@ pub enum RecordBody {
 }
 
 impl RecordBody {
+    /// The first lease of the batch that it asks for.
+    pub fn batch(&self) -> Option<u64> {
+        let RecordBody::ChangeInbox(change, Some(worker)) = self else { return None };
+        let InboxAction::Lease { lease, .. } = change.body else { return None };
+        (worker.batch > 0).then_some(lease)
+    }
+
     /// Whether it is a mark: a node that has applied it has applied everything committed before the mark was requested.
     pub fn is_mark(&self) -> bool {
         matches!(self, RecordBody::Probe { payload } if payload.is_empty())

@@ -528,7 +528,15 @@ pub fn client_replies() -> Vec<ClientReply> {
             accepted: Sequence(2),
         },
     ];
-    [all, history::replies(REQUEST), vec![ClientReply::Routes { request: REQUEST, page: routes::page() }]].concat()
+    [
+        all,
+        history::replies(REQUEST),
+        vec![
+            ClientReply::Routes { request: REQUEST, page: routes::page() },
+            ClientReply::Leased { request: REQUEST, leases: pools::leases(waiting_image()) },
+        ],
+    ]
+    .concat()
 }
 
 fn slip() -> crate::slips::Slip {
@@ -901,6 +909,7 @@ pub fn leader_answers() -> Vec<LeaderAnswer> {
         LeaderAnswer::Applied { index: LogIndex(1236) },
         LeaderAnswer::Noted,
         LeaderAnswer::Forwarded(history::forwarded()),
+        LeaderAnswer::Leased(pools::leases(waiting_image())),
         LeaderAnswer::Refused { refusal: Refusal::OutOfWindow, text: "1024 above".to_owned() },
         LeaderAnswer::Dropped(inbox_dropped()),
         LeaderAnswer::InboxChanged(pools::changed(INBOX, waiting_image())),

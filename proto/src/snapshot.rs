@@ -305,6 +305,8 @@ pub struct OutItem {
     pub lapsed: u64,
     /// Its further outputs that were accepted, in all attempts.
     pub outputs: u32,
+    /// It is leased together with other images.
+    pub is_shared: bool,
 }
 
 /// The last image with an ETag from one sender to one receiver under one path.

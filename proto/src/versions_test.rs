@@ -17,7 +17,7 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 35] = [
+const LATER_KINDS: [(Kind, &str); 36] = [
     (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSlip, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSearch, "nothing: a client sends it only to a node of version 8"),
@@ -42,6 +42,7 @@ const LATER_KINDS: [(Kind, &str); 35] = [
     (Kind::ReplyHistories, "nothing: it answers `Histories`"),
     (Kind::ReplyForwarded, "nothing: it answers `Forward`"),
     (Kind::ReplyRoutes, "nothing: it answers `Routes`"),
+    (Kind::ReplyLeased, "nothing: it answers a request for a batch"),
     (Kind::LinkKept, "nothing: bodies are sent whole again"),
     (Kind::PeerLag, "nothing: it is sent only once version 8 is enabled"),
     (Kind::PeerReceiving, "nothing: it is sent only once version 8 is enabled"),
@@ -96,6 +97,7 @@ fn every_reply_reaches_protocol_7_in_a_frame_and_with_codes_that_it_knows() {
                 | ClientReply::Histories { .. }
                 | ClientReply::Forwarded { .. }
                 | ClientReply::Routes { .. }
+                | ClientReply::Leased { .. }
         ) {
             continue; // Protocol 7 cannot ask for it.
         }

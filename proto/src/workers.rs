@@ -21,6 +21,8 @@ pub struct WorkerFacts {
     pub retries: Retries,
     /// With `Lease`: it wants no image that may have crashed a worker, since its process has one already.
     pub avoids_suspects: bool,
+    /// Unless it is 0, `Lease`, `Renew` and `GiveBack` are about up to so many leases: see `batches`.
+    pub batch: u32,
 }
 
 impl WorkerFacts {

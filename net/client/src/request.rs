@@ -9,6 +9,7 @@ mod request_test;
 
 use std::collections::BTreeMap;
 
+use proto::batches::Leases;
 use proto::check::CheckError;
 use proto::client::{ClientReply, ClientRequest, NodeStatus};
 use proto::error::Refusal;
@@ -150,6 +151,8 @@ pub enum Answer {
     Forwarded(Forwarded),
     /// To `Routes`.
     Routes(RoutePage),
+    /// To `Work` that asks for a batch.
+    Leased(Leases),
 }
 
 /// An input of a request session.
@@ -382,6 +385,7 @@ impl RequestSession {
             ClientReply::Histories { request, histories, next } => {
                 self.on_answer(request, Answer::Histories(histories, next), actions)
             }
+            ClientReply::Leased { request, leases } => self.on_answer(request, Answer::Leased(leases), actions),
             ClientReply::Routes { request, page } => self.on_answer(request, Answer::Routes(page), actions),
             ClientReply::Forwarded { request, forwarded } => {
                 self.on_answer(request, Answer::Forwarded(forwarded), actions)
@@ -426,6 +430,7 @@ impl RequestSession {
                     | (Question::Peek(..) | Question::PeekHistory(..), Answer::Peeked)
                     | (Question::Query(_), Answer::Findings(_))
                     | (Question::Histories(_), Answer::Histories(..))
+                    | (Question::Work(..), Answer::Leased(_))
                     | (Question::Routes(..), Answer::Routes(_))
                     | (Question::ChangeHistory(_) | Question::ChangeRoute(_), Answer::InboxChanged(_))
                     | (Question::Forward(_), Answer::Forwarded(_))

@@ -193,6 +193,7 @@ impl ClientReply {
                 length("seals", seals.len(), 1, RECEIVERS_MAX)?;
                 seals.iter().try_for_each(|public| seal(public))
             }
+            ClientReply::Leased { request: _, leases } => leases.check(),
             ClientReply::InboxChanged { request: _, changed } => changed.check(),
             ClientReply::Dropped { request: _, dropped } => dropped.left.check(),
             ClientReply::Grants { request: _, page, terms } => {

@@ -223,6 +223,7 @@ impl LeaderAnswer {
                 holders(all, 0, HOLDERS_MAX)
             }
             LeaderAnswer::Acked { upto } => acknowledgements(upto, 0),
+            LeaderAnswer::Leased(leases) => leases.check(),
             LeaderAnswer::InboxChanged(changed) => changed.check(),
             LeaderAnswer::Dropped(dropped) => dropped.left.check(),
             LeaderAnswer::Applied { .. }

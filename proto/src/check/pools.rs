@@ -1,6 +1,7 @@
 //! The rules for changes of an inbox, and for what is said about a pool.
 
 use super::{CheckError, at_least_one, client_name, inbox, length, range, seal};
+use crate::batches::{BATCH_MAX, Leases};
 use crate::pools::{
     InboxAction, InboxChange, InboxChanged, LEASE_WAIT_MS_MAX, PLACES_MAX, PoolPlace, REASON_BYTES_MAX, Work,
 };
@@ -11,6 +12,7 @@ use crate::workers::{WORKER_NAME_BYTES_MAX, WorkerFacts};
 impl InboxChange {
     /// Whether it and its worker keep the rules.
     pub fn check_with(&self, worker: Option<&WorkerFacts>) -> Result<(), CheckError> {
+        range("batch", worker.map_or(0, |worker| worker.batch.into()), 0, BATCH_MAX.into())?;
         self.check().and(worker.map_or(Ok(()), |worker| worker_name(&worker.name)))
     }
 
@@ -74,6 +76,13 @@ impl Postponement {
 impl InboxChanged {
     pub(super) fn check(&self) -> Result<(), CheckError> {
         self.leased.iter().try_for_each(|image| image.check())
+    }
+}
+
+impl Leases {
+    pub(super) fn check(&self) -> Result<(), CheckError> {
+        length("images", self.images.len(), 0, BATCH_MAX as usize)?;
+        self.images.iter().try_for_each(|leased| leased.image.check())
     }
 }
 

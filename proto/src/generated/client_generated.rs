@@ -12020,5 +12020,119 @@ impl ::core::fmt::Debug for Routes<'_> {
       ds.finish()
   }
 }
+pub enum LeasedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Leased<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Leased<'a> {
+  type Inner = Leased<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Leased<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_LEASES: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Leased { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args LeasedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Leased<'bldr>> {
+    let mut builder = LeasedBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.leases { builder.add_leases(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Leased::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn leases(&self) -> super::ids::Leases<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Leases>>(Leased::VT_LEASES, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Leased<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Leases>>("leases", Self::VT_LEASES, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct LeasedArgs<'a> {
+    pub request: u64,
+    pub leases: Option<::flatbuffers::WIPOffset<super::ids::Leases<'a>>>,
+}
+impl<'a> Default for LeasedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    LeasedArgs {
+      request: 0,
+      leases: None, // required field
+    }
+  }
+}
+
+pub struct LeasedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> LeasedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Leased::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_leases(&mut self, leases: ::flatbuffers::WIPOffset<super::ids::Leases<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Leases>>(Leased::VT_LEASES, leases);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> LeasedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    LeasedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Leased<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Leased::VT_LEASES,"leases");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Leased<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Leased");
+      ds.field("request", &self.request());
+      ds.field("leases", &self.leases());
+      ds.finish()
+  }
+}
 }  // pub mod reply
 

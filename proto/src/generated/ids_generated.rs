@@ -5991,6 +5991,7 @@ impl<'a> WorkerFacts<'a> {
   pub const VT_WAITING: ::flatbuffers::VOffsetT = 8;
   pub const VT_RETRIES: ::flatbuffers::VOffsetT = 10;
   pub const VT_AVOIDS_SUSPECTS: ::flatbuffers::VOffsetT = 12;
+  pub const VT_BATCH: ::flatbuffers::VOffsetT = 14;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -6002,6 +6003,7 @@ impl<'a> WorkerFacts<'a> {
     args: &'args WorkerFactsArgs<'args>
   ) -> ::flatbuffers::WIPOffset<WorkerFacts<'bldr>> {
     let mut builder = WorkerFactsBuilder::new(_fbb);
+    builder.add_batch(args.batch);
     builder.add_failures(args.failures);
     if let Some(x) = args.name { builder.add_name(x); }
     builder.add_avoids_suspects(args.avoids_suspects);
@@ -6046,6 +6048,13 @@ impl<'a> WorkerFacts<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(WorkerFacts::VT_AVOIDS_SUSPECTS, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn batch(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(WorkerFacts::VT_BATCH, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for WorkerFacts<'_> {
@@ -6059,6 +6068,7 @@ impl ::flatbuffers::Verifiable for WorkerFacts<'_> {
      .visit_field::<bool>("waiting", Self::VT_WAITING, false)?
      .visit_field::<u8>("retries", Self::VT_RETRIES, false)?
      .visit_field::<bool>("avoids_suspects", Self::VT_AVOIDS_SUSPECTS, false)?
+     .visit_field::<u32>("batch", Self::VT_BATCH, false)?
      .finish();
     Ok(())
   }
@@ -6069,6 +6079,7 @@ pub struct WorkerFactsArgs<'a> {
     pub waiting: bool,
     pub retries: u8,
     pub avoids_suspects: bool,
+    pub batch: u32,
 }
 impl<'a> Default for WorkerFactsArgs<'a> {
   #[inline]
@@ -6079,6 +6090,7 @@ impl<'a> Default for WorkerFactsArgs<'a> {
       waiting: false,
       retries: 0,
       avoids_suspects: false,
+      batch: 0,
     }
   }
 }
@@ -6109,6 +6121,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WorkerFactsBuilder<'a, 'b, A>
     self.fbb_.push_slot::<bool>(WorkerFacts::VT_AVOIDS_SUSPECTS, avoids_suspects, false);
   }
   #[inline]
+  pub fn add_batch(&mut self, batch: u32) {
+    self.fbb_.push_slot::<u32>(WorkerFacts::VT_BATCH, batch, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WorkerFactsBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     WorkerFactsBuilder {
@@ -6131,6 +6147,7 @@ impl ::core::fmt::Debug for WorkerFacts<'_> {
       ds.field("waiting", &self.waiting());
       ds.field("retries", &self.retries());
       ds.field("avoids_suspects", &self.avoids_suspects());
+      ds.field("batch", &self.batch());
       ds.finish()
   }
 }
@@ -11535,6 +11552,251 @@ impl ::core::fmt::Debug for RouteChange<'_> {
       ds.field("revision", &self.revision());
       ds.field("route", &self.route());
       ds.field("removed", &self.removed());
+      ds.finish()
+  }
+}
+pub enum LeasedImageOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct LeasedImage<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for LeasedImage<'a> {
+  type Inner = LeasedImage<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> LeasedImage<'a> {
+  pub const VT_LEASE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGE: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    LeasedImage { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args LeasedImageArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<LeasedImage<'bldr>> {
+    let mut builder = LeasedImageBuilder::new(_fbb);
+    builder.add_lease(args.lease);
+    if let Some(x) = args.image { builder.add_image(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn lease(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(LeasedImage::VT_LEASE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn image(&self) -> WaitingImage<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<WaitingImage>>(LeasedImage::VT_IMAGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for LeasedImage<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("lease", Self::VT_LEASE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<WaitingImage>>("image", Self::VT_IMAGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct LeasedImageArgs<'a> {
+    pub lease: u64,
+    pub image: Option<::flatbuffers::WIPOffset<WaitingImage<'a>>>,
+}
+impl<'a> Default for LeasedImageArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    LeasedImageArgs {
+      lease: 0,
+      image: None, // required field
+    }
+  }
+}
+
+pub struct LeasedImageBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> LeasedImageBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_lease(&mut self, lease: u64) {
+    self.fbb_.push_slot::<u64>(LeasedImage::VT_LEASE, lease, 0);
+  }
+  #[inline]
+  pub fn add_image(&mut self, image: ::flatbuffers::WIPOffset<WaitingImage<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<WaitingImage>>(LeasedImage::VT_IMAGE, image);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> LeasedImageBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    LeasedImageBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<LeasedImage<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, LeasedImage::VT_IMAGE,"image");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for LeasedImage<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("LeasedImage");
+      ds.field("lease", &self.lease());
+      ds.field("image", &self.image());
+      ds.finish()
+  }
+}
+pub enum LeasesOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Leases<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Leases<'a> {
+  type Inner = Leases<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Leases<'a> {
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 4;
+  pub const VT_LEASE_MS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_OVER: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Leases { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args LeasesArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Leases<'bldr>> {
+    let mut builder = LeasesBuilder::new(_fbb);
+    builder.add_lease_ms(args.lease_ms);
+    if let Some(x) = args.images { builder.add_images(x); }
+    builder.add_over(args.over);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn images(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<LeasedImage<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<LeasedImage>>>>(Leases::VT_IMAGES, None).unwrap()}
+  }
+  #[inline]
+  pub fn lease_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Leases::VT_LEASE_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn over(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Leases::VT_OVER, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Leases<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<LeasedImage>>>>("images", Self::VT_IMAGES, true)?
+     .visit_field::<u64>("lease_ms", Self::VT_LEASE_MS, false)?
+     .visit_field::<bool>("over", Self::VT_OVER, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct LeasesArgs<'a> {
+    pub images: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<LeasedImage<'a>>>>>,
+    pub lease_ms: u64,
+    pub over: bool,
+}
+impl<'a> Default for LeasesArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    LeasesArgs {
+      images: None, // required field
+      lease_ms: 0,
+      over: false,
+    }
+  }
+}
+
+pub struct LeasesBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> LeasesBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_images(&mut self, images: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<LeasedImage<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Leases::VT_IMAGES, images);
+  }
+  #[inline]
+  pub fn add_lease_ms(&mut self, lease_ms: u64) {
+    self.fbb_.push_slot::<u64>(Leases::VT_LEASE_MS, lease_ms, 0);
+  }
+  #[inline]
+  pub fn add_over(&mut self, over: bool) {
+    self.fbb_.push_slot::<bool>(Leases::VT_OVER, over, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> LeasesBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    LeasesBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Leases<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Leases::VT_IMAGES,"images");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Leases<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Leases");
+      ds.field("images", &self.images());
+      ds.field("lease_ms", &self.lease_ms());
+      ds.field("over", &self.over());
       ds.finish()
   }
 }

@@ -3423,10 +3423,10 @@ pub mod answer {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_ANSWER: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_ANSWER: u8 = 10;
+pub const ENUM_MAX_LEADER_ANSWER: u8 = 11;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 11] = [
+pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 12] = [
   LeaderAnswer::NONE,
   LeaderAnswer::Registered,
   LeaderAnswer::SessionOpened,
@@ -3438,6 +3438,7 @@ pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 11] = [
   LeaderAnswer::Dropped,
   LeaderAnswer::InboxChanged,
   LeaderAnswer::Forwarded,
+  LeaderAnswer::Leased,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -3456,9 +3457,10 @@ impl LeaderAnswer {
   pub const Dropped: Self = Self(8);
   pub const InboxChanged: Self = Self(9);
   pub const Forwarded: Self = Self(10);
+  pub const Leased: Self = Self(11);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 10;
+  pub const ENUM_MAX: u8 = 11;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Registered,
@@ -3471,6 +3473,7 @@ impl LeaderAnswer {
     Self::Dropped,
     Self::InboxChanged,
     Self::Forwarded,
+    Self::Leased,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -3486,6 +3489,7 @@ impl LeaderAnswer {
       Self::Dropped => Some("Dropped"),
       Self::InboxChanged => Some("InboxChanged"),
       Self::Forwarded => Some("Forwarded"),
+      Self::Leased => Some("Leased"),
       _ => None,
     }
   }
@@ -4509,6 +4513,103 @@ impl ::core::fmt::Debug for InboxChanged<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("InboxChanged");
       ds.field("changed", &self.changed());
+      ds.finish()
+  }
+}
+pub enum LeasedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Leased<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Leased<'a> {
+  type Inner = Leased<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Leased<'a> {
+  pub const VT_LEASES: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Leased { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args LeasedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Leased<'bldr>> {
+    let mut builder = LeasedBuilder::new(_fbb);
+    if let Some(x) = args.leases { builder.add_leases(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn leases(&self) -> super::ids::Leases<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Leases>>(Leased::VT_LEASES, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Leased<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Leases>>("leases", Self::VT_LEASES, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct LeasedArgs<'a> {
+    pub leases: Option<::flatbuffers::WIPOffset<super::ids::Leases<'a>>>,
+}
+impl<'a> Default for LeasedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    LeasedArgs {
+      leases: None, // required field
+    }
+  }
+}
+
+pub struct LeasedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> LeasedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_leases(&mut self, leases: ::flatbuffers::WIPOffset<super::ids::Leases<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Leases>>(Leased::VT_LEASES, leases);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> LeasedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    LeasedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Leased<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Leased::VT_LEASES,"leases");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Leased<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Leased");
+      ds.field("leases", &self.leases());
       ds.finish()
   }
 }
@@ -5730,6 +5831,20 @@ impl<'a> Answer<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_leased(&self) -> Option<super::answer::Leased<'a>> {
+    if self.body_type() == super::answer::LeaderAnswer::Leased {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::answer::Leased::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Answer<'_> {
@@ -5751,6 +5866,7 @@ impl ::flatbuffers::Verifiable for Answer<'_> {
           super::answer::LeaderAnswer::Dropped => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Dropped>>("super::answer::LeaderAnswer::Dropped", pos),
           super::answer::LeaderAnswer::InboxChanged => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::InboxChanged>>("super::answer::LeaderAnswer::InboxChanged", pos),
           super::answer::LeaderAnswer::Forwarded => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Forwarded>>("super::answer::LeaderAnswer::Forwarded", pos),
+          super::answer::LeaderAnswer::Leased => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Leased>>("super::answer::LeaderAnswer::Leased", pos),
           _ => Ok(()),
         }
      })?
@@ -5878,6 +5994,13 @@ impl ::core::fmt::Debug for Answer<'_> {
         },
         super::answer::LeaderAnswer::Forwarded => {
           if let Some(x) = self.body_as_forwarded() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::answer::LeaderAnswer::Leased => {
+          if let Some(x) = self.body_as_leased() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

@@ -2187,6 +2187,7 @@ impl<'a> Out<'a> {
   pub const VT_WORKER: ::flatbuffers::VOffsetT = 20;
   pub const VT_LAPSED: ::flatbuffers::VOffsetT = 22;
   pub const VT_OUTPUTS: ::flatbuffers::VOffsetT = 24;
+  pub const VT_SHARED: ::flatbuffers::VOffsetT = 26;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2208,6 +2209,7 @@ impl<'a> Out<'a> {
     builder.add_outputs(args.outputs);
     if let Some(x) = args.worker { builder.add_worker(x); }
     if let Some(x) = args.work { builder.add_work(x); }
+    builder.add_shared(args.shared);
     builder.add_was_failed(args.was_failed);
     builder.finish()
   }
@@ -2290,6 +2292,13 @@ impl<'a> Out<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u32>(Out::VT_OUTPUTS, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn shared(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Out::VT_SHARED, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Out<'_> {
@@ -2309,6 +2318,7 @@ impl ::flatbuffers::Verifiable for Out<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("worker", Self::VT_WORKER, false)?
      .visit_field::<u64>("lapsed", Self::VT_LAPSED, false)?
      .visit_field::<u32>("outputs", Self::VT_OUTPUTS, false)?
+     .visit_field::<bool>("shared", Self::VT_SHARED, false)?
      .finish();
     Ok(())
   }
@@ -2325,6 +2335,7 @@ pub struct OutArgs<'a> {
     pub worker: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub lapsed: u64,
     pub outputs: u32,
+    pub shared: bool,
 }
 impl<'a> Default for OutArgs<'a> {
   #[inline]
@@ -2341,6 +2352,7 @@ impl<'a> Default for OutArgs<'a> {
       worker: None,
       lapsed: 0,
       outputs: 0,
+      shared: false,
     }
   }
 }
@@ -2395,6 +2407,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OutBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u32>(Out::VT_OUTPUTS, outputs, 0);
   }
   #[inline]
+  pub fn add_shared(&mut self, shared: bool) {
+    self.fbb_.push_slot::<bool>(Out::VT_SHARED, shared, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> OutBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     OutBuilder {
@@ -2424,6 +2440,7 @@ impl ::core::fmt::Debug for Out<'_> {
       ds.field("worker", &self.worker());
       ds.field("lapsed", &self.lapsed());
       ds.field("outputs", &self.outputs());
+      ds.field("shared", &self.shared());
       ds.finish()
   }
 }

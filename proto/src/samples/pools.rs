@@ -1,5 +1,6 @@
 //! The samples about pools and rules.
 
+use crate::batches::{LeasedImage, Leases};
 use crate::ids::{InboxId, InboxSeq, LogIndex};
 use crate::inboxes::{InboxStatus, WaitingImage};
 use crate::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolStatus, Stage, Work};
@@ -73,6 +74,7 @@ pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> Piece {
             worker: String::new(),
             lapsed: 0,
             outputs: 0,
+            is_shared: false,
         }],
         spent: vec![SpentItem { inbox: id, lease: 7, until_ms: 15 }],
         undelivered: vec![UndeliveredItem { log_ms: 10, ..image }],
@@ -91,6 +93,7 @@ pub(super) fn worker() -> Box<WorkerFacts> {
         is_waiting: true,
         retries: Retries::None,
         avoids_suspects: true,
+        batch: 0,
     })
 }
 
@@ -117,4 +120,8 @@ pub(super) fn postponed(inbox: InboxId) -> PostponedPage {
 pub(super) fn postponed_piece(inbox: InboxItem) -> Piece {
     let extra = Some(ExtraItem { postponed: postponed(inbox.inbox).changes.pop(), ..ExtraItem::default() });
     Piece { inboxes: vec![InboxItem { extra, ..inbox }], ..Piece::default() }
+}
+
+pub(super) fn leases(image: WaitingImage) -> Leases {
+    Leases { images: vec![LeasedImage { lease: 8, image }], lease_ms: 900, is_over: true }
 }

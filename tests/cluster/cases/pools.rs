@@ -355,3 +355,28 @@ fn closed_standard_output_ends_the_worker_and_costs_no_attempt() {
     assert_eq!(ran.status.code(), Some(10), "{ran:?}");
     assert_eq!(ground.lines("peek detect --json")[0]["work"]["attempts"], 0);
 }
+
+#[test]
+fn folder_takes_batches_and_only_the_image_that_it_cannot_open_fails() {
+    let mut ground = Ground::new();
+    (1..=3).for_each(|number| crate::setup::wait_enabled(&mut ground.cluster, number));
+    ground.helio("register detect --pool --attempts 1").ok();
+    let options = ground.cluster.options(Routing::Home, PATIENCE);
+    let sender = Sender::connect(options.clone(), "camera").unwrap();
+    let bytes_of = |place: u64| vec![place as u8; if place == 30 { 1_500_000 } else { 100 }];
+    for place in 1..=40 {
+        let bytes = if place == 20 { [seal::MAGIC, b"for nobody"].concat() } else { bytes_of(place) };
+        sender.send_bytes(bytes, seal::OUTER_NAME, &names(&["detect"])).unwrap();
+    }
+    let mut pool = client::PoolDirectory::open(options, "detect", &ground.path("out"), client::Naming::Places).unwrap();
+    let mut batches = Vec::new();
+    while !pool.is_drained().unwrap() {
+        batches.push(pool.receive_many(PATIENCE).unwrap());
+    }
+    assert!(batches.iter().any(|batch| batch.len() > 1));
+    let files = batches.concat();
+    assert!(files.iter().map(|file| file.head.seq.0).eq((1..20).chain(21..=40)), "{files:?}");
+    assert!(files.iter().all(|file| fs::read(&file.path).unwrap() == bytes_of(file.head.seq.0)));
+    assert_eq!(pool.unopened_attempts(), 1);
+    ground.wait_until("detect", |status| status.images == 1 && status.pool.is_some_and(|pool| pool.failed == 1));
+}

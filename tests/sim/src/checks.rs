@@ -118,6 +118,9 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         LeaderRequest::Forward(_) => {
             |answer| matches!(answer, LeaderAnswer::SessionOpened { .. } | LeaderAnswer::Forwarded(_))
         }
+        LeaderRequest::ChangeInbox(_, Some(worker)) if worker.batch > 0 => {
+            |answer| matches!(answer, LeaderAnswer::InboxChanged(_) | LeaderAnswer::Leased(_))
+        }
         LeaderRequest::ChangeInbox(..)
         | LeaderRequest::Postpone(_)
         | LeaderRequest::ChangeHistory(_)

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use client::request::{Answer, Question};
 use client::session::Routing;
+use proto::batches::LeasedImage;
 use proto::client::ClientRequest;
 use proto::error::Refusal;
 use proto::history::ERASED_TYPE;
@@ -57,6 +58,7 @@ struct Worker {
     doing: Doing,
     lease: u64,
     former: u64,
+    rest: Vec<LeasedImage>, // of its batch, the last one first
 }
 
 #[derive(Debug)]
@@ -119,6 +121,12 @@ impl Crew {
                 self.feeder.upload(world, CONTENT_FIRST, receiver, common.random.within(1, 5) * 1000);
             }
             let (content, length) = common.next_image();
+            if common.random.chance(10) {
+                for _ in 0..3 {
+                    let (content, length) = common.next_image();
+                    self.feeder.submit(world, content, &[POOLS[0].to_owned()], length);
+                }
+            }
             let count = if common.pools[1].0 > 0 && common.random.chance(20) { 2 } else { 1 };
             self.feeder.submit(world, content, &POOLS.map(str::to_owned)[..count], length);
         }
@@ -158,6 +166,7 @@ impl Worker {
             doing: Doing::Resting { until_us: 0 },
             lease: random.draw() | 1,
             former: random.draw() | 1,
+            rest: Vec::new(),
         }
     }
 
@@ -203,6 +212,13 @@ impl Worker {
                     },
                 )
             }
+            (Doing::Leasing, Some(Ok(Answer::Leased(leases)))) => {
+                if leases.is_over || !leases.images.is_empty() {
+                    self.former = std::mem::replace(&mut self.lease, common.random.draw() | 1);
+                }
+                self.rest = leases.images.into_iter().rev().collect();
+                Doing::Resting { until_us: now_us }
+            }
             (Doing::Reading(image), Some(Ok(Answer::Peeked))) => {
                 // The image may have been erased since it was leased, and then its lease has no name.
                 let name = world.checks.history.image_at((common.pools[self.pool], image.seq)).description.name();
@@ -229,6 +245,11 @@ impl Worker {
     }
 
     fn begin(&mut self, world: &mut World, common: &mut Common) -> Option<Doing> {
+        if let Some(LeasedImage { lease, image }) = self.rest.pop() {
+            self.former = lease;
+            self.caller.ask(world, Question::Peek(POOLS[self.pool].to_owned(), image.seq, 0));
+            return Some(Doing::Reading(image.into()));
+        }
         let inbox = common.pools[self.pool];
         let mut images = world.checks.pools.images();
         images.retain(|((pool, _), _)| *pool == inbox);
@@ -370,6 +391,7 @@ impl Worker {
     fn change(&mut self, world: &mut World, common: &Common, body: InboxAction) {
         let change = InboxChange { name: POOLS[self.pool].to_owned(), inbox: common.pools[self.pool], body };
         let Some(who) = &mut self.who else { return self.caller.ask(world, Question::ChangeInbox(change)) };
+        who.batch = if self.caller.asked.is_multiple_of(3) { 0 } else { 4 };
         who.is_waiting = self.caller.asked.is_multiple_of(2);
         who.avoids_suspects = self.caller.asked.is_multiple_of(5);
         match change.body {

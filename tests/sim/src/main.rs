@@ -205,7 +205,7 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
         Fault::ALL.into_iter().map(|fault| format!("{} {}", fault.name(), sum.faults.of(fault))).collect();
     println!("faults: {}", faults.join(", "));
     println!(
-        "{seeds} seeds in {:.0} s: {:.2} simulated hours, {} images, {} deliveries checked, {} answers that no more images wait, {} answers that an image was received, {} images checked while called healthy, {} leases, {} results, {} queries checked, {} images retained, {} forwarded, {} passed on, {} routed, {} records overtaken by a route, {} erased, {} sealed files on tracks, {} records committed, {} checks, \
+        "{seeds} seeds in {:.0} s: {:.2} simulated hours, {} images, {} deliveries checked, {} answers that no more images wait, {} answers that an image was received, {} images checked while called healthy, {} leases, {} images in batches, {} results, {} queries checked, {} images retained, {} forwarded, {} passed on, {} routed, {} records overtaken by a route, {} erased, {} sealed files on tracks, {} records committed, {} checks, \
          {} snapshots, {} installed from another node, {} logs healed, {} nodes rejoined, {} removed, voters changed {} times, {} nodes found slow, {} starts of an older program, {} copies given up, {} images damaged, {} nodes lost; {failures} violations; hash {:016x}",
         took.as_secs_f64(),
         sum.simulated_us as f64 / 3.6e9,
@@ -215,6 +215,7 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
         sum.received,
         sum.survivals,
         sum.leases,
+        sum.batched,
         sum.results,
         sum.answers,
         sum.retained,

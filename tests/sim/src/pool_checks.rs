@@ -5,11 +5,13 @@
 //! - A result is accepted if and only if its input goes with the same record. Of its outputs, exactly the next one is.
 //! - A lease has one image, and an image one lease. Only its worker or its time ends a lease.
 //! - Attempts never exceed the limit, and fall only when they are given back or renewed. A lease that ran out is refunded once at most.
+//! - A batch has only untried images, and charges none when it runs out or fails as a whole.
 //! - A worker that the leader has passed over gets no retry before that is overdue.
 
 use std::collections::BTreeMap;
 
 use logic::group::state::{Outcome, State};
+use proto::batches::leases_from;
 use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{Back, InboxAction, InboxChange, Stage, Work};
 use proto::record::{Record, RecordBody};
@@ -26,6 +28,7 @@ type Place = (InboxId, InboxSeq);
 struct Image {
     work: Option<Work>,
     accepted_ms: u64,
+    is_shared: bool, // its last lease is one of a batch
     outputs: u32,
     lease: u64,         // the last one
     lapsed: u64,        // the last one that ran out, until its worker speaks
@@ -40,6 +43,9 @@ impl Image {
         let is_failed = work.as_ref().is_some_and(|work| work.stage == Stage::Failed);
         self.work = work;
         let RecordBody::ChangeInbox(InboxChange { body, .. }, _) = record else { return };
+        if has_ended && self.is_spared_by(record) {
+            return;
+        }
         if has_ended && !matches!(body, InboxAction::GiveBack { how: Back::Untouched, .. }) {
             self.kept_until_ms = kept_until_ms;
         }
@@ -54,8 +60,18 @@ impl Image {
     }
 
     fn is_corrected_by(&self, record: &RecordBody) -> bool {
-        let RecordBody::ChangeInbox(InboxChange { body, .. }, Some(_)) = record else { return false };
-        matches!(body, InboxAction::Lease { lease, .. } | InboxAction::GiveBack { lease, .. } if *lease == self.lapsed)
+        let RecordBody::ChangeInbox(InboxChange { body, .. }, Some(worker)) = record else { return false };
+        match *body {
+            InboxAction::GiveBack { .. } if worker.batch > 1 => false,
+            InboxAction::Lease { lease, .. } | InboxAction::GiveBack { lease, .. } => lease == self.lapsed,
+            _ => false,
+        }
+    }
+
+    /// If this record ends its lease.
+    fn is_spared_by(&self, record: &RecordBody) -> bool {
+        let RecordBody::ChangeInbox(change, _) = record else { return false };
+        self.is_shared && (matches!(change.body, InboxAction::Tidy { .. }) || batch_of(record) > 1)
     }
 }
 
@@ -69,6 +85,8 @@ pub struct PoolChecks {
     leases: BTreeMap<u64, (Place, u64)>, // its image, and when it is over
     /// Leases that got an image.
     pub leased: u64,
+    /// Images that were leased in batches.
+    pub batched: u64,
     /// Results that were accepted.
     pub results: u64,
 }
@@ -134,6 +152,13 @@ impl PoolChecks {
                 Some(_) => {}
             }
         }
+        let was_leased = |place: &Place| {
+            self.images.get(place).and_then(|image| image.work.as_ref()).is_some_and(|work| work.stage == Stage::Leased)
+        };
+        let is_taken = |(place, work): &(&Place, &Option<Work>)| {
+            !was_leased(place) && work.as_ref().is_some_and(|work| work.stage == Stage::Leased)
+        };
+        let taken: Vec<Place> = now.iter().filter(is_taken).map(|(place, _)| *place).collect();
         self.images.retain(|place, _| now.contains_key(place));
         for (place, work) in now {
             let attempts = work.as_ref().map_or(0, |work| work.attempts);
@@ -146,6 +171,34 @@ impl PoolChecks {
             );
         }
         self.note_lease(record, outcome, state.log_time_ms());
+        self.note_batch(record, &taken, state);
+    }
+
+    /// The record has leased the images that are `taken`.
+    fn note_batch(&mut self, record: &RecordBody, taken: &[Place], state: &State) {
+        let RecordBody::ChangeInbox(change, _) = record else { return };
+        let (InboxAction::Lease { lease, .. } | InboxAction::Renew { lease, .. }) = change.body else { return };
+        let mut left = taken.len();
+        for out in state.held_by(change.inbox, lease, batch_of(record)) {
+            let place = (out.inbox, out.place);
+            let known = self.leases.insert(out.lease, (place, out.until_ms));
+            assert!(
+                known.is_none_or(|known| known.0 == place || known.1 <= state.log_time_ms()),
+                "{out:?} is a second image"
+            );
+            let Some(image) = self.images.get_mut(&place).filter(|_| taken.contains(&place)) else { continue };
+            image.is_shared = taken.len() > 1;
+            assert!(
+                !image.is_shared || out.work.attempts == 1 && out.work.reason.is_empty(),
+                "{out:?} should be alone"
+            );
+            image.lease = out.lease;
+            image.worker.clone_from(&out.worker);
+            image.kept_until_ms = 0;
+            self.batched += u64::from(image.is_shared);
+            left -= 1;
+        }
+        assert_eq!(left, 0, "{record:?} leases {taken:?} under other ids");
     }
 
     fn note_lease(&mut self, record: &RecordBody, outcome: &Outcome, now_ms: u64) {
@@ -171,7 +224,7 @@ impl PoolChecks {
                 image.worker = worker.name;
                 image.kept_until_ms = 0;
             }
-            (InboxAction::Renew { lease, .. }, _) if !changed.is_over => {
+            (InboxAction::Renew { lease, .. }, _) if !changed.is_over && batch_of(record) == 0 => {
                 self.leases.get_mut(lease).expect("a renewed lease had an image").1 = until_ms;
             }
             _ => {}
@@ -217,16 +270,23 @@ impl PoolChecks {
         let (RecordBody::ChangeInbox(change, _), Some(work)) = (record, work) else {
             panic!("{record:?} changes {image:?}")
         };
-        let is_own = matches!(change.body, InboxAction::GiveBack { lease, .. } if lease == image.lease);
+        let is_own = matches!(change.body, InboxAction::GiveBack { lease, .. } if leases_from(lease, batch_of(record)).any(|own| own == image.lease));
+        let was_leased = image.work.as_ref().is_some_and(|was| was.stage == Stage::Leased);
+        let is_spared = was_leased && work.stage != Stage::Leased && image.is_spared_by(record);
+        assert!(!is_spared || work.stage == Stage::Waiting && work.attempts == 0, "a batch has charged {image:?}");
         let is_corrected = image.is_corrected_by(record);
         assert!(
             is_own || is_corrected && work.stage == Stage::Leased || !self.is_held(image, now_ms),
             "{record:?} ends the lease of {image:?}"
         );
-        let may_fall = is_own || is_corrected || matches!(change.body, InboxAction::Revive { .. });
+        let may_fall = is_spared || is_own || is_corrected || matches!(change.body, InboxAction::Revive { .. });
         assert!(
             may_fall || image.work.as_ref().is_none_or(|was| was.attempts <= work.attempts),
             "{image:?} loses attempts"
         );
     }
+}
+
+fn batch_of(record: &RecordBody) -> u32 {
+    if let RecordBody::ChangeInbox(_, Some(worker)) = record { worker.batch } else { 0 }
 }

@@ -99,6 +99,8 @@ pub struct Done {
     pub survivals: u64,
     /// Leases of images in pools.
     pub leases: u64,
+    /// Images that were leased in batches.
+    pub batched: u64,
     /// Results of workers that were accepted.
     pub results: u64,
     /// Answers to searches and other queries that were checked.
@@ -161,6 +163,7 @@ impl Done {
         self.received += done.received;
         self.survivals += done.survivals;
         self.leases += done.leases;
+        self.batched += done.batched;
         self.results += done.results;
         self.answers += done.answers;
         self.retained += done.retained;
@@ -597,6 +600,7 @@ impl Run {
             received: self.received,
             survivals: self.survivals,
             leases: self.world.checks.pools.leased,
+            batched: self.world.checks.pools.batched,
             results: self.world.checks.pools.results,
             answers: self.world.checks.queries.answers,
             retained: history.stays.values().filter(|stay| stay.retained.is_some()).count() as u64,

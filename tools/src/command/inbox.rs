@@ -222,16 +222,15 @@ fn report_damaged(damaged: u64) -> Result<(), Failure> {
 /// Takes images of a pool until interrupted. Without --follow it also ends when only failed ones are left.
 fn work(arguments: &InboxArguments, stop: &AtomicBool, mut pool: PoolDirectory) -> Result<(), Failure> {
     let mut moved_at = Instant::now();
+    let mut look = LOOK;
     while !stop.load(Ordering::Acquire) {
-        match pool.receive(if arguments.follow { Duration::from_secs(1) } else { LOOK }) {
-            Ok(Some(file)) => {
-                show(&file, arguments);
-                moved_at = Instant::now();
-            }
-            Ok(None) if arguments.follow || moved_at.elapsed().as_secs_f64() < arguments.wait => {}
-            Ok(None) if pool.is_drained()? => return report_unstored(arguments, &pool),
-            Ok(None) => {}
-            Err(error) => return Err(error.into()),
+        let files = pool.receive_many(if arguments.follow { Duration::from_secs(1) } else { look })?;
+        files.iter().for_each(|file| show(file, arguments));
+        look = if files.is_empty() { LOOK } else { Duration::ZERO };
+        if !files.is_empty() {
+            moved_at = Instant::now();
+        } else if !arguments.follow && moved_at.elapsed().as_secs_f64() >= arguments.wait && pool.is_drained()? {
+            return report_unstored(arguments, &pool);
         }
     }
     let text = format!("interrupted; images may still wait for {}", arguments.name);

@@ -334,6 +334,7 @@ impl Running {
             cx.out.push(Effect::Fatal { text: error.text });
             None
         });
+        let batch = applied.as_ref().and_then(|(_, record)| record.body.batch());
         let outcome = match applied {
             Some((outcome, record)) => {
                 self.widen(audience, entry.index, &record.body, &outcome);
@@ -348,7 +349,7 @@ impl Running {
         if let Some((asker, changed)) =
             self.duties.admission.on_applied(cx.out, &self.state, entry.index, entry.term, &outcome)
         {
-            self.queries.on_inbox_changed(cx, &self.state, asker, changed);
+            self.queries.on_inbox_changed(cx, &self.state, asker, changed, batch);
         }
         if outcome == Outcome::RingChanged {
             self.end_if_replaced(cx);

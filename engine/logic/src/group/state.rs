@@ -8,6 +8,7 @@
 
 mod addressing;
 mod attempts;
+mod batches;
 mod budget;
 mod chain;
 mod changes;

@@ -344,6 +344,7 @@ impl Clients {
             Answer::Other(LeaderAnswer::Forwarded(forwarded)) => {
                 cx.reply(conn, ClientReply::Forwarded { request, forwarded })
             }
+            Answer::Other(LeaderAnswer::Leased(leases)) => cx.reply(conn, ClientReply::Leased { request, leases }),
             Answer::Committed(index) => cx.reply(conn, ClientReply::ProbeDone { request, index }),
             Answer::Other(LeaderAnswer::Dropped(mut dropped)) => {
                 if let Some(grant) = self.grant(conn) {

@@ -430,6 +430,15 @@ impl AsyncClient {
         reply.into_answer(what, self.deadline)
     }
 
+    /// The bodies of several answers, unchecked. That of a refusal is empty. A shared connection is not asked.
+    pub(super) async fn ask_for_pieces(&mut self, questions: Vec<Question>) -> Vec<Vec<u8>> {
+        match &mut self.route {
+            Route::Own(requests) => requests.ask_all(questions).await.into_iter().map(|reply| reply.body).collect(),
+            #[cfg(feature = "tokio")]
+            Route::Shared(_) => Vec::new(),
+        }
+    }
+
     async fn request(&mut self, question: Question) -> Result<Reply, ClientError> {
         let reply = match &mut self.route {
             // Boxed, so that the many calls that wait on a shared connection stay small.

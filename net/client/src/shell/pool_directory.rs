@@ -3,19 +3,27 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_lite::future::block_on;
+use proto::batches::BATCH_MAX;
 use proto::error::Refusal;
+use proto::ids::InboxSeq;
 
 use crate::error::ClientError;
+use crate::limits::BATCH_IMAGES_MAX;
 use crate::shell::inbox::ImageSink;
 use crate::shell::layout::Layout;
 use crate::shell::naming::Naming;
 use crate::shell::options::Options;
 use crate::shell::record::Owner;
 use crate::shell::store::{Store, StoredFile};
+use crate::shell::worker::batches::READ_AHEAD;
 use crate::shell::worker::{Ending, Job, Worker};
+
+/// A batch should take about this long. So a slow disk or line keeps few images from other workers.
+const BATCH_TIME: Duration = Duration::from_millis(500);
+const _: () = assert!(BATCH_MAX as usize <= BATCH_IMAGES_MAX);
 
 /// As a `DirectoryInbox`, for a pool. An image is done once its file is durable. If the process dies between these two steps, another
 /// worker may get the image, too.
@@ -25,6 +33,7 @@ pub struct PoolDirectory {
     store: Store,
     unopened: u64,
     damaged: u64,
+    batch: u32, // the images to ask for next
 }
 
 impl PoolDirectory {
@@ -46,7 +55,7 @@ impl PoolDirectory {
             _ => store.bind(Owner { cluster, inbox, receiver: name.to_owned() })?,
         }
         store.naming = naming;
-        Ok(PoolDirectory { worker, store, unopened: 0, damaged: 0 })
+        Ok(PoolDirectory { worker, store, unopened: 0, damaged: 0, batch: 1 })
     }
 
     /// `receive` outlasts an outage or a refused key, until `stop` is set.
@@ -73,16 +82,12 @@ impl PoolDirectory {
     /// The next image as a file, durable and done; `None` if no new one came within `timeout`, or if the attempt failed because
     /// of the image. That one stays in the pool: see `unopened_attempts` and `damaged_attempts`.
     pub fn receive(&mut self, timeout: Duration) -> Result<Option<StoredFile>, ClientError> {
-        self.store.check_path()?;
-        let Some(job) = self.worker.take(timeout)? else { return Ok(None) };
-        match self.keep(&job) {
-            Ok(file) => self.worker.done(&job).map(|_| file),
-            Err(error) => {
-                self.store.abort();
-                self.store.discard();
-                self.on_unstored(&job, error).map(|()| None)
-            }
-        }
+        Ok(self.receive_upto(1, timeout)?.pop())
+    }
+
+    /// As `receive`, for several images that wait. They share their records and syncs, which is several times as fast.
+    pub fn receive_many(&mut self, timeout: Duration) -> Result<Vec<StoredFile>, ClientError> {
+        self.receive_upto(self.batch, timeout)
     }
 
     /// See `Worker::is_drained`.
@@ -110,18 +115,53 @@ impl PoolDirectory {
         Ok(())
     }
 
-    fn keep(&mut self, job: &Job) -> Result<Option<StoredFile>, ClientError> {
+    fn receive_upto(&mut self, count: u32, timeout: Duration) -> Result<Vec<StoredFile>, ClientError> {
+        self.store.check_path()?;
+        let jobs = block_on(self.worker.0.take_batch(count, timeout))?;
+        if jobs.is_empty() {
+            return Ok(Vec::new());
+        }
+        let began = Instant::now();
+        let mut done = Vec::new();
+        let unwritten = self.write_all(&jobs, &mut done);
+        self.store.abort();
+        let mut stored = Vec::new();
+        let kept = if self.store.places().is_empty() { Ok(()) } else { self.store.keep(&mut stored) };
+        done.extend(stored.iter().map(|file| file.head.seq));
+        self.batch = ((jobs.len() as f64 * BATCH_TIME.div_duration_f64(began.elapsed())) as u32).clamp(1, BATCH_MAX);
+        let outcome = unwritten.map_or(Ok(()), |(job, error)| self.on_unstored(job, error)).and(kept);
+        block_on(self.worker.0.end_batch(&jobs, done))?;
+        // The image that failed is the first of the next call, which reports the error if it lasts.
+        if stored.is_empty() { outcome.map(|()| stored) } else { Ok(stored) }
+    }
+
+    /// Writes the images up to one that fails, which it returns. Those that an earlier run has stored go to `known`.
+    fn write_all<'a>(&mut self, jobs: &'a [Job], known: &mut Vec<InboxSeq>) -> Option<(&'a Job, ClientError)> {
+        for some in jobs.chunks(READ_AHEAD) {
+            let mut bytes = block_on(self.worker.0.read_ahead(some));
+            for job in some {
+                match self.write(job, bytes.remove(&job.head.seq)) {
+                    Ok(is_new) => known.extend((!is_new).then_some(job.head.seq)),
+                    Err(error) => return Some((job, error)),
+                }
+            }
+        }
+        None
+    }
+
+    fn write(&mut self, job: &Job, bytes: Option<Vec<u8>>) -> Result<bool, ClientError> {
         if self.store.has(&job.head)? {
-            return Ok(None);
+            return Ok(false);
         }
         self.store.begin(&job.head)?;
-        let mut pieces = self.worker.0.pieces(job);
-        while let Some(piece) = block_on(pieces.next())? {
-            self.store.write(&piece)?;
+        if let Some(bytes) = bytes {
+            self.store.write(&bytes)?;
+        } else {
+            let mut pieces = self.worker.0.pieces(job);
+            while let Some(piece) = block_on(pieces.next())? {
+                self.store.write(&piece)?;
+            }
         }
-        self.store.finish()?;
-        let mut stored = Vec::new();
-        self.store.keep(&mut stored)?;
-        Ok(stored.pop())
+        self.store.finish().map(|()| true)
     }
 }

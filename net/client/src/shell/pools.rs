@@ -1,6 +1,7 @@
 //! The calls of a `Client` that change an inbox: its rules, and single images of a pool.
 
 use client_macros::blocking;
+use proto::batches::{LeasedImage, Leases};
 use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::InboxStatus;
@@ -61,6 +62,42 @@ impl AsyncClient {
         body: InboxAction,
         worker: Option<WorkerFacts>,
     ) -> Result<InboxChanged, ClientError> {
+        if matches!(body, InboxAction::Lease { .. }) && worker.as_ref().is_some_and(|worker| worker.batch > 0) {
+            return Err(ClientError::Refused {
+                refusal: Refusal::BadRequest,
+                text: "this call leases one image: leave `batch` at 0".to_owned(),
+            });
+        }
+        let Answer::InboxChanged(changed) = self.ask_to_change(name, inbox, body, worker).await? else { unmatched() };
+        Ok(changed)
+    }
+
+    /// A worker's change, and the images that it has leased, in a batch or alone.
+    pub(super) async fn work(
+        &mut self,
+        pool: &InboxStatus,
+        body: InboxAction,
+        worker: WorkerFacts,
+    ) -> Result<Leases, ClientError> {
+        let lease = if let InboxAction::Lease { lease, .. } = body { lease } else { 0 };
+        match self.ask_to_change(&pool.name, pool.inbox, body, Some(worker)).await? {
+            Answer::Leased(leases) => Ok(leases),
+            Answer::InboxChanged(InboxChanged { leased, lease_ms, is_over, .. }) => Ok(Leases {
+                images: Vec::from_iter(leased.map(|image| LeasedImage { lease, image: *image })),
+                lease_ms,
+                is_over,
+            }),
+            _ => unmatched(),
+        }
+    }
+
+    async fn ask_to_change(
+        &mut self,
+        name: &str,
+        inbox: InboxId,
+        body: InboxAction,
+        worker: Option<WorkerFacts>,
+    ) -> Result<Answer, ClientError> {
         // An older node would close the connection without a word.
         if self.enabled < Version::POOLS && self.ask_enabled().await? < Version::POOLS {
             return Err(ClientError::Refused {
@@ -77,8 +114,7 @@ impl AsyncClient {
             Some(worker) => Question::Work(change, Box::new(worker)),
             None => Question::ChangeInbox(change),
         };
-        let Answer::InboxChanged(changed) = self.ask(what, question).await? else { unmatched() };
-        Ok(changed)
+        self.ask(what, question).await
     }
 
     async fn change_places(

@@ -72,17 +72,28 @@ impl<C: Send + 'static> Requests<C> {
 
     /// For a client that has the connection for itself.
     pub async fn ask(&mut self, question: Question) -> Reply {
+        self.ask_all([question]).await.pop().expect("each question has a reply")
+    }
+
+    /// The same for several at once. The replies are in their order.
+    pub async fn ask_all(&mut self, questions: impl IntoIterator<Item = Question>) -> Vec<Reply> {
         // The last call may have been cancelled.
         self.session.forget(|_| true);
+        self.replies.clear();
         // What happened to the connection since then comes first: a question must not go to a link that ended.
         while let Some(told) = self.wire.listen_now() {
             self.on_told(Some(told));
         }
-        self.begin(question);
+        let mut count = 0;
+        for question in questions {
+            self.begin(question);
+            count += 1;
+        }
         loop {
             self.wire.flush();
-            if let Some((_, reply)) = self.replies.pop() {
-                return reply;
+            if self.replies.len() >= count {
+                self.replies.sort_by_key(|(key, _)| *key);
+                return self.replies.drain(..).map(|(_, reply)| reply).collect();
             }
             let told = self.wire.listen(self.session.wake_at(), None).await;
             self.on_told(told);

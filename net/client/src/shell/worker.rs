@@ -1,5 +1,6 @@
 //! A worker of a pool: it leases one image at a time, and says how its job ended.
 
+pub(super) mod batches;
 mod content_type;
 mod describing;
 mod outcome;
@@ -18,11 +19,12 @@ use std::time::{Duration, Instant};
 
 use client_macros::blocking;
 use futures_lite::future::block_on;
+use proto::batches::Leases;
 use proto::client::ImageHead;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxStatus, WaitingImage};
-use proto::pools::{Back, InboxAction, InboxChanged, Work, reason_of};
+use proto::pools::{Back, InboxAction, Work, reason_of};
 use proto::workers::fault_of_name;
 
 pub use self::content_type::{TYPE_BYTES, content_type_of};
@@ -254,7 +256,7 @@ impl AsyncWorker {
 
     /// Leases the next image; `None` if there was none within `timeout`. After an error it may be called again.
     pub async fn take(&mut self, timeout: Duration) -> Result<Option<Job>, ClientError> {
-        self.take_after(InboxSeq(0), timeout).await
+        Ok(self.take_after(InboxSeq(0), 0, timeout).await?.pop())
     }
 
     /// The image is done, without a result. If `read` has failed, it stays, and this returns how the job ended then.
@@ -336,28 +338,36 @@ impl AsyncWorker {
         Ok(Ending::Fault(fault))
     }
 
-    /// Finishes one image and asks for the next, with one record.
-    async fn take_after(&mut self, mut done: InboxSeq, timeout: Duration) -> Result<Option<Job>, ClientError> {
+    /// Finishes one image and asks for the next one or a `batch`, with one record.
+    async fn take_after(&mut self, mut done: InboxSeq, batch: u32, timeout: Duration) -> Result<Vec<Job>, ClientError> {
         let began = Instant::now();
         self.renewing.release();
         loop {
             let wait_ms = self.client.wait_ms(timeout.saturating_sub(began.elapsed()).min(LEASE_WAIT));
             let (lease, done) = (self.lease, std::mem::take(&mut done));
-            let changed =
-                self.change(&InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done, wait_ms }).await?;
-            if changed.is_over || changed.leased.is_some() {
+            let changed = self
+                .change(&InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done, wait_ms }, batch)
+                .await?;
+            if changed.is_over || !changed.images.is_empty() {
                 self.lease = new_lease();
             }
-            if let Some(image) = changed.leased {
-                let job = job_of(self.place(), *image, lease);
-                let leased =
-                    Leased { lease, place: job.head.seq, attempt: job.attempt, standing: self.standing.clone() };
+            let jobs = Vec::from_iter(
+                changed.images.into_iter().map(|leased| job_of(self.place(), leased.image, leased.lease)),
+            );
+            if let Some(job) = jobs.first() {
+                let leased = Leased {
+                    lease: job.lease,
+                    batch: batches::span_of(&jobs),
+                    place: job.head.seq,
+                    attempt: job.attempt,
+                    standing: self.standing.clone(),
+                };
                 self.renewing.hold(leased, changed.lease_ms);
-                return Ok(Some(job));
+                return Ok(jobs);
             }
             // The answer to a wait may be the call to ask again, so the last request does not wait.
             if self.retrying.is_stopped() || wait_ms == 0 && !changed.is_over {
-                return Ok(None);
+                return Ok(jobs);
             }
         }
     }
@@ -365,28 +375,28 @@ impl AsyncWorker {
     async fn end(&mut self, action: &InboxAction) -> Result<(), ClientError> {
         self.renewing.set_shift(None);
         self.renewing.set_waiting(true);
-        let ended = self.change(action).await;
+        let ended = self.change(action, 0).await;
         self.renewing.release();
         ended.map(drop)
     }
 
     /// A stop in an outage changes nothing, and is no error: the image comes back when its lease runs out.
-    async fn change(&mut self, action: &InboxAction) -> Result<InboxChanged, ClientError> {
+    async fn change(&mut self, action: &InboxAction, batch: u32) -> Result<Leases, ClientError> {
         loop {
             if self.retrying.is_endless {
                 self.client.set_deadline(Some(WORKER_DEADLINE));
             }
             let mut worker = self.standing.facts();
             worker.avoids_suspects = Shift::any_has_suspect();
-            let changed =
-                self.client.change_inbox_as(&self.pool.name, self.pool.inbox, action.clone(), Some(worker)).await;
+            worker.batch = batch;
+            let changed = self.client.work(&self.pool, action.clone(), worker).await;
             self.client.set_deadline(self.options.deadline);
             let error = match changed {
                 Err(error) if self.retrying.bears(&error) => error,
                 changed => return changed.inspect(|_| self.retrying.on_success(&self.pool.name)),
             };
             if self.retrying.is_stopped() {
-                return Ok(InboxChanged::default());
+                return Ok(Leases::default());
             }
             self.retrying.wait(self.runtime, &self.pool.name, &error.to_string()).await;
             // A session that has failed stays so.

@@ -35,7 +35,9 @@ pub fn text_of(change: &InboxChange, worker: Option<&WorkerFacts>) -> String {
         InboxAction::Tidy { .. } => "leases end whose time is over, and limits are kept".to_owned(),
     };
     let who = name_of(worker).map(|name| format!(", worker {name:?}"));
-    format!("inbox {:?}: {what}{}", change.name, who.unwrap_or_default())
+    let batch =
+        worker.filter(|worker| worker.batch > 1).map(|worker| format!(", in a batch of up to {}", worker.batch));
+    format!("inbox {:?}: {what}{}{}", change.name, batch.unwrap_or_default(), who.unwrap_or_default())
 }
 
 pub fn json_of(change: &InboxChange, worker: Option<&WorkerFacts>) -> Value {
@@ -65,6 +67,7 @@ pub fn json_of(change: &InboxChange, worker: Option<&WorkerFacts>) -> Value {
     };
     (body["name"], body["inbox"]) = (json!(change.name), json!(change.inbox.0));
     body["worker"] = json!(name_of(worker));
+    body["batch"] = json!(worker.map_or(0, |worker| worker.batch));
     body
 }
 

@@ -37,8 +37,11 @@ impl LeaderDesk<'_> {
             worker.retries = workers.roster.retries_for(inbox, worker);
         }
         let has_image = workers.has_image(state, inbox, log_ms, worker.as_deref());
-        if let Some(worker) = &worker {
+        if let Some(worker) = &mut worker {
             self.hear(&change, worker, has_image);
+            if worker.batch > 1 && matches!(change.body, InboxAction::Lease { .. }) {
+                worker.batch = self.admission.workers.share_of(state, inbox, log_ms, worker);
+            }
         }
         let nothing = InboxChanged { inbox, ..InboxChanged::default() };
         let known = match change.body {
@@ -72,7 +75,8 @@ impl LeaderDesk<'_> {
             InboxAction::Renew { lease, lease_ms } => {
                 let wanted_ms = if lease_ms == 0 { state.rules_of(inbox).lease_ms() } else { lease_ms };
                 // One that was just renewed gains nothing. So a worker cannot fill the log with renewals.
-                let left_ms = state.end_of_lease(inbox, lease).map(|until_ms| until_ms.saturating_sub(log_ms));
+                let held = state.held_by(inbox, lease, worker.as_ref().map_or(0, |worker| worker.batch));
+                let left_ms = held.map(|out| out.until_ms.saturating_sub(log_ms)).min();
                 match left_ms {
                     Some(left_ms) if left_ms + LEASE_MS_MIN / 10 < wanted_ms => None,
                     _ => Some(InboxChanged { lease_ms: left_ms.unwrap_or(0), is_over: left_ms.is_none(), ..nothing }),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use proto::checksum::crc64;
 use proto::ids::InboxId;
+use proto::pools::PLACES_MAX;
 use proto::workers::{Retries, WorkerFacts};
 
 use crate::seam::limits::IDLE_WORKERS_MAX;
@@ -25,6 +26,11 @@ impl Roster {
         if !worker.name.is_empty() && self.present.len() < IDLE_WORKERS_MAX {
             self.present.insert((inbox, rank, name), until_us);
         }
+    }
+
+    /// How many a pool has, up to `PLACES_MAX`.
+    pub fn count(&self, inbox: InboxId) -> usize {
+        self.present.range((inbox, 0, 0)..=(inbox, RANK_MAX, u64::MAX)).take(PLACES_MAX).count()
     }
 
     /// Forgets those whose time is over.

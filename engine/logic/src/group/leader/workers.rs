@@ -66,6 +66,13 @@ impl Workers {
         state.available(inbox, log_ms, promised + 1, worker) > promised
     }
 
+    /// How many images a batch may have, so that as many are left for each other worker.
+    pub fn share_of(&self, state: &State, inbox: InboxId, log_ms: u64, worker: &WorkerFacts) -> u32 {
+        let idle = self.idle.range((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).count();
+        let workers = self.roster.count(inbox).max(idle + 1);
+        state.available(inbox, log_ms, workers * worker.batch as usize, Some(worker)).div_ceil(workers).max(1) as u32
+    }
+
     /// The first worker of a pool for which there is an image.
     pub fn take_served(&mut self, state: &State, inbox: InboxId, log_ms: u64) -> Option<Idle> {
         let mut queue = self.idle.range_mut((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).peekable();
@@ -146,6 +153,19 @@ mod tests {
             until_us: u64::MAX,
             heard_us,
         }
+    }
+
+    #[test]
+    fn batch_leaves_as_many_images_to_each_other_worker() {
+        let feed = PoolFeed::of(true, Rules::default()).with(12);
+        let mut workers = Workers::default();
+        let shares = ["a", "b", "c"].map(|name| {
+            let mut worker = WorkerFacts::new(name, 0);
+            worker.batch = 8;
+            workers.roster.hear(feed.inbox, &worker, 1);
+            workers.share_of(&feed.state, feed.inbox, 0, &worker)
+        });
+        assert_eq!(shares, [8, 6, 4]);
     }
 
     #[test]

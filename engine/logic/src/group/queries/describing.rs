@@ -17,7 +17,7 @@ pub(super) enum Job {
     Query(Asker, Box<ClientRequest>),
     Scan(Asker, RequestId, Box<Scan>),
     Pull(ConnId),
-    Lease((Address, RequestId), InboxChanged),
+    Lease((Address, RequestId), InboxChanged, Option<u64>), // with the first lease of a batch
     /// Another node has lost these descriptions.
     Peer(Address),
 }

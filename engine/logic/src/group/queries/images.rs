@@ -97,8 +97,9 @@ impl Queries {
         state: &State,
         asker: (Address, RequestId),
         changed: InboxChanged,
+        batch: Option<u64>,
     ) {
-        self.answer_lease(cx, state, asker, changed, Fetched::new());
+        self.answer_lease(cx, state, asker, changed, batch, Fetched::new());
     }
 
     fn answer_lease(
@@ -107,8 +108,17 @@ impl Queries {
         state: &State,
         asker: (Address, RequestId),
         mut changed: InboxChanged,
+        batch: Option<u64>,
         fetched: Fetched,
     ) {
+        if let Some(first) = batch {
+            return match state.read(&fetched, |reader| reader.leases(first, &changed)) {
+                Ok(leases) => {
+                    cx.send(asker.0, PeerMessage::Answer { request: asker.1, body: LeaderAnswer::Leased(leases) })
+                }
+                Err(missing) => self.describing.add(Job::Lease(asker, changed, batch), fetched, missing),
+            };
+        }
         if let Some(leased) = &mut changed.leased {
             match state.read(&fetched, |reader| reader.image_at(changed.inbox, leased.seq)) {
                 Ok(Some(image)) => {
@@ -116,7 +126,7 @@ impl Queries {
                     leased.details = image.details;
                 }
                 Ok(None) => changed = InboxChanged { leased: None, lease_ms: 0, is_over: true, ..changed },
-                Err(missing) => return self.describing.add(Job::Lease(asker, changed), fetched, missing),
+                Err(missing) => return self.describing.add(Job::Lease(asker, changed, batch), fetched, missing),
             }
         }
         cx.send(asker.0, PeerMessage::Answer { request: asker.1, body: LeaderAnswer::InboxChanged(changed) });
@@ -162,7 +172,9 @@ impl Queries {
             Job::Scan(asker, request, _) => asker.refuse(cx, request, Refusal::Busy, TEXT_OF_UNREAD),
             Job::Pull(conn) if missing.is_empty() => self.subscriptions.resume(state, conn, &fetched, cx.out),
             Job::Pull(conn) => self.subscriptions.stalled.push(conn),
-            Job::Lease(asker, changed) if missing.is_empty() => self.answer_lease(cx, state, asker, changed, fetched),
+            Job::Lease(asker, changed, batch) if missing.is_empty() => {
+                self.answer_lease(cx, state, asker, changed, batch, fetched)
+            }
             Job::Lease(..) => {} // The request is repeated.
             Job::Peer(to) => {
                 let mut texts = Texts::default();

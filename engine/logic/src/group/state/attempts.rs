@@ -65,7 +65,7 @@ impl State {
             }
         }
         let since_ms = if self.enabled >= Version::HISTORY { self.log_time_ms } else { 0 };
-        self.set_out(place, Some(OutItem { lease: 0, since_ms, was_failed: false, ..out }));
+        self.set_out(place, Some(OutItem { lease: 0, since_ms, was_failed: false, is_shared: false, ..out }));
     }
 
     /// Leases of any pool whose time is over count as failed attempts. A renewal that is in the log before has prevented that.
@@ -76,6 +76,10 @@ impl State {
                 return;
             };
             let out = &self.outs.images[&place];
+            if out.is_shared {
+                self.single_out(place);
+                continue;
+            }
             let lapsed = if out.worker.is_empty() || out.was_failed { 0 } else { out.lease };
             self.set_out(place, Some(OutItem { lapsed, ..out.clone() }));
             self.give_back(place, Back::Retry, REASON_OF_TIME);

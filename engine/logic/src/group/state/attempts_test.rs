@@ -130,3 +130,60 @@ fn worker_that_avoids_suspect_images_gets_those_behind_them() {
     assert_eq!(change(&mut feed, worker, body).leased.unwrap().seq, InboxSeq(2));
     assert!(takes(&mut feed, "b", Retries::All, 3));
 }
+
+fn batching(batch: u32) -> WorkerFacts {
+    let mut worker = WorkerFacts::new("a", 0);
+    worker.batch = batch;
+    worker
+}
+
+/// The places of a batch, and their attempts.
+fn batch_of(feed: &mut PoolFeed, lease: u64, count: u32) -> Vec<(u64, u32)> {
+    let changed = change(
+        feed,
+        batching(count),
+        InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 0 },
+    );
+    let images = feed.state.reader().leases(lease, &changed).images;
+    images.into_iter().map(|leased| (leased.image.seq.0, leased.image.work.unwrap().attempts)).collect()
+}
+
+#[test]
+fn failed_batch_charges_no_image_and_each_is_next_leased_alone() {
+    for runs_out in [true, false] {
+        let mut feed = PoolFeed::of(true, Rules { attempts: Some(1), ..Rules::default() }).with(5);
+        assert_eq!(batch_of(&mut feed, 1000, 2), [(1, 1), (2, 1)]);
+        feed.state = feed.snapshot(|_| ());
+        if runs_out {
+            feed.tidy_after(LEASE_MS);
+        } else {
+            change(
+                &mut feed,
+                batching(2),
+                InboxAction::GiveBack { lease: 1000, how: Back::Retry, reason: "why".into() },
+            );
+        }
+        assert_eq!([2000, 3000].map(|lease| batch_of(&mut feed, lease, 9)), [[(1, 1)], [(2, 1)]]);
+        assert_eq!(batch_of(&mut feed, 4000, 9).len(), 3);
+        feed.tidy_after(LEASE_MS);
+        assert_eq!(
+            feed.state.inbox_status(feed.inbox).unwrap().pool.map(|pool| (pool.failed, pool.waiting)),
+            Some((2, 3))
+        );
+    }
+}
+
+#[test]
+fn batch_is_repeated_renewed_and_given_back_while_its_images_end_one_by_one() {
+    let mut feed = PoolFeed::of(true, Rules::default()).with(5);
+    let first = batch_of(&mut feed, 1000, 4);
+    assert_eq!([1, 9].map(|count| batch_of(&mut feed, 1000, count)), [first.clone(), first]);
+    back(&mut feed, 1000, Back::Reject);
+    assert_eq!((work(&feed).stage, feed.done(2)), (Stage::Failed, 1));
+    feed.tidy_after(LEASE_MS - 1);
+    assert!(!change(&mut feed, batching(4), InboxAction::Renew { lease: 1000, lease_ms: 0 }).is_over);
+    feed.tidy_after(LEASE_MS - 1);
+    let rest = InboxAction::GiveBack { lease: 1000, how: Back::Untouched, reason: String::new() };
+    assert_eq!(change(&mut feed, batching(4), rest).images, 2);
+    assert_eq!(batch_of(&mut feed, 2000, 9), [(3, 1), (4, 1), (5, 1)]);
+}

@@ -12,6 +12,7 @@
 //! No image up to `acked` is fresh. Those that are not fresh are in `Outs`; later ones get there only when they are named by their place.
 //! An image that is gone may be retained.
 
+use proto::batches::leases_from;
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
@@ -89,6 +90,7 @@ impl State {
         self.forget_leases();
         let (inbox, mut freed) = (change.inbox, Vec::new());
         let mut changed = InboxChanged { inbox, ..InboxChanged::default() };
+        let batch = worker.map_or(0, |worker| worker.batch);
         match change.body {
             InboxAction::Configure { is_pool, rules, ref seal } => {
                 changed.inbox = self.configure(index, (&change.name, seal), is_pool, rules);
@@ -102,11 +104,17 @@ impl State {
                 self.lease(&mut changed, (lease, lease_ms), place, worker);
             }
             InboxAction::Renew { lease, lease_ms } => {
-                self.renew(&mut changed, lease, lease_ms, worker.is_some_and(|worker| worker.is_waiting))
+                changed.is_over = true;
+                for lease in leases_from(lease, batch) {
+                    self.renew(&mut changed, lease, lease_ms, worker.is_some_and(|worker| worker.is_waiting));
+                }
             }
             InboxAction::Done { ref places } => {
                 changed.images =
                     places.iter().filter(|&&place| self.finish_worked((inbox, place), &mut freed)).count() as u64;
+            }
+            InboxAction::GiveBack { lease, how, ref reason } if batch > 1 => {
+                changed.images = self.give_back_batch(inbox, lease, batch, how, reason);
             }
             InboxAction::GiveBack { lease, how, ref reason } => {
                 let stale = || self.outs.after(inbox, InboxSeq(0)).find(|out| out.work.stage == Stage::Leased);
@@ -202,6 +210,7 @@ impl State {
             worker: String::new(),
             lapsed: 0,
             outputs: 0,
+            is_shared: false,
         };
         self.set_out((inbox, place), Some(out));
     }
@@ -224,12 +233,16 @@ impl State {
                 if named.0 == 0 { self.next_to_lease(inbox, worker) } else { self.named_to_lease(changed, named) };
             let Some(place) = place else { return };
             let mut out = self.outs.images[&(inbox, place)].clone();
+            let batching = worker.filter(|worker| worker.batch > 1 && named.0 == 0 && out.work.is_untried());
             out.was_failed = out.work.stage == Stage::Failed;
             out.work.attempts += u32::from(!out.was_failed);
             (out.work.stage, out.lease, out.since_ms) = (Stage::Leased, lease, now_ms);
             out.until_ms = end_of(&rules, now_ms, now_ms, lease_ms);
             out.worker = worker.map(|worker| worker.name.clone()).unwrap_or_default();
             self.set_out((inbox, place), Some(out));
+            if let Some(worker) = batching {
+                self.fill_batch(&self.outs.images[&(inbox, place)].clone(), worker);
+            }
         }
         match self.outs.of_lease((inbox, lease)) {
             Some(out) => {
@@ -281,7 +294,8 @@ impl State {
 
     fn renew(&mut self, changed: &mut InboxChanged, lease: u64, lease_ms: u64, is_waiting: bool) {
         let (inbox, now_ms) = (changed.inbox, self.log_time_ms);
-        let Some(mut out) = self.outs.of_lease((inbox, lease)).cloned() else { return changed.is_over = true };
+        let Some(mut out) = self.outs.of_lease((inbox, lease)).cloned() else { return };
+        changed.is_over = false;
         if is_waiting {
             out.since_ms = now_ms;
         }

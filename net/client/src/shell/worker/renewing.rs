@@ -29,6 +29,7 @@ struct Slot(Mutex<Option<Held>>);
 #[derive(Clone, Debug)]
 pub(super) struct Leased {
     pub lease: u64,
+    pub batch: u32, // see `WorkerFacts::batch`
     pub place: InboxSeq,
     pub attempt: u32,
     pub standing: Arc<Standing>,
@@ -163,6 +164,7 @@ impl Renewer {
         let mut client = self.client.take().or_else(|| AsyncClient::on(self.runtime, self.options.clone()).ok())?;
         let mut worker = job.standing.facts();
         worker.is_waiting = is_waiting;
+        worker.batch = job.batch;
         let changed = client.change_inbox_as(&self.pool.name, self.pool.inbox, action, Some(worker)).await;
         self.client = changed.is_ok().then_some(client);
         changed.inspect_err(|error| tracing::debug!(%error, "a lease was not changed")).ok()

@@ -146,7 +146,7 @@ impl AsyncWorker {
     async fn take_in_shift(&mut self, done: InboxSeq, timeout: Duration) -> Result<Option<Job>, ClientError> {
         self.renewing.set_shift(None);
         let mut shift = Shift::begin_on(self.runtime).await;
-        let Some(job) = self.take_after(done, timeout).await? else { return Ok(None) };
+        let Some(job) = self.take_after(done, 0, timeout).await?.pop() else { return Ok(None) };
         self.renewing.set_waiting(true);
         if !shift.admits_on(self.runtime, job.is_suspect).await || self.retrying.is_stopped() {
             return self.give_back(&job).await.map(|()| None);

@@ -1,0 +1,41 @@
+//! Batches: one record leases, renews or gives back several images of a pool. They need `Version::WORKERS`.
+//!
+//! Each image has a lease of its own, and their ids follow each other. So whatever ends one lease also works within a batch.
+
+use wire_derive::Wire;
+
+use crate::inboxes::WaitingImage;
+
+/// Images of a batch.
+pub const BATCH_MAX: u32 = 128;
+/// Bytes of a batch, unless it has only one image.
+pub const BATCH_BYTES_MAX: u64 = 32 << 20;
+/// The reason of the images whose batch failed. That costs them no attempt.
+pub const REASON_OF_BATCH: &str = "it was leased with other images, and they were not finished";
+
+/// The ids of a batch.
+pub fn leases_from(first: u64, count: u32) -> impl Iterator<Item = u64> {
+    (first..=u64::MAX).take(count.max(1) as usize)
+}
+
+/// The answer to a request for a batch.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = ids::Leases)]
+pub struct Leases {
+    /// Those that the batch has now.
+    pub images: Vec<LeasedImage>,
+    /// How long they last from now.
+    pub lease_ms: u64,
+    /// Its first lease has no image any more, and it never gets another.
+    pub is_over: bool,
+}
+
+/// An image of a batch.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::LeasedImage)]
+pub struct LeasedImage {
+    /// Its own lease.
+    pub lease: u64,
+    /// The image.
+    pub image: WaitingImage,
+}
