@@ -84,6 +84,10 @@ impl Queries {
     }
 
     fn scan(&mut self, cx: &mut Context<'_>, state: &State, asker: Asker, request: RequestId, mut scan: Box<Scan>) {
+        // It may have been unregistered while a description was read.
+        if let Some(Err((refusal, text))) = scan.inbox().map(|(name, inbox)| state.check_inbox(name, inbox)) {
+            return asker.refuse(cx, request, refusal, &text);
+        }
         match scan.step(state, asker.grant.as_deref()) {
             Ok(findings) => asker.tell(cx, ClientReply::Findings { request, findings }),
             Err(missing) => self.describing.add(Job::Scan(asker, request, scan), Fetched::new(), vec![missing]),

@@ -46,6 +46,11 @@ impl Scan {
         Scan { query, inbox, hits: Vec::new(), receivers: 0, reads: 0 }
     }
 
+    /// The one that is searched, and its name.
+    pub fn inbox(&self) -> Option<(&str, InboxId)> {
+        Some((&self.query.name, self.inbox?))
+    }
+
     /// The answer, or the record whose description must be read before the next step.
     pub fn step(&mut self, state: &State, grant: Option<&Grant>) -> Result<Findings, LogIndex> {
         let mut findings = Findings::default();
