@@ -84,7 +84,10 @@ impl Run {
             nodes.extend(before.get(&record).into_iter().flatten());
             assert!(spared == 0 || nodes.len() > spared, "only {nodes:?} have the image of {record}: {health:?}");
             let is_needed = |node: &NodeId| nodes.iter().eq([node]);
-            assert!(!stoppable.iter().any(is_needed), "only {nodes:?} has the image of {record}, and may be stopped");
+            assert!(
+                !stoppable.iter().any(is_needed),
+                "only {nodes:?} has the image of {record}, and may be stopped: {health:?}"
+            );
             self.survivals += u64::from(is_healthy);
         }
         health.state

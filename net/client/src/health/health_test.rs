@@ -115,10 +115,10 @@ fn copies_and_votes_in_doubt_do_not_count() {
 }
 
 #[test]
-fn copies_whose_scrub_is_late_are_not_promised_but_every_node_may_restart() {
+fn copies_whose_scrub_is_late_are_not_promised_but_their_node_may_restart() {
     let mut answers = cluster(2, "v v v");
     answers[1].0.scrub_seconds = 100_000;
-    check(&answers, "degraded late_scrub:2 | 0 | 1 2 3");
+    check(&answers, "degraded late_scrub:2 | 0 | 2");
 }
 
 #[test]

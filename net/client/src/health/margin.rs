@@ -128,8 +128,9 @@ impl<'a> Rest<'a> {
                 rest.voters.push(member);
             }
             rest.storing += usize::from(serves && !found.is_full(node));
-            // A scrub pauses among many faults, so more may follow. That keeps no node from stopping: the remedy needs a restart.
-            let is_unchecked = stopped.is_none() && found.status(node).is_some_and(|status| status.scrub_seconds > 0);
+            // A scrub pauses among many faults, so more may follow. A late node itself may stop: the remedy needs a restart.
+            let is_late = |node| found.status(node).is_some_and(|status| status.scrub_seconds > 0);
+            let is_unchecked = is_late(node) && !stopped.is_some_and(is_late);
             if found.stored(node) > 0 && (is_unchecked || !(serves && has_images(found, node))) {
                 rest.doubted.push(member);
                 rest.copies = rest.copies.saturating_sub(member.up.into());
