@@ -386,8 +386,12 @@ impl Life {
             return self.tell(at, What::Refused { why: why.unwrap_or(Refusal::NotWaiting) });
         }
         // Without the state: an earlier record made it ready. If that has other receivers, a change of routes may have voided it.
+        let has_routes =
+            ready.routed.is_some() || self.events.iter().any(|event| matches!(event.what, What::Routed { .. }));
         let is_known = self.events.iter().any(|event| match &event.what {
-            What::Ready { receivers, .. } => receivers.iter().map(|receiver| &receiver.inbox).eq(&ready.receivers),
+            What::Ready { receivers, .. } => {
+                !has_routes || receivers.iter().map(|receiver| &receiver.inbox).eq(&ready.receivers)
+            }
             _ => false,
         });
         if outcome == Some(Outcome::Ignored) || (outcome.is_none() && is_known) {
