@@ -357,7 +357,7 @@ impl AsyncWorker {
             if let Some(job) = jobs.first() {
                 let leased = Leased {
                     lease: job.lease,
-                    batch: batches::span_of(&jobs),
+                    batch: span_of(&jobs),
                     place: job.head.seq,
                     attempt: job.attempt,
                     standing: self.standing.clone(),
@@ -425,5 +425,13 @@ fn job_of((cluster, inbox): (ClusterId, InboxId), image: WaitingImage, lease: u6
         pool: (cluster, inbox),
         unread: None,
         outer: None,
+    }
+}
+
+/// The `WorkerFacts::batch` that covers these jobs.
+fn span_of(jobs: &[Job]) -> u32 {
+    match jobs {
+        [first, .., last] => (last.lease - first.lease) as u32 + 1,
+        _ => 0,
     }
 }

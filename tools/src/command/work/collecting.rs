@@ -10,8 +10,9 @@ use std::sync::Arc;
 use client::shell::worker::{Changes, OUTPUTS_MAX, Outcome, Output};
 use client::{FileSource, ImageSource};
 
+use super::arguments::WorkArguments;
+use super::labels;
 use super::scratch::Scratch;
-use super::{WorkArguments, labels};
 
 /// The file with the command's standard output.
 pub const PRINTED: &str = "result";

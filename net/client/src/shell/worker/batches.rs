@@ -8,7 +8,7 @@ use proto::ids::InboxSeq;
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::{Back, InboxAction};
 
-use super::{AsyncWorker, Job};
+use super::{AsyncWorker, Job, span_of};
 use crate::error::ClientError;
 use crate::request::Question;
 
@@ -49,13 +49,5 @@ impl AsyncWorker {
             self.change(&rest, span_of(jobs)).await?;
         }
         Ok(())
-    }
-}
-
-/// The `WorkerFacts::batch` that covers these jobs.
-pub(super) fn span_of(jobs: &[Job]) -> u32 {
-    match jobs {
-        [first, .., last] => (last.lease - first.lease) as u32 + 1,
-        _ => 0,
     }
 }
