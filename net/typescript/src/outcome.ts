@@ -34,27 +34,31 @@ export interface ResultOptions extends PassOnOptions {
 /** A further image that a worker makes, such as a crop. By default it is named STEM-N.EXT. */
 export class Output {
   readonly data: Uint8Array;
+  readonly options: OutputOptions;
 
-  constructor(data: Uint8Array, readonly options: OutputOptions = {}) {
+  constructor(data: Uint8Array, options: OutputOptions = {}) {
     this.data = bytesOf(data, "an output");
-    checkOptions(options, ["name", "labels", "contentType", "to"]);
+    this.options = optionsOf(options, ["name", "labels", "contentType", "to"]);
   }
 }
 
 /** New bytes, with the input's path, time, origin and labels. */
 export class Result {
   readonly data: Uint8Array;
+  readonly options: ResultOptions;
 
-  constructor(data: Uint8Array, readonly options: ResultOptions = {}) {
+  constructor(data: Uint8Array, options: ResultOptions = {}) {
     this.data = bytesOf(data, "the result");
-    checkOptions(options, ["name", "labels", "contentType", "outputs"]);
+    this.options = optionsOf(options, ["name", "labels", "contentType", "outputs"]);
   }
 }
 
 /** The input is its own result, and is not uploaded. */
 export class PassOn {
-  constructor(readonly options: PassOnOptions = {}) {
-    checkOptions(options, ["name", "labels", "outputs"]);
+  readonly options: PassOnOptions;
+
+  constructor(options: PassOnOptions = {}) {
+    this.options = optionsOf(options, ["name", "labels", "outputs"]);
   }
 }
 
@@ -114,7 +118,7 @@ function partOf(output: unknown, number: number): Part {
   if (!(output instanceof Output)) throw new TypeError(`output ${number} is no Output: write new Output(data), and await promises first`);
   if (number > OUTPUTS_MAX) throw new RangeError(`an image has at most ${OUTPUTS_MAX} outputs`);
   const { data, options } = output;
-  const to = options.to && [options.to].flat().join();
+  const to = options.to == null ? undefined : [options.to].flat().join();
   return { endpoint: `outputs/${number}`, data, query: queryOf(options), to };
 }
 
@@ -134,7 +138,7 @@ function queryOf({ name, contentType, labels = {} }: ResultOptions): string {
   if (name !== undefined && /^\.{0,2}$|\//.test(name)) throw new TypeError(`the name ${JSON.stringify(name)} must be a file name, without a folder`);
   let query = labelQuery(new Map(pairs.map(([key, value]) => [key, textOf(value, `the label ${JSON.stringify(key)}`)])));
   if (name !== undefined) query += `&file_name=${encodeURIComponent(textOf(name, "the name"))}`;
-  if (contentType !== undefined) query += `&content_type=${encodeURIComponent(contentType)}`;
+  if (contentType !== undefined) query += `&content_type=${encodeURIComponent(textOf(contentType, "the content type"))}`;
   if (query.length <= QUERY_BYTES_MAX) return query;
   throw new RangeError("the name or the labels are too long: a name has at most 255 bytes, and all labels 2 KiB");
 }
@@ -144,10 +148,17 @@ function textOf(value: unknown, what: string): string {
   throw new TypeError(`${what} must be a text, a number or a boolean, not ${value === null ? "null" : typeof value}`);
 }
 
-/** `new PassOn({ score })` would lose its label. */
-function checkOptions(options: object, known: string[]): void {
+/** A copy, since the function may use its options and labels again. */
+function optionsOf<Options extends OutputOptions>(options: Options, known: string[]): Options {
+  // `new PassOn({ score })` would lose its label.
   const unknown = isRecord(options) ? Object.keys(options).find((name) => !known.includes(name)) : String(options);
   if (unknown !== undefined) throw new TypeError(`there is no option \`${unknown}\`: use { ${known.join(", ")} }`);
+  const copies = known.filter((name) => name in options).map((name) => [name, options[name as keyof Options]]);
+  const copy = Object.fromEntries(copies) as Options;
+  if (copy.labels instanceof Map) copy.labels = new Map(copy.labels);
+  else if (copy.labels && isRecord(copy.labels)) copy.labels = { ...copy.labels };
+  if (Array.isArray(copy.to)) copy.to = [...copy.to];
+  return copy;
 }
 
 function isRecord(value: unknown): boolean {

@@ -154,9 +154,11 @@ const workWith = (handle) => helio.work(job.name, handle, { resultTo: job.to, fr
 async function workOutcomes() {
   const crops = (image) => {
     const buffer = Buffer.from(`1${image.attempt}`);
-    const first = new Output(buffer);
+    const labels = { crop: 1 };
+    const first = new Output(buffer, { labels });
     buffer[0]++;
-    return [first, new Output(buffer, { contentType: "text/x-crop", to: image.attempt > 1 ? job.to : "nobody" })];
+    labels.crop++;
+    return [first, new Output(buffer, { labels, contentType: "text/x-crop", to: image.attempt > 1 ? job.to : "nobody" })];
   };
   const outcomes = {
     pass: () => new PassOn({ labels: { score: 0.9, ok: false, text: "a=b&c +%41\n😀" } }),
@@ -169,6 +171,7 @@ async function workOutcomes() {
   };
   const count = await workWith((image) => outcomes[image.name](image));
   await assert.rejects(helio.receive(job.to, () => new PassOn(), { forever: false }), /sends no results/);
+  assert.deepEqual((await helio.waiting(job.to)).flatMap((image) => image.labels.crop ?? []), ["1", "2"]);
   const origins = [];
   for await (const image of helio.find(job.to, { contentType: "text/*" })) origins.push(image.origin);
   return [count, origins];
