@@ -6,17 +6,15 @@
 import { Claim } from "./claim.js";
 import { type Details, type Labels, labelQuery } from "./details.js";
 import { Door } from "./door.js";
-import { type Wanted, download, downloadBlocks } from "./download.js";
 import { HeliographError } from "./errors.js";
 import { finish, isUncalled } from "./handler.js";
 import * as history from "./history.js";
 import { withName } from "./identity.js";
+import { type Facts, Image, type Page, checkRead, filtered, inbox, newReads, readsOf, requested } from "./image.js";
 import { warn } from "./log.js";
-import { safeName, safePath } from "./names.js";
 import { Outages } from "./outages.js";
 import { isOutcome } from "./outcome.js";
 import { type Rules, poolPath, queryOf } from "./pools.js";
-import { Reads } from "./reads.js";
 import { type Replay, type Replaying, replay } from "./replay.js";
 import { type Source, measure } from "./source.js";
 import { type Receipt, Uploader } from "./upload.js";
@@ -24,6 +22,7 @@ import { Worker, type Working } from "./work.js";
 
 export { HeliographError, SupersededError } from "./errors.js";
 export type { Delivery, Filter, Finding, Retaining, Retention, Sought, State, Trace } from "./history.js";
+export { Image } from "./image.js";
 export { Output, type OutputOptions, PassOn, type PassOnOptions, Result, type ResultOptions } from "./outcome.js";
 export { MissingError } from "./replay.js";
 export { RejectedError } from "./work.js";
@@ -31,15 +30,6 @@ export type { Details, Labels, Receipt, Replay, Replaying, Rules, Source, Workin
 
 /** Images are acknowledged together, but none waits for longer than this. */
 const ACKNOWLEDGE_MS = 500;
-
-/** What knows whether an image could be read. */
-const readsOf = new WeakMap<Image, Reads>();
-
-/** Images whose bytes the program has asked for. */
-const requested = new WeakSet<Image>();
-
-/** Images of a list that left others out. */
-const filtered = new WeakSet<Image>();
 
 export interface Options {
   /** The token of a key file, for clusters with keys. */
@@ -71,137 +61,6 @@ export interface Receiving {
   forever?: boolean;
   /** Ends `receive` after the present image. */
   signal?: AbortSignal;
-}
-
-/** An image as the gateway describes it. */
-interface Facts {
-  place: number;
-  from: string;
-  name: string;
-  path?: string | null;
-  modified?: string | null;
-  content_type?: string | null;
-  labels?: Record<string, string>;
-  bytes: number;
-  checksum: string;
-  accepted_ms: number;
-  is_damaged: boolean;
-  is_erased?: boolean;
-  origin?: string | null;
-  state?: history.State;
-  work?: { attempts: number; is_suspect: boolean };
-}
-
-/** Some images of an inbox. */
-interface Page {
-  name: string;
-  inbox: string;
-  received_upto: number;
-  filter?: Record<string, string>;
-  images: Facts[];
-  next_after: number | null;
-}
-
-/** An image that waits for its receiver, or is retained. */
-export class Image {
-  /** For whom it waits. */
-  readonly to: string;
-  /** The id of the inbox. A name that is registered anew gets another one, whose places begin at 1 again. */
-  readonly inbox: string;
-  /** Its place in the inbox. */
-  readonly place: number;
-  /** Who sent it. */
-  readonly from: string;
-  /** Its first sender, if it comes from a worker or a replay. */
-  readonly origin: string | undefined;
-  /** Only from `find`. */
-  readonly state: history.State | undefined;
-  /** The sender's file name: a hint. Use `safeName` for files. */
-  readonly name: string;
-  /** The sender's relative path, which ends with the name. Use `safePath` for files. */
-  readonly path: string | undefined;
-  /** When its file was last changed, to the millisecond. */
-  readonly modified: Date | undefined;
-  /** As the sender gave it. Nobody has compared it with the bytes. */
-  readonly contentType: string | undefined;
-  /** The sender's labels. */
-  readonly labels: Readonly<Record<string, string>>;
-  /** False if the gateway is too old to tell path, time, content type and labels. The image may have them. */
-  readonly areDetailsKnown: boolean;
-  /** Its length. */
-  readonly length: number;
-  /** CRC-64 of its bytes. */
-  readonly checksum: string;
-  readonly accepted: Date;
-  /** No server has its bytes any more. Reading it fails. */
-  readonly isDamaged: boolean;
-  /** It is damaged because it was erased, and only its place is left. */
-  readonly isErased: boolean;
-  /** How many attempts workers have begun with it, if it is in a pool. */
-  readonly attempt: number;
-  readonly #door: Door;
-  readonly #wanted: Wanted;
-  #signal: AbortSignal | undefined;
-
-  /** @internal */
-  constructor(door: Door, page: Pick<Page, "name" | "inbox" | "filter">, facts: Facts, reads = newReads(door, page), signal?: AbortSignal) {
-    this.#signal = signal;
-    readsOf.set(this, reads);
-    this.to = page.name;
-    this.inbox = page.inbox;
-    this.#door = door;
-    const route = inbox(page.name) + (facts.state ? "/history" : "");
-    this.#wanted = { path: `${route}/${facts.place}?inbox=${page.inbox}`, length: facts.bytes, checksum: facts.checksum };
-    this.place = facts.place;
-    this.from = facts.from;
-    this.origin = facts.origin ?? undefined;
-    this.state = facts.state;
-    this.name = facts.name;
-    this.path = facts.path ?? undefined;
-    this.modified = facts.modified ? new Date(facts.modified) : undefined;
-    this.contentType = facts.content_type ?? undefined;
-    this.labels = facts.labels ?? {};
-    this.areDetailsKnown = facts.labels !== undefined;
-    if (facts.state || Object.keys(page.filter ?? {}).length) filtered.add(this);
-    this.length = facts.bytes;
-    this.checksum = facts.checksum;
-    this.accepted = new Date(facts.accepted_ms);
-    this.isDamaged = facts.is_damaged;
-    this.isErased = facts.is_erased ?? false;
-    this.attempt = facts.work?.attempts ?? 0;
-  }
-
-  /** The same when the image comes again. No other image has it. */
-  get id(): string {
-    return `${this.inbox}-${this.place}`;
-  }
-
-  /** Aborts when a worker's function has used up the pool's time for an attempt. Outside `work` it never does. */
-  get signal(): AbortSignal {
-    return (this.#signal ??= new AbortController().signal);
-  }
-
-  /** The name as `helio inbox` writes it: it cannot lead out of a folder, and has at most 200 bytes. */
-  get safeName(): string {
-    return safeName(this.name);
-  }
-
-  /** The path, or else the name, with safe names as its parts. Other images may have the same. */
-  get safePath(): string {
-    return safePath(this.path ?? this.name);
-  }
-
-  /** The bytes, a piece at a time, once all have arrived and are right. An image above 64 MiB is fetched twice for that. */
-  stream(): AsyncGenerator<Uint8Array> {
-    requested.add(this);
-    return readsOf.get(this)!.stream(this.place, this.length, downloadBlocks(this.#door, this.#wanted));
-  }
-
-  /** All bytes. */
-  async bytes(): Promise<Uint8Array> {
-    requested.add(this);
-    return readsOf.get(this)!.whole(this.place, download(this.#door, this.#wanted));
-  }
 }
 
 /** A cluster. */
@@ -421,23 +280,10 @@ export class Heliograph {
   }
 }
 
-function inbox(name: string): string {
-  return `/v1/inboxes/${encodeURIComponent(name)}`;
-}
-
 /** The request that acknowledges an image. */
 function acknowledgement(image: Image): Parameters<Door["once"]> {
   const body = new TextEncoder().encode(JSON.stringify({ upto: image.place }));
   return ["POST", `${inbox(image.to)}/ack?inbox=${image.inbox}`, { body, expects: "received_upto" }];
-}
-
-/** Fails if the image or one before it could not be read although the cluster still has it. */
-async function checkRead(image: Image): Promise<void> {
-  await readsOf.get(image)?.check(image.place);
-}
-
-function newReads(door: Door, page: Pick<Page, "name" | "inbox">): Reads {
-  return new Reads(door, `${inbox(page.name)}?inbox=${page.inbox}`);
 }
 
 /** The query for what follows an image in its inbox. */
