@@ -205,6 +205,20 @@ fn damage_notice_needs_no_read_and_keeps_the_name_after_the_original_has_gone() 
 
 /// What a listing of two images gets if a record is applied while their names are read.
 fn listed_despite(meanwhile: impl FnOnce(&PoolFeed) -> RecordBody) -> Result<Vec<(u64, String)>, Refusal> {
+    let message = ClientRequest::Waiting {
+        request: RequestId(1),
+        name: "a".into(),
+        after: InboxSeq(0),
+        is_fresh: false,
+        wait_ms: 0,
+    };
+    answered_despite(message, meanwhile)
+}
+
+fn answered_despite(
+    message: ClientRequest,
+    meanwhile: impl FnOnce(&PoolFeed) -> RecordBody,
+) -> Result<Vec<(u64, String)>, Refusal> {
     let mut feed = inbox(2);
     let grant = Grant { name: "viewer".into(), receive: vec!["a".into()], ..Grant::default() };
     feed.apply(RecordBody::Grant(grant.clone()));
@@ -223,13 +237,6 @@ fn listed_despite(meanwhile: impl FnOnce(&PoolFeed) -> RecordBody) -> Result<Vec
         counts: &mut Default::default(),
         out: &mut Vec::new(),
         dismissed: Vec::new(),
-    };
-    let message = ClientRequest::Waiting {
-        request: RequestId(1),
-        name: "a".into(),
-        after: InboxSeq(0),
-        is_fresh: false,
-        wait_ms: 0,
     };
     let note =
         CoreNote::ClientAsk { conn: ConnId(1), message, freshness: Freshness::Applied, grant: Some(grant.into()) };
@@ -256,4 +263,12 @@ fn rows_and_rights_are_looked_at_again_after_a_read() {
         listed_despite(|feed| RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(1), unregister: false });
     assert_eq!(dropped, Ok(vec![(2, "a.png".to_owned())]));
     assert_eq!(listed_despite(|_| RecordBody::Revoke { key: Default::default() }), Err(Refusal::Busy));
+}
+
+#[test]
+fn search_is_refused_if_its_inbox_is_unregistered_during_a_read() {
+    let search = ClientRequest::Query { request: RequestId(1), query: Box::new(proto::finding::Query::of("a")) };
+    let unregister =
+        |feed: &PoolFeed| RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(u64::MAX), unregister: true };
+    assert_eq!(answered_despite(search, unregister), Err(Refusal::UnknownReceiver));
 }
