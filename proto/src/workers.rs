@@ -15,7 +15,8 @@ pub struct WorkerFacts {
     pub name: String,
     /// Its failed attempts in a row.
     pub failures: u32,
-    /// With `Renew`: its handler is not running, so the attempt's time starts anew.
+    /// With `Renew`: its handler is not running, so the attempt's time starts anew. With `Lease` of a batch: it asks ahead, and gets
+    /// nothing if the next image must be leased alone.
     pub is_waiting: bool,
     /// With `Lease`. The leader sets it, since only the leader knows the other workers.
     pub retries: Retries,

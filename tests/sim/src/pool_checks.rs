@@ -62,7 +62,7 @@ impl Image {
     fn is_corrected_by(&self, record: &RecordBody) -> bool {
         let RecordBody::ChangeInbox(InboxChange { body, .. }, Some(worker)) = record else { return false };
         match *body {
-            InboxAction::GiveBack { .. } if worker.batch > 1 => false,
+            InboxAction::GiveBack { .. } if worker.batch > 0 => false,
             InboxAction::Lease { lease, .. } | InboxAction::GiveBack { lease, .. } => lease == self.lapsed,
             _ => false,
         }
@@ -71,7 +71,7 @@ impl Image {
     /// If this record ends its lease.
     fn is_spared_by(&self, record: &RecordBody) -> bool {
         let RecordBody::ChangeInbox(change, _) = record else { return false };
-        self.is_shared && (matches!(change.body, InboxAction::Tidy { .. }) || batch_of(record) > 1)
+        self.is_shared && (matches!(change.body, InboxAction::Tidy { .. }) || batch_of(record) > 0)
     }
 }
 
@@ -187,11 +187,11 @@ impl PoolChecks {
                 "{out:?} is a second image"
             );
             let Some(image) = self.images.get_mut(&place).filter(|_| taken.contains(&place)) else { continue };
-            image.is_shared = taken.len() > 1;
-            assert!(
-                !image.is_shared || out.work.attempts == 1 && out.work.reason.is_empty(),
-                "{out:?} should be alone"
-            );
+            let is_batch =
+                batch_of(record) > 0 && matches!(change.body, InboxAction::Lease { place, .. } if place.0 == 0);
+            let is_ahead = is_batch && matches!(record, RecordBody::ChangeInbox(_, Some(worker)) if worker.is_waiting);
+            image.is_shared = is_batch && out.work.attempts == 1 && out.work.reason.is_empty();
+            assert!(image.is_shared || taken.len() == 1 && !is_ahead, "{out:?} should be alone");
             image.lease = out.lease;
             image.worker.clone_from(&out.worker);
             image.kept_until_ms = 0;

@@ -98,6 +98,9 @@ impl LeaderDesk<'_> {
     /// An idle worker asks again soon, and a busy one renews after a quarter of its lease.
     fn hear(&mut self, change: &InboxChange, worker: &WorkerFacts, has_image: bool) {
         let is_busy = match change.body {
+            // These come from beside a running job.
+            _ if worker.is_waiting => true,
+            InboxAction::GiveBack { .. } => worker.batch > 0,
             InboxAction::Lease { .. } => has_image,
             InboxAction::Renew { .. } => true,
             _ => false,

@@ -187,3 +187,19 @@ fn batch_is_repeated_renewed_and_given_back_while_its_images_end_one_by_one() {
     assert_eq!(change(&mut feed, batching(4), rest).images, 2);
     assert_eq!(batch_of(&mut feed, 2000, 9), [(3, 1), (4, 1), (5, 1)]);
 }
+
+#[test]
+fn image_that_waits_behind_others_is_never_charged_for_them() {
+    let mut feed = PoolFeed::of(true, Rules { attempts: Some(1), ..Rules::default() }).with(2);
+    let ask_ahead = |feed: &mut PoolFeed, lease| {
+        let mut worker = batching(1);
+        worker.is_waiting = true;
+        let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 0 };
+        change(feed, worker, body).leased.map(|image| image.seq.0)
+    };
+    assert_eq!(ask_ahead(&mut feed, 1000), Some(1));
+    feed.tidy_after(LEASE_MS);
+    assert_eq!(ask_ahead(&mut feed, 2000), None, "the retry comes first, and alone");
+    assert_eq!(batch_of(&mut feed, 2000, 9), [(1, 1)]);
+    assert_eq!(ask_ahead(&mut feed, 3000), Some(2));
+}

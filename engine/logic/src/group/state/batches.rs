@@ -1,7 +1,7 @@
 //! Leases of several images: see `proto::batches`.
 //!
 //! Only images without a trace of an attempt share a batch. When it fails, nobody knows which was the cause. So none is charged, and
-//! each gets a reason, which makes its next lease a single one.
+//! each gets a reason, which makes its next lease a single one. That also holds for a batch of one: its worker may have others.
 
 use proto::batches::{BATCH_BYTES_MAX, BATCH_MAX, LeasedImage, Leases, REASON_OF_BATCH, leases_from};
 use proto::ids::{InboxId, InboxSeq};
@@ -29,15 +29,9 @@ impl State {
             if bytes > BATCH_BYTES_MAX {
                 return;
             }
-            if lease == first.lease + 1 {
-                self.set_out((inbox, first.place), Some(OutItem { is_shared: true, ..first.clone() }));
-            }
             self.take_out((inbox, place));
             let OutItem { outputs, lapsed, .. } = self.outs.images[&(inbox, place)];
-            self.set_out(
-                (inbox, place),
-                Some(OutItem { place, record, lease, outputs, lapsed, is_shared: true, ..first.clone() }),
-            );
+            self.set_out((inbox, place), Some(OutItem { place, record, lease, outputs, lapsed, ..first.clone() }));
         }
     }
 

@@ -113,7 +113,7 @@ impl State {
                 changed.images =
                     places.iter().filter(|&&place| self.finish_worked((inbox, place), &mut freed)).count() as u64;
             }
-            InboxAction::GiveBack { lease, how, ref reason } if batch > 1 => {
+            InboxAction::GiveBack { lease, how, ref reason } if batch > 0 => {
                 changed.images = self.give_back_batch(inbox, lease, batch, how, reason);
             }
             InboxAction::GiveBack { lease, how, ref reason } => {
@@ -233,7 +233,12 @@ impl State {
                 if named.0 == 0 { self.next_to_lease(inbox, worker) } else { self.named_to_lease(changed, named) };
             let Some(place) = place else { return };
             let mut out = self.outs.images[&(inbox, place)].clone();
-            let batching = worker.filter(|worker| worker.batch > 1 && named.0 == 0 && out.work.is_untried());
+            let batching = worker.filter(|worker| worker.batch > 0 && named.0 == 0);
+            if batching.is_some_and(|worker| worker.is_waiting) && !out.work.is_untried() {
+                return;
+            }
+            let batching = batching.filter(|_| out.work.is_untried());
+            out.is_shared = batching.is_some();
             out.was_failed = out.work.stage == Stage::Failed;
             out.work.attempts += u32::from(!out.was_failed);
             (out.work.stage, out.lease, out.since_ms) = (Stage::Leased, lease, now_ms);
