@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use client::shell::worker::{Outcome, Output};
-use client::{ClientError, DirectoryInbox, Fault, Job, KeySource, Options, Worker};
+use client::{Batching, ClientError, DirectoryInbox, Fault, Job, KeySource, Options, SendError, Worker};
 use signal_hook::consts::{SIGKILL, SIGTERM};
 
 const POLL: Duration = Duration::from_millis(200);
@@ -32,7 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut threads = Vec::new();
     for _ in 0..setting("JOBS").parse::<u32>()? {
         let mut worker = open(options.clone())?.with_stop(stop.clone());
-        threads.push(std::thread::spawn(move || worker.process(handle).map_err(|error| error.to_string())));
+        threads.push(std::thread::spawn(move || work(&mut worker).map_err(|error| error.to_string())));
     }
     for thread in threads {
         thread.join().map_err(|_| "a worker has panicked")??;
@@ -49,16 +49,41 @@ fn open(options: Options) -> Result<Worker, Box<dyn Error>> {
     if std::env::var_os("REVEAL").is_some() {
         worker = worker.with_revealed_details();
     }
+    if let Ok(images) = setting("PREFETCH").parse() {
+        worker = worker.with_prefetch(images);
+    }
     Ok(worker)
+}
+
+fn work(worker: &mut Worker) -> Result<(), SendError> {
+    let Ok(batching) = setting("BATCH").parse().map(Batching::of) else {
+        return worker.process(|job, bytes| note_call(job).and_then(|()| handle(job, bytes)));
+    };
+    let wait = setting("BATCH_WAIT_MS").parse().map(Duration::from_millis);
+    worker.process_batches(wait.map_or(batching, |wait| batching.wait(wait)), |images| {
+        append("BATCHES", &Vec::from_iter(images.iter().map(|(job, _)| tag_of(job))).join(" "))?;
+        images.iter().try_for_each(|(job, _)| note_call(job))?;
+        let answered = images.into_iter().filter(|(job, _)| !job.head.name.contains(".short"));
+        Ok(answered.map(|(job, bytes)| handle(&job, bytes)).collect())
+    })
+}
+
+fn tag_of(job: &Job) -> &str {
+    job.head.name.split('.').next().unwrap_or_default()
+}
+
+fn note_call(job: &Job) -> Result<(), Fault> {
+    append("CALLS", &format!("{} {} {}", tag_of(job), job.attempt, std::process::id()))
+}
+
+fn append(file: &str, line: &str) -> Result<(), Fault> {
+    Ok(OpenOptions::new().append(true).open(setting(file))?.write_all(format!("{line}\n").as_bytes())?)
 }
 
 fn handle(job: &Job, bytes: Vec<u8>) -> Result<Outcome, Fault> {
     let script = format!("{}{}", job.head.name, setting("ALWAYS"));
     let mut steps = script.split('.');
     let tag = steps.next().unwrap_or_default();
-    let line = format!("{tag} {} {}\n", job.attempt, std::process::id());
-    OpenOptions::new().append(true).open(setting("CALLS"))?.write_all(line.as_bytes())?;
-
     let is_passed = steps.clone().any(|step| step == "pass");
     let mut outcome =
         if is_passed { Outcome::pass_on() } else { Outcome::result([b"seen ".as_slice(), &bytes].concat()) };

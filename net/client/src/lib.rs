@@ -85,6 +85,7 @@ pub use shell::naming::Naming;
 pub use shell::one_node::{NodeReport, give_up_unreadable, report_of};
 pub use shell::options::{Options, SealOptions};
 pub use shell::pool_directory::PoolDirectory;
+pub use shell::pools::Taken;
 pub use shell::postponing::{LimitsPreview, PostponedLimits};
 pub use shell::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample};
 pub use shell::receiver_of;
@@ -94,7 +95,7 @@ pub use shell::sender::{
 };
 pub use shell::source::{FileSource, ImageSource, MemorySource};
 pub use shell::store::StoredFile;
-pub use shell::worker::{Ending, Fault, Job, Outcome, Output, Shift, Worker};
+pub use shell::worker::{Batching, Ending, Fault, Job, Outcome, Output, Shift, Worker};
 #[cfg(feature = "tokio")]
 pub use shell::{
     claim::AsyncInboxClaim,

@@ -180,3 +180,20 @@ pub(crate) const TRICKLE_PAUSE_MAX: Duration = Duration::from_secs(30);
 pub const RATE_MIN: u64 = 8 << 10;
 /// A sender with a limited rate writes this often in a second.
 pub(crate) const RATE_STEPS: u64 = 50;
+
+/// Images that a worker leases at once, unless it is told otherwise.
+pub const PREFETCH: u32 = 64;
+/// It leases no more than its function does in this time.
+pub(crate) const PREFETCH_TIME: Duration = Duration::from_millis(250);
+/// Bytes that it fetches ahead.
+pub(crate) const PREFETCH_BYTES_MAX: u64 = 8 << 20;
+/// Images that wait behind a job go back to the pool once that has taken so long.
+pub(crate) const HOARD_MAX: Duration = Duration::from_secs(1);
+/// Jobs of a worker whose end is not committed yet.
+pub(crate) const BEHIND_MAX: usize = 128;
+/// Bytes of their results.
+pub(crate) const BEHIND_BYTES_MAX: u64 = 16 << 20;
+/// How long an image that is done waits for others to share its record.
+pub(crate) const DONE_DELAY: Duration = Duration::from_millis(50);
+/// How often a worker asks for more images while its batch is not full.
+pub(crate) const BATCH_LOOK: Duration = Duration::from_millis(10);

@@ -380,3 +380,23 @@ fn folder_takes_batches_and_only_the_image_that_it_cannot_open_fails() {
     assert_eq!(pool.unopened_attempts(), 1);
     ground.wait_until("detect", |status| status.images == 1 && status.pool.is_some_and(|pool| pool.failed == 1));
 }
+
+#[test]
+fn quick_jobs_without_results_are_done_while_a_slow_one_runs_and_it_keeps_no_others() {
+    let mut ground = Ground::new();
+    ground.helio("register detect --pool --attempts 1").ok();
+    ground.send("detect", &["cat"; 60]);
+    let mut worker = Worker::open(ground.cluster.options(Routing::Any, PATIENCE), "detect").unwrap();
+    let mut places = Vec::new();
+    let worked = worker.run_until_idle(Duration::ZERO, |job, _| {
+        places.push(job.head.seq.0);
+        if places.len() == 30 {
+            ground.wait_until("detect", |now| now.images == 31 && now.pool.is_some_and(|pool| pool.leased == 1));
+        }
+        Ok(None)
+    });
+    worked.unwrap();
+    places.sort_unstable();
+    assert_eq!(places, Vec::from_iter(1..=60));
+    ground.wait_until("detect", |now| now.images == 0);
+}

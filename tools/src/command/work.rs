@@ -66,8 +66,7 @@ pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
         let start = |worker: Worker| {
             let worker = worker.with_stop(stop.clone());
             let mut hand = Hand { arguments, worker, stop: &stop, guard: &guard, has_run: &has_run };
-            // An error is none of a single image, so the others would meet it, too.
-            scope.spawn(move || hand.run().inspect_err(|_| hand.stop.store(true, Ordering::Release)))
+            scope.spawn(move || hand.run())
         };
         let threads: Vec<_> = workers.into_iter().map(start).collect();
         threads
@@ -88,7 +87,7 @@ pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
 }
 
 fn open(arguments: &WorkArguments, options: &Options, first: Option<&Worker>) -> Result<Worker, ClientError> {
-    let worker = Worker::open(options.clone(), &arguments.name)?;
+    let worker = Worker::open(options.clone(), &arguments.name)?.with_prefetch(arguments.prefetch);
     let worker = match (first, &arguments.worker) {
         (Some(first), _) => worker.beside(first),
         (None, Some(name)) => worker.with_name(name)?,
@@ -111,6 +110,8 @@ fn open(arguments: &WorkArguments, options: &Options, first: Option<&Worker>) ->
     worker.with_results_to(&sender, &arguments.result_to)
 }
 
+type Show<'a> = &'a (dyn Fn(&Job, &Ending) + Sync);
+
 /// One of the jobs that run side by side.
 struct Hand<'a> {
     arguments: &'a WorkArguments,
@@ -122,16 +123,26 @@ struct Hand<'a> {
 
 impl Hand<'_> {
     fn run(&mut self) -> Result<(), Failure> {
+        let Hand { arguments, stop, .. } = *self;
+        let show = |job: &Job, ending: &Ending| show(arguments, stop, job, ending);
+        // An error is none of a single image, so the others would meet it, too.
+        let halt = |_: &Failure| stop.store(true, Ordering::Release);
+        let ended = self.work_on_all(&show).inspect_err(halt);
+        ended.and(self.worker.settle(&show).map_err(|error| send_failure(&error)))
+    }
+
+    fn work_on_all(&mut self, show: Show<'_>) -> Result<(), Failure> {
         let follows = self.arguments.follow;
         while !self.stop.load(Ordering::Acquire) {
-            let Some(mut job) = self.worker.next_job(if follows { LOOK } else { LOOK_FOR_END })? else {
+            let next = self.worker.next_ahead(if follows { LOOK } else { LOOK_FOR_END }, show);
+            let Some(mut job) = next.map_err(|error| send_failure(&error))? else {
                 if !follows && self.worker.is_drained()? {
                     break;
                 }
                 continue;
             };
-            match self.work_on(&mut job) {
-                Ok(ending) => self.show(&job, &ending),
+            match self.work_on(&mut job, show) {
+                Ok(ending) => ending.iter().for_each(|ending| show(&job, ending)),
                 Err(Trouble::Final(failure)) => return Err(failure),
                 Err(Trouble::Here(failure, kind)) => {
                     self.worker.give_back(&job)?;
@@ -154,11 +165,12 @@ impl Hand<'_> {
         Ok(())
     }
 
-    fn work_on(&mut self, job: &mut Job) -> Result<Ending, Trouble> {
+    /// `None` if `show` hears the ending once it is committed.
+    fn work_on(&mut self, job: &mut Job, show: Show<'_>) -> Result<Option<Ending>, Trouble> {
         let scratch = Scratch::new()?;
         let mut download = Download(Ok(scratch.create("partial")?));
         if let Some(ending) = self.worker.read(job, &mut download)? {
-            return Ok(ending);
+            return Ok(Some(ending));
         }
         if let Err(error) = download.0 {
             return self.fail(job, &format!("cannot store the image in {}", text_of_unwritten(&error)));
@@ -197,49 +209,51 @@ impl Hand<'_> {
                     "nobody reads standard output any more, so commands fail",
                 )));
             }
-            return Ok(self.worker.fail_with_summary(job, fault, &summary)?);
+            return Ok(Some(self.worker.fail_with_summary(job, fault, &summary)?));
         }
         match collecting::outcome(self.arguments, &scratch, result.map(FileSource::of).transpose()?) {
-            Ok(outcome) => self.worker.finish(job, outcome).map_err(|error| Trouble::Final(send_failure(&error))),
+            Ok(outcome) => self
+                .worker
+                .finish_behind(job, outcome, show)
+                .map(|()| None)
+                .map_err(|error| Trouble::Final(send_failure(&error))),
             Err(Unusable { summary, detail: None }) => self.fail(job, summary),
             Err(Unusable { summary, detail: Some(detail) }) => {
-                Ok(self.worker.fail_with_summary(job, Fault::Failed(format!("{summary}: {detail}")), summary)?)
+                Ok(Some(self.worker.fail_with_summary(job, Fault::Failed(format!("{summary}: {detail}")), summary)?))
             }
         }
     }
 
     /// For a reason that says nothing about the image.
-    fn fail(&mut self, job: &Job, reason: &str) -> Result<Ending, Trouble> {
-        Ok(self.worker.fail_with_summary(job, Fault::Failed(reason.to_owned()), reason)?)
+    fn fail(&mut self, job: &Job, reason: &str) -> Result<Option<Ending>, Trouble> {
+        Ok(Some(self.worker.fail_with_summary(job, Fault::Failed(reason.to_owned()), reason)?))
     }
+}
 
-    fn show(&self, job: &Job, ending: &Ending) {
-        let (head, attempt) = (&job.head, job.attempt);
-        let (how, reason) = match ending {
-            Ending::Done => ("done", None),
-            Ending::Superseded if !self.arguments.json && self.stop.load(Ordering::Acquire) => {
-                ("not finished here", None)
-            }
-            Ending::Superseded => ("superseded", None),
-            Ending::Fault(Fault::Failed(reason)) => ("failed", Some(reason)),
-            Ending::Fault(Fault::Rejected(reason)) => ("rejected", Some(reason)),
-        };
-        let path = head.details.path().unwrap_or(&head.name);
-        if self.arguments.json {
-            let image = head.image.to_string();
-            let line = json!({ "place": head.seq.0, "image": image, "path": path, "attempt": attempt, "ending": how,
+fn show(arguments: &WorkArguments, stop: &AtomicBool, job: &Job, ending: &Ending) {
+    let (head, attempt) = (&job.head, job.attempt);
+    let (how, reason) = match ending {
+        Ending::Done => ("done", None),
+        Ending::Superseded if !arguments.json && stop.load(Ordering::Acquire) => ("not finished here", None),
+        Ending::Superseded => ("superseded", None),
+        Ending::Fault(Fault::Failed(reason)) => ("failed", Some(reason)),
+        Ending::Fault(Fault::Rejected(reason)) => ("rejected", Some(reason)),
+    };
+    let path = head.details.path().unwrap_or(&head.name);
+    if arguments.json {
+        let image = head.image.to_string();
+        let line = json!({ "place": head.seq.0, "image": image, "path": path, "attempt": attempt, "ending": how,
                 "reason": reason, "origin": head.details.origin() });
-            return say!("{line}");
-        }
-        let why = reason.and_then(|reason| reason.lines().last()).map(|line| format!(": {}", printable(line)));
-        let origin = head.details.origin().map(|origin| format!(", origin {origin}")).unwrap_or_default();
-        note!(
-            "helio: {}{origin}, place {}, attempt {attempt}: {how}{}",
-            printable(path),
-            head.seq,
-            why.unwrap_or_default()
-        );
+        return say!("{line}");
     }
+    let why = reason.and_then(|reason| reason.lines().last()).map(|line| format!(": {}", printable(line)));
+    let origin = head.details.origin().map(|origin| format!(", origin {origin}")).unwrap_or_default();
+    note!(
+        "helio: {}{origin}, place {}, attempt {attempt}: {how}{}",
+        printable(path),
+        head.seq,
+        why.unwrap_or_default()
+    );
 }
 
 /// Why a job has no ending.

@@ -27,7 +27,7 @@ mod naming_test;
 pub(crate) mod one_node;
 pub mod options;
 pub mod pool_directory;
-mod pools;
+pub(crate) mod pools;
 pub(crate) mod postponing;
 pub mod probe;
 mod reading;

@@ -18,6 +18,20 @@ use crate::shell::client::{AsyncClient, Client, unmatched};
 pub(super) const TEXT_OF_NO_POOLS: &str =
     "pools and limits of inboxes need a newer version on all nodes: upgrade those that `helio status` names";
 
+/// What a worker's request has leased.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Taken {
+    /// In the order of their leases.
+    pub images: Vec<LeasedImage>,
+    /// How long the leases last from now.
+    pub lease_ms: u64,
+    /// The first lease has no image any more, and never gets another.
+    pub is_over: bool,
+    /// If the leases run out, that costs no attempt. Only such images should wait behind others.
+    pub is_shared: bool,
+}
+
 #[blocking(Client)]
 impl AsyncClient {
     /// Registers a name unless it is known, and changes its rules: see `Rules`. With `is_pool` a new name becomes a pool, and a known
@@ -72,21 +86,25 @@ impl AsyncClient {
         Ok(changed)
     }
 
-    /// A worker's change, and the images that it has leased, in a batch or alone.
-    pub(super) async fn work(
+    /// As `change_inbox_as`, and a lease may be one of a batch: see `WorkerFacts::batch`.
+    pub async fn work(
         &mut self,
-        pool: &InboxStatus,
+        name: &str,
+        inbox: InboxId,
         body: InboxAction,
         worker: WorkerFacts,
-    ) -> Result<Leases, ClientError> {
+    ) -> Result<Taken, ClientError> {
         let lease = if let InboxAction::Lease { lease, .. } = body { lease } else { 0 };
-        match self.ask_to_change(&pool.name, pool.inbox, body, Some(worker)).await? {
-            Answer::Leased(leases) => Ok(leases),
-            Answer::InboxChanged(InboxChanged { leased, lease_ms, is_over, .. }) => Ok(Leases {
-                images: Vec::from_iter(leased.map(|image| LeasedImage { lease, image: *image })),
-                lease_ms,
-                is_over,
-            }),
+        match self.ask_to_change(name, inbox, body, Some(worker)).await? {
+            Answer::Leased(Leases { images, lease_ms, is_over }) => {
+                let work = images.first().and_then(|first| first.image.work.as_ref());
+                let is_shared = work.is_some_and(|work| work.attempts == 1 && work.reason.is_empty());
+                Ok(Taken { images, lease_ms, is_over, is_shared })
+            }
+            Answer::InboxChanged(InboxChanged { leased, lease_ms, is_over, .. }) => {
+                let images = Vec::from_iter(leased.map(|image| LeasedImage { lease, image: *image }));
+                Ok(Taken { images, lease_ms, is_over, is_shared: false })
+            }
             _ => unmatched(),
         }
     }

@@ -1,9 +1,13 @@
-//! A worker of a pool: it leases one image at a time, and says how its job ended.
+//! A worker of a pool: it leases images, and says how their jobs ended.
 
 pub(super) mod batches;
 mod content_type;
 mod describing;
+mod feeding;
+mod job;
 mod outcome;
+mod pace;
+mod pipeline;
 mod renewing;
 mod results;
 mod retrying;
@@ -11,83 +15,47 @@ mod running;
 mod shift;
 mod shipment;
 mod standing;
+mod stock;
 mod unsealing;
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use client_macros::blocking;
 use futures_lite::future::block_on;
-use proto::batches::Leases;
-use proto::client::ImageHead;
 use proto::error::Refusal;
-use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
-use proto::inboxes::{InboxStatus, WaitingImage};
-use proto::pools::{Back, InboxAction, Work, reason_of};
+use proto::ids::{ClusterId, InboxId, InboxSeq};
+use proto::inboxes::InboxStatus;
+use proto::pools::{Back, InboxAction, reason_of};
 use proto::workers::fault_of_name;
 
 pub use self::content_type::{TYPE_BYTES, content_type_of};
 pub use self::describing::{
     Changes, DescribeError, INPUT_LABEL, Lineage, OUTPUT_LABEL, OUTPUT_OF_LABEL, OUTPUTS_MAX, description_of_result,
 };
+pub use self::job::{Ending, Fault, Job};
+use self::job::{jobs_of, new_lease, span_of};
 pub use self::outcome::{Outcome, Output};
+pub use self::pace::Batching;
+use self::pace::Pace;
 use self::renewing::{Leased, Renewing};
 use self::retrying::Retrying;
 pub use self::shift::Shift;
 use self::standing::Standing;
+use self::stock::Stock;
 use crate::error::ClientError;
 use crate::limits::{LEASE_WAIT, WORKER_DEADLINE};
 use crate::shell::client::AsyncClient;
 use crate::shell::options::{Options, random_u64};
+use crate::shell::pools::Taken;
 use crate::shell::reading::Pieces;
 use crate::shell::runtime::Runtime;
-use crate::shell::sender::AsyncSender;
+use crate::shell::sender::{AsyncSender, PendingImage};
 
 /// What the cluster hears instead of a reason that may quote a sealed image.
 const HIDDEN_REASON: &str = "the image is sealed, so only the worker's log says more";
-
-/// A leased image.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Job {
-    /// Its id, place, sender, name and details. Those of a sealed image are known once it is read. `index` is 0.
-    pub head: ImageHead,
-    /// 1 for the first attempt.
-    pub attempt: u32,
-    /// It may have crashed its last worker: see `Shift`.
-    pub is_suspect: bool,
-    lease: u64,
-    pool: (ClusterId, InboxId),
-    outer: Option<Box<ImageHead>>, // what the nodes know, once a sealed image is opened
-    unread: Option<Ending>,        // how it ended, if the last attempt to read it failed
-}
-
-/// Why a worker's function has no result. Any error becomes `Failed` with `?`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// This attempt failed. The image gets another after a while, unless it was the last.
-    Failed(String),
-    /// No attempt can succeed. The image fails at once.
-    Rejected(String),
-}
-
-impl<E: std::error::Error> From<E> for Fault {
-    fn from(error: E) -> Fault {
-        Fault::Failed(error.to_string())
-    }
-}
-
-/// What has become of a job.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ending {
-    /// The image is done, and its result is accepted if it has one.
-    Done,
-    /// Another attempt has ended it or goes on with it, or it was deleted. Or it was given back untouched, for a stop or an outage.
-    Superseded,
-    /// It was given back for that.
-    Fault(Fault),
-}
 
 /// A worker of a pool. Any number of them share its images. The lease of its job is renewed until the job ends, so end each one.
 ///
@@ -114,11 +82,23 @@ pub struct AsyncWorker {
     pool: InboxStatus,
     lease: u64, // for the next job; kept until it gets one, so a repeated request takes no second image
     renewing: Renewing,
+    pace: Pace,
+    stock: Arc<Stock>,
+    fetched: BTreeMap<InboxSeq, Vec<u8>>, // of the jobs in hand
+    behind: VecDeque<Behind>,
     results: Option<Results>,
     standing: Arc<Standing>,
     retrying: Retrying,
     warns_of_no_result: bool,
     reveals_details: bool,
+}
+
+/// A job whose end is not committed yet.
+#[derive(Debug)]
+struct Behind {
+    job: Job,
+    outcome: Outcome,
+    result: Option<PendingImage>, // otherwise it is in `Holdings::done`
 }
 
 #[derive(Debug)]
@@ -180,10 +160,15 @@ impl AsyncWorker {
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
         options.cluster = client.cluster();
+        let stock = Arc::<Stock>::default();
         Ok(AsyncWorker {
             runtime,
             id: random_u64(),
-            renewing: Renewing::start(runtime, &options, &pool)?,
+            renewing: Renewing::start(runtime, &options, &pool, stock.clone())?,
+            pace: Pace::default(),
+            stock,
+            fetched: BTreeMap::new(),
+            behind: VecDeque::new(),
             options,
             client,
             pool,
@@ -290,6 +275,7 @@ impl AsyncWorker {
     /// The bytes of a job as the cluster has them.
     pub(super) fn pieces(&mut self, job: &Job) -> Pieces<'_> {
         Pieces::new(&mut self.client, &self.pool.name, job.head.seq, job.head.fingerprint)
+            .with_whole(self.fetched.remove(&job.head.seq))
     }
 
     /// Ends a job that could not be read. It is an error unless the image itself is the cause.
@@ -332,6 +318,7 @@ impl AsyncWorker {
         let was_counted = self.renewing.release();
         if how == Back::Retry && !was_counted {
             self.standing.on_failed(job.attempt);
+            self.pace.on_failed();
         }
         self.end(&InboxAction::GiveBack { lease: job.lease, how, reason: reason_of(instead.unwrap_or(reason)) })
             .await?;
@@ -347,29 +334,31 @@ impl AsyncWorker {
             let (lease, done) = (self.lease, std::mem::take(&mut done));
             let changed = self
                 .change(&InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done, wait_ms }, batch)
-                .await?;
+                .await?
+                .unwrap_or_default();
             if changed.is_over || !changed.images.is_empty() {
                 self.lease = new_lease();
             }
-            let jobs = Vec::from_iter(
-                changed.images.into_iter().map(|leased| job_of(self.place(), leased.image, leased.lease)),
-            );
+            let Taken { lease_ms, is_over, .. } = changed;
+            let jobs = jobs_of(self.place(), changed);
             if let Some(job) = jobs.first() {
-                let leased = Leased {
-                    lease: job.lease,
-                    batch: span_of(&jobs),
-                    place: job.head.seq,
-                    attempt: job.attempt,
-                    standing: self.standing.clone(),
-                };
-                self.renewing.hold(leased, changed.lease_ms);
+                self.stock.lock().lease_ms = lease_ms;
+                self.hold(job, span_of(&jobs));
                 return Ok(jobs);
             }
             // The answer to a wait may be the call to ask again, so the last request does not wait.
-            if self.retrying.is_stopped() || wait_ms == 0 && !changed.is_over {
+            if self.retrying.is_stopped() || wait_ms == 0 && !is_over {
                 return Ok(jobs);
             }
         }
+    }
+
+    /// Renews the lease of this job, or those of its `batch`, and starts the attempt's time.
+    fn hold(&self, job: &Job, batch: u32) {
+        let standing = self.standing.clone();
+        let lease_ms = self.stock.lock().lease_ms;
+        self.renewing
+            .hold(Leased { lease: job.lease, batch, place: job.head.seq, attempt: job.attempt, standing }, lease_ms);
     }
 
     async fn end(&mut self, action: &InboxAction) -> Result<(), ClientError> {
@@ -380,8 +369,8 @@ impl AsyncWorker {
         ended.map(drop)
     }
 
-    /// A stop in an outage changes nothing, and is no error: the image comes back when its lease runs out.
-    async fn change(&mut self, action: &InboxAction, batch: u32) -> Result<Leases, ClientError> {
+    /// `None` after a stop in an outage, which is no error: the image comes back when its lease runs out.
+    async fn change(&mut self, action: &InboxAction, batch: u32) -> Result<Option<Taken>, ClientError> {
         loop {
             if self.retrying.is_endless {
                 self.client.set_deadline(Some(WORKER_DEADLINE));
@@ -389,14 +378,14 @@ impl AsyncWorker {
             let mut worker = self.standing.facts();
             worker.avoids_suspects = Shift::any_has_suspect();
             worker.batch = batch;
-            let changed = self.client.work(&self.pool, action.clone(), worker).await;
+            let changed = self.client.work(&self.pool.name, self.pool.inbox, action.clone(), worker).await;
             self.client.set_deadline(self.options.deadline);
             let error = match changed {
                 Err(error) if self.retrying.bears(&error) => error,
-                changed => return changed.inspect(|_| self.retrying.on_success(&self.pool.name)),
+                changed => return changed.map(Some).inspect(|_| self.retrying.on_success(&self.pool.name)),
             };
             if self.retrying.is_stopped() {
-                return Ok(Leases::default());
+                return Ok(None);
             }
             self.retrying.wait(self.runtime, &self.pool.name, &error.to_string()).await;
             // A session that has failed stays so.
@@ -406,32 +395,5 @@ impl AsyncWorker {
                 self.client = client;
             }
         }
-    }
-}
-
-fn new_lease() -> u64 {
-    random_u64().max(1)
-}
-
-fn job_of((cluster, inbox): (ClusterId, InboxId), image: WaitingImage, lease: u64) -> Job {
-    let WaitingImage { seq, image, fingerprint, sender, name, details, is_damaged, work, .. } = image;
-    let (receivers, index) = (Vec::new(), LogIndex(0));
-    let head = ImageHead { inbox, seq, image, fingerprint, receivers, sender, name, details, index, is_damaged };
-    Job {
-        head,
-        is_suspect: work.as_ref().is_some_and(Work::is_suspect),
-        attempt: work.map_or(1, |work| work.attempts),
-        lease,
-        pool: (cluster, inbox),
-        unread: None,
-        outer: None,
-    }
-}
-
-/// The `WorkerFacts::batch` that covers these jobs.
-fn span_of(jobs: &[Job]) -> u32 {
-    match jobs {
-        [first, .., last] => (last.lease - first.lease) as u32 + 1,
-        _ => 0,
     }
 }

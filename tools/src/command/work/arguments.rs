@@ -42,6 +42,9 @@ pub struct WorkArguments {
     /// So many commands run side by side.
     #[arg(long, short, default_value_t = 1, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=256))]
     pub jobs: u16,
+    /// While commands are quick, each job leases up to so many images at once; 0 for one at a time.
+    #[arg(long, default_value_t = client::limits::PREFETCH, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(..=128))]
+    pub prefetch: u32,
     /// Keep working until interrupted, through any outage.
     #[arg(long)]
     pub follow: bool,

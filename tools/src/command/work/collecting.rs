@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use client::shell::worker::{Changes, OUTPUTS_MAX, Outcome, Output};
 use client::{FileSource, ImageSource};
+use proto::limits::CHUNK_BYTES_MAX;
 
 use super::arguments::WorkArguments;
 use super::labels;
@@ -49,7 +50,7 @@ pub fn outcome(arguments: &WorkArguments, scratch: &Scratch, printed: Option<Fil
                 .map_err(because("with --pass-on, standard output takes only KEY=VALUE lines or a JSON object"))?;
             Outcome::pass_on()
         }
-        Some(result) if result.length() > 0 => Outcome::result_from(Arc::new(result)),
+        Some(result) if result.length() > 0 => result_of(result),
         Some(_) if !arguments.allow_empty => {
             return refused(
                 "the command wrote no result to standard output; with --allow-empty, such an image is done",
@@ -62,6 +63,17 @@ pub fn outcome(arguments: &WorkArguments, scratch: &Scratch, printed: Option<Fil
     };
     let outputs = outputs.into_iter().map(|output| output.to(&arguments.outputs_to));
     Ok(outputs.fold(outcome.changes(changes), Outcome::output))
+}
+
+/// A small result is read now, so that it can commit while the next command runs.
+fn result_of(file: FileSource) -> Outcome {
+    if file.length() <= CHUNK_BYTES_MAX as u64 {
+        let mut bytes = vec![0; file.length() as usize];
+        if file.read_at(0, &mut bytes).is_ok() {
+            return Outcome::result(bytes);
+        }
+    }
+    Outcome::result_from(Arc::new(file))
 }
 
 /// In the order of their names. The folder is about to be removed, so nothing in it is skipped.

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use proto::checksum::crc64;
 use proto::ids::InboxSeq;
-use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::{Back, InboxAction};
 
-use super::{AsyncWorker, Job, span_of};
+use super::AsyncWorker;
+use super::job::{Job, span_of};
 use crate::error::ClientError;
-use crate::request::Question;
+use crate::shell::reading::read_small;
 
 /// Images that are asked for together. A node lets a key wait for twice as many.
 pub const READ_AHEAD: usize = 8;
@@ -22,18 +21,13 @@ impl AsyncWorker {
         count: u32,
         timeout: Duration,
     ) -> Result<Vec<Job>, ClientError> {
-        self.take_after(InboxSeq(0), count, timeout).await
+        self.take_after(InboxSeq(0), if count > 1 { count } else { 0 }, timeout).await
     }
 
-    /// The bytes of those jobs that are one piece and came intact. `pieces` reads the others, and tells what is wrong with them.
+    /// See `read_small`.
     pub(in crate::shell) async fn read_ahead(&mut self, jobs: &[Job]) -> BTreeMap<InboxSeq, Vec<u8>> {
-        let is_small = |job: &&Job| jobs.len() > 1 && job.head.fingerprint.length <= CHUNK_BYTES_MAX as u64;
-        let questions = jobs.iter().filter(is_small).map(|job| Question::Peek(self.pool.name.clone(), job.head.seq, 0));
-        let bodies = self.client.ask_for_pieces(questions.collect()).await;
-        let is_right = |(job, body): &(&Job, Vec<u8>)| {
-            body.len() as u64 == job.head.fingerprint.length && crc64(body) == job.head.fingerprint.checksum
-        };
-        jobs.iter().filter(is_small).zip(bodies).filter(is_right).map(|(job, body)| (job.head.seq, body)).collect()
+        let images = jobs.iter().filter(|_| jobs.len() > 1).map(|job| (job.head.seq, job.head.fingerprint));
+        read_small(&mut self.client, &self.pool.name, &Vec::from_iter(images)).await
     }
 
     /// Finishes the images at these places, and gives back untouched whatever else the jobs still hold.

@@ -106,6 +106,10 @@ impl Outcome {
         self.outputs.iter().map(|output| &output.bytes).chain(result).all(|bytes| bytes.0.in_memory().is_some())
     }
 
+    pub(super) fn result_bytes(&self) -> u64 {
+        if let Body::Result(bytes) = &self.body { bytes.0.length() } else { 0 }
+    }
+
     fn of(body: Body) -> Outcome {
         Outcome { body, changes: Changes::default(), outputs: Vec::new() }
     }

@@ -1,4 +1,4 @@
-//! A thread or task that renews a worker's lease while the user's function runs, and gives it up if that hangs. It connects only if a job
+//! A thread or task that renews a worker's leases while the user's function runs, and gives it up if that hangs. It connects only if a job
 //! takes that long.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,9 +7,11 @@ use std::time::{Duration, Instant};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
 use proto::pools::{Back, InboxAction, InboxChanged};
+use proto::workers::WorkerFacts;
 
 use super::shift::Shift;
 use super::standing::Standing;
+use super::stock::{Stock, batches_of};
 use crate::error::ClientError;
 use crate::limits::{HUNG_GRACE, RENEWAL_LOOK, WORKER_DEADLINE, WORKER_PAUSE};
 use crate::shell::client::AsyncClient;
@@ -46,16 +48,32 @@ struct Held {
 }
 
 impl Renewing {
-    pub fn start(runtime: Runtime, options: &Options, pool: &InboxStatus) -> Result<Renewing, ClientError> {
+    pub fn start(
+        runtime: Runtime,
+        options: &Options,
+        pool: &InboxStatus,
+        stock: Arc<Stock>,
+    ) -> Result<Renewing, ClientError> {
         let held = Arc::<Slot>::default();
         let options = Options { deadline: Some(WORKER_DEADLINE), ..options.clone() };
-        let mut renewer = Renewer { runtime, held: held.clone(), options, pool: pool.clone(), client: None };
+        let mut renewer = Renewer {
+            runtime,
+            held: held.clone(),
+            options,
+            pool: pool.clone(),
+            client: None,
+            stock,
+            renewed: Instant::now(),
+        };
         let run = async move {
             while Arc::strong_count(&renewer.held) > 1 {
                 renewer.give_up_if_hung().await;
                 renewer.renew_if_due().await;
+                renewer.keep_stock().await;
                 runtime.sleep(RENEWAL_LOOK).await;
             }
+            renewer.stock.lock().is_closed = true;
+            renewer.stock.for_feeder.notify(usize::MAX);
         };
         runtime.spawn("heliograph-lease", run).map_err(ClientError::Resources)?;
         Ok(Renewing { held })
@@ -121,6 +139,8 @@ struct Renewer {
     options: Options,
     pool: InboxStatus,
     client: Option<AsyncClient>,
+    stock: Arc<Stock>,
+    renewed: Instant, // no lease of the stock is older
 }
 
 impl Renewer {
@@ -130,6 +150,35 @@ impl Renewer {
         tracing::warn!(pool = self.pool.name, place = job.place.0, "{reason}; this worker is lost until it returns");
         job.standing.on_failed(job.attempt);
         self.change(&job, InboxAction::GiveBack { lease: job.lease, how: Back::Retry, reason }, false).await;
+        let others = std::mem::take(&mut self.stock.lock().taken);
+        self.change_all(&others, |lease| InboxAction::GiveBack { lease, how: Back::Retry, reason: String::new() })
+            .await;
+    }
+
+    async fn keep_stock(&mut self) {
+        let hoarded = self.stock.lock().take_hoarded();
+        let untouched = |lease| InboxAction::GiveBack { lease, how: Back::Untouched, reason: String::new() };
+        self.change_all(&hoarded, untouched).await;
+        let now = Instant::now();
+        let leases = self.stock.lock().leases();
+        let is_due = now - self.renewed >= Duration::from_millis(self.stock.lock().lease_ms / 4);
+        let renew = |lease| InboxAction::Renew { lease, lease_ms: 0 };
+        if leases.is_empty() || is_due && self.change_all(&leases, renew).await.is_some() {
+            self.renewed = now;
+        }
+    }
+
+    async fn change_all(&mut self, leases: &[u64], action: fn(u64) -> InboxAction) -> Option<()> {
+        for (first, count) in batches_of(leases) {
+            let mut worker = self.stock.lock().standing.as_ref()?.facts();
+            worker.is_waiting = true;
+            worker.batch = count;
+            let lease_ms = self.change_as(action(first), worker).await?.lease_ms;
+            if lease_ms > 0 {
+                self.stock.lock().lease_ms = lease_ms;
+            }
+        }
+        Some(())
     }
 
     async fn renew_if_due(&mut self) {
@@ -159,12 +208,16 @@ impl Renewer {
         }
     }
 
-    /// The worker meets any error itself when its job ends. A new client reads the key file again.
     async fn change(&mut self, job: &Leased, action: InboxAction, is_waiting: bool) -> Option<InboxChanged> {
-        let mut client = self.client.take().or_else(|| AsyncClient::on(self.runtime, self.options.clone()).ok())?;
         let mut worker = job.standing.facts();
         worker.is_waiting = is_waiting;
         worker.batch = job.batch;
+        self.change_as(action, worker).await
+    }
+
+    /// The worker meets any error itself when its job ends. A new client reads the key file again.
+    async fn change_as(&mut self, action: InboxAction, worker: WorkerFacts) -> Option<InboxChanged> {
+        let mut client = self.client.take().or_else(|| AsyncClient::on(self.runtime, self.options.clone()).ok())?;
         let changed = client.change_inbox_as(&self.pool.name, self.pool.inbox, action, Some(worker)).await;
         self.client = changed.is_ok().then_some(client);
         changed.inspect_err(|error| tracing::debug!(%error, "a lease was not changed")).ok()

@@ -12,7 +12,7 @@ use super::{AsyncWorker, Ending, Fault, Job, Results, Worker};
 use crate::error::{ClientError, SendError};
 use crate::session::SessionFailure;
 use crate::shell::sealing::TEXT_OF_PLAIN_RECEIVERS;
-use crate::shell::sender::AsyncSender;
+use crate::shell::sender::{AsyncSender, PendingImage};
 use crate::shell::source::ImageSource;
 
 #[blocking(Worker)]
@@ -45,9 +45,7 @@ impl AsyncWorker {
         if job.unread.is_some() || outcome.is_empty() {
             return Ok(self.done(job).await?);
         }
-        // The labels of a sealed image are inside its bytes.
-        let needs_copy = matches!(outcome.body, Body::Passed) && (job.outer.is_some() || !self.pool.seal.is_empty());
-        if !needs_copy {
+        if !self.needs_copy(job, &outcome) {
             if let Some(ending) = self.ship(job, &outcome).await? {
                 return Ok(ending);
             }
@@ -60,6 +58,20 @@ impl AsyncWorker {
         }
         outcome.body = Body::Copied(picture.into());
         Ok(self.ship(&job, &outcome).await?.expect("a copy shares no bytes"))
+    }
+
+    /// Begins to send a result, if that is all that `finish` would do. A file could change meanwhile, so it must be in memory.
+    pub(super) async fn start_result(&mut self, job: &Job, outcome: &Outcome) -> Option<PendingImage> {
+        if !outcome.is_in_memory() || self.needs_copy(job, outcome) {
+            return None;
+        }
+        let result = self.shipment_of(job, outcome).await.ok()?.into_result()?;
+        self.results.as_ref()?.sender.start(result).await.ok()
+    }
+
+    /// The labels of a sealed image are inside its bytes.
+    fn needs_copy(&self, job: &Job, outcome: &Outcome) -> bool {
+        matches!(outcome.body, Body::Passed) && (job.outer.is_some() || !self.pool.seal.is_empty())
     }
 
     /// `None` if the outputs are accepted, but the image cannot be passed on without an upload.

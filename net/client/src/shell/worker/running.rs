@@ -5,14 +5,16 @@ use std::future::ready;
 use std::panic::AssertUnwindSafe;
 use std::time::{Duration, Instant};
 
-use client_macros::blocking;
 use futures_lite::FutureExt;
 use futures_lite::future::block_on;
+use proto::batches::BATCH_MAX;
+use proto::error::Refusal;
 use proto::ids::InboxSeq;
-use proto::pools::InboxAction;
+use proto::pools::{Back, InboxAction};
 
-use super::{AsyncWorker, Ending, Fault, Job, Outcome, Shift, Worker};
-use crate::error::{ClientError, SendError};
+use super::pipeline::OnEnd;
+use super::{AsyncWorker, Batching, Ending, Fault, Job, Outcome, Shift, Worker};
+use crate::error::SendError;
 use crate::limits::{LEASE_WAIT, RENEWAL_LOOK};
 
 impl Worker {
@@ -48,6 +50,16 @@ impl Worker {
     ) -> Result<(), SendError> {
         block_on(self.0.process_until_idle(idle, |job, bytes| ready(work(&job, bytes))))
     }
+
+    /// As `process`, for a function that takes several images, and returns an outcome or a fault for each. If the call fails as a
+    /// whole, that costs no attempt: each of its images comes again, alone.
+    pub fn process_batches(
+        &mut self,
+        batching: Batching,
+        mut work: impl FnMut(Vec<(Job, Vec<u8>)>) -> Result<Vec<Result<Outcome, Fault>>, Fault>,
+    ) -> Result<(), SendError> {
+        block_on(self.0.process_batches(batching, |images| ready(work(images))))
+    }
 }
 
 /// What a function returns: by default the bytes of a result, if there is one.
@@ -59,7 +71,7 @@ impl AsyncWorker {
         &mut self,
         work: impl FnMut(Job, Vec<u8>) -> F,
     ) -> Result<(), SendError> {
-        self.work_until_stopped(work).await
+        self.work_on_each(None, work).await
     }
 
     /// As [`Worker::run_until_idle`].
@@ -68,7 +80,7 @@ impl AsyncWorker {
         idle: Duration,
         work: impl FnMut(Job, Vec<u8>) -> F,
     ) -> Result<(), SendError> {
-        self.work_until_idle(idle, work).await
+        self.work_on_each(Some(idle), work).await
     }
 
     /// As [`Worker::process`]. A future that outlasts the pool's time for an attempt is dropped.
@@ -76,7 +88,7 @@ impl AsyncWorker {
         &mut self,
         work: impl FnMut(Job, Vec<u8>) -> F,
     ) -> Result<(), SendError> {
-        self.work_until_stopped(work).await
+        self.work_on_each(None, work).await
     }
 
     /// As [`Worker::process_until_idle`].
@@ -85,24 +97,54 @@ impl AsyncWorker {
         idle: Duration,
         work: impl FnMut(Job, Vec<u8>) -> F,
     ) -> Result<(), SendError> {
-        self.work_until_idle(idle, work).await
+        self.work_on_each(Some(idle), work).await
     }
 
-    async fn work_until_stopped<T: Into<Outcome>, F: Future<Output = Worked<T>>>(
+    /// As [`Worker::process_batches`]. A future that outlasts the pool's time for an attempt is dropped.
+    pub async fn process_batches<F: Future<Output = Worked<Vec<Worked<Outcome>>>>>(
         &mut self,
-        work: impl FnMut(Job, Vec<u8>) -> F,
+        batching: Batching,
+        work: impl FnMut(Vec<(Job, Vec<u8>)>) -> F,
     ) -> Result<(), SendError> {
-        let was_endless = std::mem::replace(&mut self.retrying.is_endless, true);
-        let ended = self.work_until_idle(Duration::MAX, work).await;
+        if !(1..=BATCH_MAX).contains(&batching.count) {
+            let text = format!("a batch has 1 to {BATCH_MAX} images");
+            return Err(SendError::Refused { refusal: Refusal::BadRequest, text });
+        }
+        let pool = self.pool.name.clone();
+        let warn = |job: &Job, ending: &Ending| {
+            if let Ending::Fault(fault) = ending {
+                let Job { head, attempt, .. } = job;
+                tracing::warn!(pool, image = head.name, place = head.seq.0, attempt, ?fault, "the attempt has failed");
+            }
+        };
+        let was_endless = self.retrying.is_endless;
+        self.retrying.is_endless |= batching.idle.is_none();
+        let ended = self.work_on_all(batching, work, &warn).await;
+        let settled = self.settle(&warn).await;
         self.retrying.is_endless = was_endless;
-        ended
+        ended.and(settled)
     }
 
-    async fn work_until_idle<T: Into<Outcome>, F: Future<Output = Worked<T>>>(
+    async fn work_on_each<T: Into<Outcome>, F: Future<Output = Worked<T>>>(
         &mut self,
-        idle: Duration,
+        idle: Option<Duration>,
         mut work: impl FnMut(Job, Vec<u8>) -> F,
     ) -> Result<(), SendError> {
+        let on_one = move |mut images: Vec<(Job, Vec<u8>)>| {
+            let (job, bytes) = images.pop().expect("no batch is empty");
+            let worked = work(job, bytes);
+            async move { Ok(vec![worked.await.map(T::into)]) }
+        };
+        self.process_batches(Batching { idle, ..Batching::of(1) }, on_one).await
+    }
+
+    async fn work_on_all<F: Future<Output = Worked<Vec<Worked<Outcome>>>>>(
+        &mut self,
+        batching: Batching,
+        mut work: impl FnMut(Vec<(Job, Vec<u8>)>) -> F,
+        on_end: OnEnd<'_>,
+    ) -> Result<(), SendError> {
+        let idle = batching.idle.unwrap_or(Duration::MAX);
         let mut done = InboxSeq(0);
         let mut since = Instant::now();
         loop {
@@ -116,82 +158,92 @@ impl AsyncWorker {
             }
             if may_take {
                 let wait = idle.saturating_sub(since.elapsed()).min(LEASE_WAIT);
-                match self.take_in_shift(std::mem::take(&mut done), wait).await? {
-                    Some(job) => done = self.call(job, &mut work).await?,
-                    None if since.elapsed() >= idle => return Ok(()),
-                    None => continue,
+                let batching = if self.standing.is_slowed() { Batching::of(1) } else { batching };
+                match Box::pin(self.next_jobs(std::mem::take(&mut done), batching, wait, on_end)).await? {
+                    jobs if !jobs.is_empty() => done = self.call(jobs, &mut work, on_end).await?,
+                    _ if since.elapsed() >= idle => return Ok(()),
+                    _ => continue,
                 }
             } else {
+                self.settle(on_end).await?;
                 self.runtime.sleep(RENEWAL_LOOK).await;
             }
             since = Instant::now();
         }
     }
-}
 
-#[blocking(Worker)]
-impl AsyncWorker {
-    /// As `take`, with the care of `run`: the job has a `Shift`, and there is none after a stop, or while this worker slows down.
-    pub async fn next_job(&mut self, timeout: Duration) -> Result<Option<Job>, ClientError> {
-        let began = Instant::now();
-        while !self.standing.may_take(self.id) {
-            if began.elapsed() >= timeout || self.retrying.is_stopped() {
-                return Ok(None);
-            }
-            self.runtime.sleep(RENEWAL_LOOK).await;
-        }
-        self.take_in_shift(InboxSeq(0), timeout).await
-    }
-
-    async fn take_in_shift(&mut self, done: InboxSeq, timeout: Duration) -> Result<Option<Job>, ClientError> {
-        self.renewing.set_shift(None);
-        let mut shift = Shift::begin_on(self.runtime).await;
-        let Some(job) = self.take_after(done, 0, timeout).await?.pop() else { return Ok(None) };
-        self.renewing.set_waiting(true);
-        if !shift.admits_on(self.runtime, job.is_suspect).await || self.retrying.is_stopped() {
-            return self.give_back(&job).await.map(|()| None);
-        }
-        self.renewing.set_shift(Some(shift));
-        self.renewing.set_waiting(false);
-        Ok(Some(job))
-    }
-
-    /// Returns the image's place if it is done and the cluster does not know that yet; otherwise 0.
-    async fn call<T: Into<Outcome>, F: Future<Output = Worked<T>>>(
+    /// Returns the place of an image that was leased alone, if it is done and the cluster does not know that yet; otherwise 0.
+    async fn call<F: Future<Output = Worked<Vec<Worked<Outcome>>>>>(
         &mut self,
-        mut job: Job,
-        work: impl FnOnce(Job, Vec<u8>) -> F,
+        leased: Vec<Job>,
+        work: impl FnOnce(Vec<(Job, Vec<u8>)>) -> F,
+        on_end: OnEnd<'_>,
     ) -> Result<InboxSeq, SendError> {
-        let mut bytes = Vec::new();
-        let ending = match self.read_to_memory(&mut job, &mut bytes).await? {
-            Some(ending) => ending,
-            None => match self.supervise(async { work(job.clone(), bytes).await.map(T::into) }).await {
-                Ok(outcome) if outcome.is_empty() => {
+        let count = leased.len();
+        let mut images = Vec::new();
+        for mut job in leased {
+            let mut bytes = Vec::new();
+            match self.read_to_memory(&mut job, &mut bytes).await? {
+                Some(ending) => on_end(&job, &ending),
+                None => images.push((job, bytes)),
+            }
+        }
+        let jobs: Vec<Job> = images.iter().map(|(job, _)| job.clone()).collect();
+        if jobs.is_empty() {
+            return Ok(InboxSeq(0));
+        }
+        if jobs.len() < count {
+            self.attend(&jobs).await;
+        }
+        let worked = self.supervise(async { work(images).await }).await;
+        self.pace.on_returned(Instant::now());
+        let fault = match worked {
+            Ok(outcomes) if outcomes.len() == jobs.len() => return self.end_all(&jobs, outcomes, on_end).await,
+            Ok(outcomes) => {
+                Fault::Failed(format!("the function returned {} outcomes for {} images", outcomes.len(), jobs.len()))
+            }
+            Err(fault) => fault,
+        };
+        if jobs.len() == 1 {
+            return self.end_all(&jobs, vec![Err(fault)], on_end).await;
+        }
+        tracing::warn!(
+            pool = self.pool.name,
+            images = jobs.len(),
+            ?fault,
+            "a batch has failed: each image is tried alone"
+        );
+        self.renewing.release();
+        let leases: Vec<u64> = jobs.iter().map(|job| job.lease).collect();
+        self.give_back_all(&leases, Back::Retry).await?;
+        Ok(InboxSeq(0))
+    }
+
+    async fn end_all(
+        &mut self,
+        jobs: &[Job],
+        outcomes: Vec<Worked<Outcome>>,
+        on_end: OnEnd<'_>,
+    ) -> Result<InboxSeq, SendError> {
+        for (job, outcome) in jobs.iter().zip(outcomes) {
+            if outcome.as_ref().is_ok_and(Outcome::is_empty) {
+                self.warn_of_no_result(job);
+            }
+            match outcome {
+                Ok(outcome) if outcome.is_empty() && !job.is_shared => {
                     self.renewing.set_waiting(true);
                     self.standing.on_finished();
-                    self.warn_of_no_result(&job);
                     return Ok(job.head.seq);
                 }
-                Ok(outcome) => Box::pin(self.finish(&job, outcome)).await?,
-                Err(fault) => self.fail(&job, fault).await?,
-            },
-        };
-        if let Ending::Fault(fault) = ending {
-            let Job { head, attempt, .. } = job;
-            tracing::warn!(
-                pool = self.pool.name,
-                image = head.name,
-                place = head.seq.0,
-                attempt,
-                ?fault,
-                "the attempt has failed"
-            );
+                Ok(outcome) => Box::pin(self.finish_behind(job, outcome, on_end)).await?,
+                Err(fault) => on_end(job, &self.fail(job, fault).await?),
+            }
         }
         Ok(InboxSeq(0))
     }
 
     /// A blocking function has ended before its time is looked at.
-    async fn supervise(&mut self, work: impl Future<Output = Worked<Outcome>>) -> Worked<Outcome> {
+    async fn supervise<T>(&mut self, work: impl Future<Output = Worked<T>>) -> Worked<T> {
         let AsyncWorker { renewing, runtime, .. } = self;
         let hung = async {
             loop {

@@ -79,6 +79,11 @@ impl Shipment {
         }
     }
 
+    /// The result, if there is nothing else.
+    pub fn into_result(self) -> Option<Image> {
+        self.result.filter(|_| self.outputs.is_empty())
+    }
+
     /// The number of the first output that is not accepted.
     pub fn next_output(&self) -> Option<usize> {
         self.outputs.keys().next().copied()

@@ -63,6 +63,10 @@ impl Standing {
         }
     }
 
+    pub fn is_slowed(&self) -> bool {
+        self.streak().rests_until.is_some()
+    }
+
     /// Whether the worker with this id may ask for an image now.
     pub fn may_take(&self, id: u64) -> bool {
         self.streak().may_take(id, Instant::now())

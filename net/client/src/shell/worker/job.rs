@@ -1,0 +1,85 @@
+//! A leased image, and how its job can end.
+
+use proto::batches::LeasedImage;
+use proto::client::ImageHead;
+use proto::ids::{ClusterId, InboxId, LogIndex};
+use proto::inboxes::WaitingImage;
+use proto::pools::Work;
+
+use crate::shell::options::random_u64;
+use crate::shell::pools::Taken;
+
+/// A leased image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Job {
+    /// Its id, place, sender, name and details. Those of a sealed image are known once it is read. `index` is 0.
+    pub head: ImageHead,
+    /// 1 for the first attempt.
+    pub attempt: u32,
+    /// It may have crashed its last worker: see `Shift`.
+    pub is_suspect: bool,
+    pub(super) lease: u64,
+    pub(super) is_shared: bool, // see `Taken::is_shared`
+    pub(super) pool: (ClusterId, InboxId),
+    pub(super) outer: Option<Box<ImageHead>>, // what the nodes know, once a sealed image is opened
+    pub(super) unread: Option<Ending>,        // how it ended, if the last attempt to read it failed
+}
+
+/// Why a worker's function has no result. Any error becomes `Failed` with `?`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// This attempt failed. The image gets another after a while, unless it was the last.
+    Failed(String),
+    /// No attempt can succeed. The image fails at once.
+    Rejected(String),
+}
+
+impl<E: std::error::Error> From<E> for Fault {
+    fn from(error: E) -> Fault {
+        Fault::Failed(error.to_string())
+    }
+}
+
+/// What has become of a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// The image is done, and its result is accepted if it has one.
+    Done,
+    /// Another attempt has ended it or goes on with it, or it was deleted. Or it was given back untouched, for a stop or an outage.
+    Superseded,
+    /// It was given back for that.
+    Fault(Fault),
+}
+
+pub(super) fn new_lease() -> u64 {
+    random_u64().max(1)
+}
+
+pub(super) fn jobs_of(pool: (ClusterId, InboxId), taken: Taken) -> Vec<Job> {
+    taken.images.into_iter().map(|leased| job_of(pool, leased, taken.is_shared)).collect()
+}
+
+fn job_of((cluster, inbox): (ClusterId, InboxId), LeasedImage { lease, image }: LeasedImage, is_shared: bool) -> Job {
+    let WaitingImage { seq, image, fingerprint, sender, name, details, is_damaged, work, .. } = image;
+    let (receivers, index) = (Vec::new(), LogIndex(0));
+    let head = ImageHead { inbox, seq, image, fingerprint, receivers, sender, name, details, index, is_damaged };
+    Job {
+        head,
+        is_suspect: work.as_ref().is_some_and(Work::is_suspect),
+        attempt: work.map_or(1, |work| work.attempts),
+        lease,
+        is_shared,
+        pool: (cluster, inbox),
+        unread: None,
+        outer: None,
+    }
+}
+
+/// The `WorkerFacts::batch` that covers these jobs.
+pub(super) fn span_of(jobs: &[Job]) -> u32 {
+    match jobs {
+        [first, .., last] => (last.lease - first.lease) as u32 + 1,
+        _ => 0,
+    }
+}
