@@ -1,5 +1,6 @@
 //! The API under `/v1`: sending, inboxes, pools, routes and history. See docs/http.md.
 
+mod bundle;
 mod claims;
 mod cluster;
 mod events;
@@ -8,11 +9,13 @@ mod inboxes;
 mod pools;
 mod read;
 mod receivers;
+mod result_bundle;
 mod results;
 mod routing;
 mod rules;
 mod search;
 mod send;
+mod send_bundle;
 mod watch;
 
 use std::sync::Arc;
@@ -27,6 +30,8 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
         .merge(inboxes::routes())
         .merge(pools::routes())
         .merge(results::routes())
+        .merge(result_bundle::routes())
+        .merge(send_bundle::routes())
         .merge(routing::routes())
         .merge(rules::routes())
         .merge(read::routes())

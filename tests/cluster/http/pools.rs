@@ -195,3 +195,67 @@ fn worker_that_has_closed_its_connection_gets_no_image() {
     assert!(answer.contains(r#""image":null"#), "{answer}");
     assert_eq!(client.inbox("detect").unwrap().pool.unwrap().out(), 0);
 }
+
+/// Each item gets the length and checksum of its bytes, if it has any.
+fn bundle(items: &[(Value, &[u8])]) -> Vec<u8> {
+    let listed = |(item, bytes): &(Value, &[u8])| {
+        let mut item = item.clone();
+        if !bytes.is_empty() {
+            item["bytes"] = bytes.len().into();
+            item["checksum"] = format!("{:016x}", proto::checksum::crc64(bytes)).into();
+        }
+        item
+    };
+    let mut body = format!("{}\n", Value::from_iter(items.iter().map(listed))).into_bytes();
+    items.iter().for_each(|(_, bytes)| body.extend(*bytes));
+    body
+}
+
+fn column(list: &Value, name: &str) -> Value {
+    list.as_array().unwrap().iter().map(|row| row[name].clone()).collect()
+}
+
+#[test]
+fn many_images_are_sent_leased_read_and_finished_with_one_request_each() {
+    let cluster = cluster();
+    let gateways = [1, 2].map(|number| gateway(&cluster, number));
+    let any = |line: &str, body: &[u8]| ask(&gateways[0], line, &[], body);
+    any("PUT /v1/pools/detect?attempts=1", b"");
+    any("PUT /v1/inboxes/out", b"");
+    let send = "POST /v1/batch/images?from=camera";
+    let item =
+        |name: &'static str, to| (json!({ "key": name, "query": format!("name={name}&to={to}") }), name.as_bytes());
+    let good = |name| item(name, "detect");
+    let body = bundle(&[good("a"), item("x", "nobody"), good("b"), item("y", "detect&lable=1"), good("c"), good("d")]);
+    any(send, &body[..body.len() - 1]).fails(400, "bytes, not");
+    any(send, b"cat").fails(400, "JSON list");
+    any(send, &bundle(&[good("a"), good("a")])).fails(400, "key of its own");
+    let damaged = any(send, &[&body[..body.len() - 2], b"?d"].concat()).json();
+    assert_eq!(column(&damaged["answers"], "status"), json!([201, 404, 201, 400]));
+    let whole = ask(&gateways[1], send, &[], &body).json();
+    assert_eq!(column(&whole["answers"], "status"), json!([201, 404, 201, 400, 201, 201]));
+    assert_eq!(whole["answers"][2], damaged["answers"][2]);
+
+    let lease = |number: u64, query: &str| any(&format!("PUT /v1/pools/detect/leases/{number:016x}?{query}"), b"");
+    lease(1, "batch=129").fails(400, "batch");
+    lease(1, "ahead=true").fails(400, "needs `batch`");
+    let leased = lease(1, "batch=9").json();
+    assert_eq!(column(&leased["batch"], "name"), json!(["a", "b", "c", "d"]));
+    let inbox = leased["inbox"].as_str().unwrap();
+    let at =
+        |method: &str, path: &str, body: &[u8]| any(&format!("{method} /v1/pools/detect/{path}&inbox={inbox}"), body);
+    let chunked = String::from_utf8(at("GET", "batch/bytes?places=2,9,1", b"").body).unwrap();
+    assert_eq!(String::from_iter(chunked.split("\r\n").skip(1).step_by(2)), "\0\0\0\x01b\0\0\0\0\0\0\0\x01a");
+    let results = bundle(&[(json!({ "place": 1 }), b"box"), (json!({ "place": 2, "query": "file_name=z" }), b"")]);
+    for accepted in [2, 0] {
+        let answer = at("POST", "batch/results?from=model&to=out", &results).json();
+        assert_eq!(answer["answers"].as_array().unwrap().iter().filter(|it| it["status"] == 201).count(), accepted);
+    }
+    let out = any("GET /v1/inboxes/out", b"").json();
+    assert_eq!(["name", "bytes"].map(|name| column(&out["images"], name)), [json!(["a", "z"]), json!([3, 1])]);
+    assert_eq!(at("POST", "batch/done?places=2,3", b"").json()["images"], 1);
+    assert_eq!(at("POST", "leases/0000000000000001/back?how=failed&batch=4", b"").json()["images"], 1);
+    assert_eq!(lease(1000, "batch=9&ahead=true").json()["image"], Value::Null);
+    let alone = lease(1000, "batch=9").json();
+    assert_eq!(json!([alone["image"]["name"], alone["batch"]]), json!(["d", null]));
+}

@@ -5,9 +5,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use axum::body::Body;
 use axum::extract::State;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use client::Taken;
+use proto::batches::{BATCH_MAX, LeasedImage};
 use proto::ids::{ClusterId, InboxId, InboxSeq};
 use proto::pools::{Back, InboxAction, InboxChanged, PLACES_MAX, reason_of};
 use proto::workers::{WorkerFacts, fault_of_name};
@@ -21,8 +25,9 @@ use crate::shared::callers::{self, Caller};
 use crate::shared::door::{Door, Shared};
 use crate::shared::hangup::Hangup;
 use crate::shared::limits::LEASE_WAIT_MS_MAX;
-use crate::shared::openapi::Name;
+use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
+use crate::shared::reader::small_images;
 use crate::shared::viewer::{Image, Meant, Viewer};
 
 /// The routes of this file.
@@ -32,6 +37,8 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
         .routes(routes!(renew))
         .routes(routes!(give_back))
         .routes(routes!(done))
+        .routes(routes!(done_several))
+        .routes(routes!(read_several))
         .routes(routes!(retry))
         .routes(routes!(retry_several))
         .routes(routes!(discard))
@@ -78,6 +85,21 @@ impl Pool {
                 return Ok(InboxChanged { images, ..changed });
             }
         }
+    }
+
+    /// Also returns whether the image had failed.
+    async fn lease(&self, lease: u64, place: InboxSeq, wait_ms: u32) -> Result<(Taken, bool), Problem> {
+        let action = InboxAction::Lease { lease, lease_ms: 0, place, done: InboxSeq(0), wait_ms };
+        if let Some(worker) = self.worker.clone().filter(|worker| worker.batch > 0) {
+            let mut client = if wait_ms > 0 { self.caller.waiting_client()? } else { self.caller.client()? };
+            return Ok((client.work(&self.name, self.inbox, action, worker).await?, false));
+        }
+        let changed = self.change(action).await?;
+        let mut taken = Taken::default();
+        taken.images.extend(changed.leased.map(|image| LeasedImage { lease, image: *image }));
+        taken.lease_ms = changed.lease_ms;
+        taken.is_over = changed.is_over;
+        Ok((taken, changed.was_failed))
     }
 
     async fn count(&self, action: InboxAction, notes: &Notes) -> Result<Json<Changed>, Problem> {
@@ -131,6 +153,9 @@ struct Wish {
     /// Take no image that `is_suspect`.
     #[serde(default)]
     avoid_suspects: bool,
+    /// With `batch`: the worker has other images. It gets none, at once, if the next one must be leased alone.
+    #[serde(default)]
+    ahead: bool,
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -143,14 +168,20 @@ struct Who {
     /// Its failed attempts in a row. Retries prefer workers with fewer.
     #[serde(default)]
     failures: u32,
+    /// The request is about up to so many leases with consecutive ids. Images that are given back that way lose no attempt.
+    #[serde(default)]
+    #[param(maximum = 128)]
+    batch: u32,
 }
 
 impl Who {
     fn facts(&self) -> Result<WorkerFacts, Problem> {
-        match self.worker.as_deref().and_then(fault_of_name) {
-            Some(text) => Err(Problem::bad(text)),
-            None => Ok(WorkerFacts::new(self.worker.as_deref().unwrap_or_default(), self.failures)),
+        if let Some(text) = self.worker.as_deref().and_then(fault_of_name) {
+            return Err(Problem::bad(text));
         }
+        let mut facts = WorkerFacts::new(self.worker.as_deref().unwrap_or_default(), self.failures);
+        facts.batch = self.batch;
+        Ok(facts)
     }
 }
 
@@ -163,7 +194,7 @@ struct Doing {
 }
 
 // An annotation can only have the number itself.
-const _: () = assert!(LEASE_WAIT_MS_MAX == 20_000);
+const _: () = assert!(LEASE_WAIT_MS_MAX == 20_000 && BATCH_MAX == 128);
 
 #[derive(Serialize, ToSchema)]
 struct Lease {
@@ -175,8 +206,20 @@ struct Lease {
     image: Option<Image>,
     /// The image had failed before it was leased by its place. It is failed again when it is given back.
     was_failed: bool,
+    /// All images of a batch, the first one too. Missing if the image is leased alone.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    batch: Vec<BatchImage>,
     #[serde(flatten)]
     time: LeaseTime,
+}
+
+/// If its lease runs out, that costs no attempt, and it is next leased alone.
+#[derive(Serialize, ToSchema)]
+struct BatchImage {
+    /// Its own lease.
+    lease: String,
+    #[serde(flatten)]
+    image: Image,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -203,7 +246,7 @@ struct Changed {
     notes: Vec<String>,
 }
 
-/// Lease an image; a lease gets only one, however often this is repeated
+/// Lease an image or a batch; a repeated request gets no further ones
 #[utoipa::path(
     put, path = "/v1/pools/{name}/leases/{lease}", tag = "pools", params(OfLease, Wish, Meant, Who),
     responses((status = 200, description = "The lease, and its image if it has one.", body = Lease)),
@@ -221,21 +264,26 @@ async fn lease(
     if wish.wait_ms > LEASE_WAIT_MS_MAX {
         return Err(Problem::bad(format!("wait_ms is at most {LEASE_WAIT_MS_MAX}")));
     }
+    if who.batch > 0 && wish.place > 0 || wish.ahead && (who.batch == 0 || wish.wait_ms > 0) {
+        return Err(Problem::bad(
+            "`batch` does not go with `place`; `ahead` needs `batch`, and does not go with `wait_ms`",
+        ));
+    }
     let mut worker = who.facts()?;
+    worker.is_waiting = wish.ahead;
     worker.avoids_suspects = wish.avoid_suspects;
     let pool = Pool::find(caller, path.name, &meant).await?.for_worker(worker);
-    let ask = |wait_ms| {
-        pool.change(InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(wish.place), done: InboxSeq(0), wait_ms })
-    };
-    let (mut changed, mut permit) = (ask(0).await?, None);
+    let ask = |wait_ms| pool.lease(lease, InboxSeq(wish.place), wait_ms);
+    let (mut changed, was_failed) = ask(0).await?;
+    let mut permit = None;
     // A wait only ends with the call to ask again. A named worker does that itself, which proves that it is still there.
-    while changed.leased.is_none() && !changed.is_over && wish.place == 0 {
+    while changed.images.is_empty() && !changed.is_over && wish.place == 0 {
         let left_ms = u128::from(wish.wait_ms).saturating_sub(began.elapsed().as_millis());
         if left_ms == 0 {
             break;
         }
         permit = Some(permit.map_or_else(|| door.waiting.permit(pool.caller.owner(&pool.name), 1), Ok)?);
-        changed = ask(left_ms.min(proto::pools::LEASE_WAIT_MS_MAX.into()) as u32).await?;
+        changed = ask(left_ms.min(proto::pools::LEASE_WAIT_MS_MAX.into()) as u32).await?.0;
         if who.worker.is_some() || hangup.has_happened() {
             break;
         }
@@ -244,8 +292,13 @@ async fn lease(
     let viewer = Viewer { caller, name, meant: Meant { inbox: Some(inbox.clone()) } };
     let time =
         LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, attempt_ms: None, notes: notes.texts() };
-    let image = changed.leased.map(|image| viewer.describe(&image));
-    Ok(Json(Lease { image, was_failed: changed.was_failed, name: viewer.name, inbox, time }))
+    let image = changed.images.first().map(|leased| viewer.describe(&leased.image));
+    let shown = |leased: &LeasedImage| BatchImage {
+        lease: format!("{:016x}", leased.lease),
+        image: viewer.describe(&leased.image),
+    };
+    let batch = changed.images.iter().filter(|_| changed.is_shared).map(shown).collect();
+    Ok(Json(Lease { image, was_failed, batch, name: viewer.name, inbox, time }))
 }
 
 /// Renew a lease; do that when a quarter of its time has passed
@@ -360,6 +413,57 @@ struct Places {
     places: String,
 }
 
+impl Places {
+    fn parse(&self) -> Result<Vec<InboxSeq>, Problem> {
+        let places: Option<Vec<InboxSeq>> =
+            self.places.split(',').map(|place| place.parse().ok().map(InboxSeq)).collect();
+        let expected = || Problem::bad(format!("places are 1 to {PLACES_MAX} numbers, separated by commas"));
+        places.filter(|places| places.len() <= PLACES_MAX).ok_or_else(expected)
+    }
+}
+
+/// Finish several images that were leased, without results
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/batch/done", tag = "pools",
+    params(("name" = Name, Path, description = "The pool."), Places, Known),
+    responses((status = 200, description = "They are gone, unless they were never leased.", body = Changed)),
+)]
+async fn done_several(
+    State(door): Shared,
+    Path(name): Path<String>,
+    Query(places): Query<Places>,
+    Query(known): Query<Known>,
+    notes: Notes,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<Changed>, Problem> {
+    let action = InboxAction::Done { places: places.parse()? };
+    Pool::of((&door, &headers), name, known.inbox).await?.count(action, &notes).await
+}
+
+/// Read several images of up to 1 MiB
+///
+/// Each is its length in 4 bytes, big-endian, and then its bytes. Compare them with the lease's checksum. If the length is 0, read
+/// that image by its `href`.
+#[utoipa::path(
+    get, path = "/v1/pools/{name}/batch/bytes", tag = "pools",
+    params(("name" = Name, Path, description = "The pool."), Places, Known),
+    responses((status = 200, description = "The images, in order.", body = Binary, content_type = "application/octet-stream")),
+)]
+async fn read_several(
+    State(door): Shared,
+    Path(name): Path<String>,
+    Query(places): Query<Places>,
+    Query(known): Query<Known>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let places = places.parse()?;
+    let mut viewer = Viewer::of(&door, &headers, name, Meant { inbox: Some(known.inbox) })?;
+    viewer.page(InboxSeq(u64::MAX), false).await?;
+    let head = [(header::CONTENT_TYPE, "application/octet-stream"), (header::CACHE_CONTROL, "no-store")];
+    Ok((head, Body::from_stream(small_images(viewer, places))).into_response())
+}
+
 /// Give several failed images all their attempts again
 #[utoipa::path(
     post, path = "/v1/pools/{name}/retry", tag = "pools",
@@ -369,15 +473,13 @@ struct Places {
 async fn retry_several(
     State(door): Shared,
     Path(name): Path<String>,
-    Query(Places { places }): Query<Places>,
+    Query(places): Query<Places>,
     Query(known): Query<Known>,
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Changed>, Problem> {
-    let places: Option<Vec<InboxSeq>> = places.split(',').map(|place| place.parse().ok().map(InboxSeq)).collect();
-    let expected = || Problem::bad(format!("places are 1 to {PLACES_MAX} numbers, separated by commas"));
-    let places = places.filter(|places| places.len() <= PLACES_MAX).ok_or_else(expected)?;
+    let places = places.parse()?;
     Pool::of((&door, &headers), name, known.inbox).await?.count(InboxAction::Revive { places }, &notes).await
 }
 

@@ -2,7 +2,7 @@
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
-mod changes;
+pub mod changes;
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -48,10 +48,10 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
 }
 
 #[derive(Deserialize)]
-struct Address {
-    from: String,
-    to: String,
-    inbox: String,
+pub struct Address {
+    pub from: String,
+    pub to: String,
+    pub inbox: String,
 }
 
 /// The answer to an output that is not needed.
@@ -200,7 +200,7 @@ async fn send(mut way: Way, image: Spooled, notes: &Notes) -> Result<client::Rec
 }
 
 /// Enough to tell the content type.
-async fn first_bytes(image: &Spooled) -> Result<Vec<u8>, Problem> {
+pub async fn first_bytes(image: &Spooled) -> Result<Vec<u8>, Problem> {
     let source = image.source.clone();
     let mut first = vec![0; source.length().min(TYPE_BYTES as u64) as usize];
     let read = move || source.read_at(0, &mut first).map(|()| first);
@@ -212,7 +212,7 @@ fn created(receipt: &client::Receipt, description: &Description, notes: &Notes) 
     (StatusCode::CREATED, Json(Receipt::of(receipt, description.name().to_owned(), notes)))
 }
 
-fn invalid(error: DescribeError) -> Problem {
+pub fn invalid(error: DescribeError) -> Problem {
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
 }
 

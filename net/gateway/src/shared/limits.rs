@@ -137,3 +137,9 @@ pub const THUMBNAILS_BYTES_MAX: usize = 32 << 20;
 pub const KEY_FILE_BYTES_MAX: u64 = 16 << 10;
 /// Such files that are tried at the same time.
 pub const SIGN_INS_MAX: usize = 4;
+/// Bytes of a request with several images.
+pub const BUNDLE_BYTES_MAX: u64 = 16 << 20;
+/// Bytes of its list.
+pub const BUNDLE_LIST_BYTES_MAX: usize = 1 << 20;
+/// How long one of its images may take. This ends before the sender gives it up, and would let the next ones overtake it.
+pub const BUNDLE_PATIENCE: Duration = Duration::from_secs(PATIENCE.as_secs() * 2 / 3);

@@ -9,6 +9,7 @@ use std::ops::Bound;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode};
 use futures_lite::{Stream, stream};
+use futures_util::StreamExt;
 use headers::{ETag, HeaderMapExt, IfRange, Range};
 use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::InboxSeq;
@@ -27,6 +28,9 @@ use crate::shared::viewer::Viewer;
 const FETCHES_MAX: usize = 32;
 /// While the memory for images is used up, a reader keeps only so much of a chunk, and fetches it again for the rest.
 const SCARCE_BYTES: usize = 32 << 10;
+
+/// Images that one answer fetches ahead of its client.
+const AHEAD: usize = 8;
 
 static FETCHES: Semaphore = Semaphore::const_new(FETCHES_MAX);
 
@@ -63,6 +67,27 @@ pub async fn open(viewer: &mut Viewer, place: u64, scope: Scope) -> Result<Optio
         Err(problem) if problem.status.is_server_error() => Err(problem),
         Err(_) => Ok(None),
     }
+}
+
+/// Each image after its length, which is 0 unless it is one chunk, can be read, and fits into memory.
+pub fn small_images(viewer: Viewer, places: Vec<InboxSeq>) -> impl Stream<Item = Result<Bytes, StreamEnd>> {
+    // As tasks, they return their permits even if the client stalls.
+    let fetch = move |place: InboxSeq| {
+        let mut viewer = viewer.clone();
+        tokio::spawn(async move {
+            let opened = open(&mut viewer, place.0, Scope::Waiting).await.ok()?;
+            let whole = opened.filter(|(image, chunk)| image.fingerprint.length == chunk.len() as u64);
+            Some(whole.and_then(|(_, chunk)| InMemory::of(chunk).ok()).map(Bytes::from_owner).unwrap_or_default())
+        })
+    };
+    let count = places.len();
+    // Once the cluster fails to answer, the others are not asked for.
+    let images =
+        stream::iter(places).map(fetch).buffered(AHEAD).scan((), |(), read| std::future::ready(read.ok().flatten()));
+    images
+        .chain(stream::repeat(Bytes::new()))
+        .take(count)
+        .flat_map(|bytes| stream::iter([Ok(Bytes::copy_from_slice(&(bytes.len() as u32).to_be_bytes())), Ok(bytes)]))
 }
 
 /// The chunk that begins at `offset`, and its image if the node tells it.

@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use client::{AsyncSender, Image, Receipt, SendError};
+use client::{AsyncSender, Image, PendingImage, Receipt, SendError};
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, ImageId};
 use proto::limits::RECEIVERS_MAX;
@@ -172,9 +172,7 @@ impl Way {
     /// Makes an image of a pool its own result. `None` if its bytes must be copied for that.
     pub async fn pass_on(&self, input: PoolPlace, fingerprint: Fingerprint) -> Result<Option<Receipt>, Problem> {
         let sender = self.caller.sender(&self.from).await?;
-        let image =
-            Image::passed_on(input, fingerprint).to(&self.receivers).description(self.described.description.clone());
-        let outcome = async { sender.start(image).await?.await }.await;
+        let outcome = async { sender.start(self.passed(input, fingerprint)).await?.await }.await;
         match outcome {
             Ok(_) => self.caller.on_admitted(),
             Err(SendError::Refused { refusal: Refusal::VersionUnsupported | Refusal::WrongSeal, .. }) => {
@@ -184,6 +182,11 @@ impl Way {
             Err(_) => (),
         }
         Ok(Some(outcome?))
+    }
+
+    /// What `pass_on` sends.
+    pub fn passed(&self, input: PoolPlace, fingerprint: Fingerprint) -> Image {
+        Image::passed_on(input, fingerprint).to(&self.receivers).description(self.described.description.clone())
     }
 
     /// The inner result is the cluster's answer.
@@ -228,8 +231,17 @@ impl Way {
         Ok(outcome)
     }
 
-    /// Leaves out details that nobody demanded, if the cluster cannot keep them.
     async fn send_on(&mut self, sender: &AsyncSender, spooled: Spooled, notes: &Notes) -> Result<Receipt, SendError> {
+        self.start_on(sender, spooled, notes).await?.await
+    }
+
+    /// Leaves out details that nobody demanded, if the cluster cannot keep them.
+    pub async fn start_on(
+        &mut self,
+        sender: &AsyncSender,
+        spooled: Spooled,
+        notes: &Notes,
+    ) -> Result<PendingImage, SendError> {
         let is_optional = !self.described.is_demanded && !self.described.description.details().is_empty();
         if is_optional && !sender.keeps_details(&self.receivers).await? {
             self.described.strip(NOT_UPGRADED, notes);
@@ -250,7 +262,7 @@ impl Way {
                 None => image.result_of(input),
             };
         }
-        sender.start(image).await?.await
+        sender.start(image).await
     }
 }
 

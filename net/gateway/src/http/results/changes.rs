@@ -1,15 +1,15 @@
 //! What a worker's request says about its result or output. A mistake in it concerns one image, so its status is 422.
 
-use axum::extract::FromRequestParts;
+use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use client::Details;
 use client::shell::worker::Changes;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::shared::description::{Offered, filter_of};
-use crate::shared::problem::{Notes, Problem, Query};
+use crate::shared::problem::{Notes, Problem};
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -38,13 +38,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Requested {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Requested, Problem> {
-        let Query(naming) = Query::<Naming>::from_request_parts(parts, state).await?;
-        let mut changes = Changes::default();
-        changes.name = naming.file_name;
-        changes.content_type = naming.content_type;
-        for (key, value) in filter_of(&parts.uri).map_err(of_image)?.labels() {
-            changes.set_label(key, value);
-        }
+        let mut changes = changes_of(&parts.uri)?;
         // Released clients rely on this route to mend a name that the others refuse.
         if parts.uri.path().ends_with("/result") {
             let Ok(notes) = Notes::from_request_parts(parts, state).await;
@@ -63,6 +57,18 @@ impl Requested {
         changes.content_type = changes.content_type.or(valid);
         changes
     }
+}
+
+/// What a query says.
+pub fn changes_of(uri: &Uri) -> Result<Changes, Problem> {
+    let Query(naming) = Query::<Naming>::try_from_uri(uri)?;
+    let mut changes = Changes::default();
+    changes.name = naming.file_name;
+    changes.content_type = naming.content_type;
+    for (key, value) in filter_of(uri).map_err(of_image)?.labels() {
+        changes.set_label(key, value);
+    }
+    Ok(changes)
 }
 
 /// Turns "bad request", after which a worker ends, into the failure of one image.

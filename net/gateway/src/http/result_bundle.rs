@@ -1,0 +1,164 @@
+//! The results of several images in one request. They are under way together, and accepted in order.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use client::shell::worker::{Changes, Lineage};
+use client::{AsyncSender, PendingImage};
+use proto::ids::InboxSeq;
+use proto::inboxes::{InboxStatus, WaitingImage};
+use proto::pools::PoolPlace;
+use serde::Deserialize;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::http::bundle::{Answers, Bundle, uri_of};
+use crate::http::results::changes::changes_of;
+use crate::http::results::{Address, first_bytes, invalid};
+use crate::http::send::Receipt;
+use crate::shared::description::Described;
+use crate::shared::door::{Door, Shared};
+use crate::shared::openapi::{Binary, Name, Receivers};
+use crate::shared::problem::{Notes, Path, Problem, Query};
+use crate::shared::spool::Spooled;
+use crate::shared::viewer::{Meant, Viewer};
+use crate::shared::way::{Sending, Way, check_from};
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(send_results))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Item {
+    place: u64,
+    #[serde(default)]
+    query: String,
+    bytes: Option<u64>,
+    #[serde(default)]
+    checksum: String,
+}
+
+/// The images of a pool that one request is about.
+struct Inputs {
+    viewer: Viewer,
+    address: Address,
+    pool: InboxStatus,
+    images: BTreeMap<u64, WaitingImage>,
+}
+
+/// Send the results of several images
+///
+/// The body is as for POST /v1/batch/images. An item has the `place` of its image, the `bytes` and `checksum` of the result, and
+/// perhaps a `query` with `file_name`, `content_type` and `label`. Without `bytes` the image is passed on. Repeat each item that
+/// does not get 201 with `result` or `forward`.
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/batch/results", tag = "pools",
+    params(
+        ("name" = Name, Path, description = "The pool."),
+        ("inbox" = String, Query, description = "The `inbox` of the lease."),
+        ("from" = Name, Query, description = "Who sends."),
+        ("to" = Receivers, Query, description = "Who receives."),
+    ),
+    request_body(description = "The list, and the results.", content((Binary = "application/octet-stream"))),
+    responses((status = 200, description = "What became of them.", body = Answers)),
+)]
+async fn send_results(
+    State(door): Shared,
+    Path(name): Path<String>,
+    Query(address): Query<Address>,
+    notes: Notes,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<Answers>, Problem> {
+    let viewer = Viewer::of(&door, &headers, name, Meant { inbox: Some(address.inbox.clone()) })?;
+    let caller = viewer.caller.clone();
+    check_from(&address.from)?;
+    let sender = caller.sender(&address.from).await?;
+    let (items, mut bundle) =
+        Bundle::open(&door, (&headers, body), &notes, |item: &Item| item.bytes.unwrap_or(0)).await?;
+    let inputs = Inputs::find(viewer, address, &items).await?;
+    let mut started = Vec::new();
+    for item in &items {
+        let result = match item.bytes {
+            Some(bytes) => Some(bundle.next(bytes, &item.checksum).await?),
+            None => None,
+        };
+        let notes = Notes::default();
+        let start = inputs.start(&sender, item, result, &notes).await;
+        if start.as_ref().is_err_and(|problem| problem.status.is_server_error()) {
+            break;
+        }
+        started.push((start, notes));
+    }
+    let mut answers = Vec::new();
+    for (start, notes) in started {
+        let outcome = async {
+            let (pending, name) = start?;
+            Ok(Receipt::of(&pending.await?, name, &notes))
+        };
+        answers.push(outcome.await.into());
+    }
+    if sender.has_ended() {
+        caller.forget(&sender);
+    }
+    Ok(Json(Answers { answers }))
+}
+
+impl Inputs {
+    /// The images of a batch are neighbours, so one page usually has all.
+    async fn find(mut viewer: Viewer, address: Address, items: &[Item]) -> Result<Inputs, Problem> {
+        let mut places = Vec::from_iter(items.iter().map(|item| item.place));
+        places.sort_unstable();
+        let mut images = BTreeMap::new();
+        loop {
+            let page = viewer.page(InboxSeq(places[0].saturating_sub(1)), false).await?;
+            let last = page.images.last().map_or(u64::MAX, |image| image.seq.0);
+            let wanted = page.images.into_iter().filter(|image| places.binary_search(&image.seq.0).is_ok());
+            images.extend(wanted.map(|image| (image.seq.0, image)));
+            places.retain(|place| *place > last);
+            if places.is_empty() {
+                return Ok(Inputs { viewer, address, pool: page.inbox, images });
+            }
+        }
+    }
+
+    /// Also returns the result's name.
+    async fn start(
+        &self,
+        sender: &AsyncSender,
+        item: &Item,
+        result: Option<Spooled>,
+        notes: &Notes,
+    ) -> Result<(PendingImage, String), Problem> {
+        let alone = |why| Problem::new(StatusCode::CONFLICT, format!("{why}: send this result by itself"));
+        let image = self.images.get(&item.place).ok_or_else(|| alone("this node does not know the image"))?;
+        let changes = changes_of(&uri_of(&item.query, &["file_name", "content_type", "label"])?)?;
+        let lineage = Lineage::new(image.image, &image.sender, &image.name, &image.details);
+        let is_sealed = !self.pool.seal.is_empty() || image.name == seal::OUTER_NAME;
+        let description = match &result {
+            Some(result) => lineage.result(&changes, &first_bytes(result).await?),
+            None if is_sealed && changes != Changes::default() => return Err(alone("the image is sealed")),
+            None => lineage.passed(&changes),
+        };
+        let described =
+            Described { description: description.map_err(invalid)?, is_demanded: !changes.labels.is_empty() };
+        let name = described.description.name().to_owned();
+        let sending = Sending { from: self.address.from.clone(), to: self.address.to.clone(), described };
+        let mut way = Way::open(self.viewer.caller.clone(), sending, None).await?;
+        let input = PoolPlace { name: self.viewer.name.clone(), inbox: self.pool.inbox, place: image.seq };
+        let pending = match result {
+            Some(result) => {
+                way.hide_details(&result, notes).await?;
+                way.of_result(input).start_on(sender, result, notes).await?
+            }
+            None => sender.start(way.passed(input, image.fingerprint)).await?,
+        };
+        Ok((pending, name))
+    }
+}

@@ -1,0 +1,164 @@
+//! `POST /v1/batch/images`. Each image has a key of its own, and one sender chains them, so they are accepted once and in order.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use client::{AsyncSender, PendingImage, SendError};
+use futures_lite::future::{or, pending};
+use proto::error::Refusal;
+use serde::Deserialize;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout_at};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::http::bundle::{Answer, Answers, Bundle, uri_of};
+use crate::http::send::Receipt;
+use crate::shared::callers::{self, Caller};
+use crate::shared::description::{Asked, Offered};
+use crate::shared::door::{Door, Shared};
+use crate::shared::limits::BUNDLE_PATIENCE;
+use crate::shared::openapi::{Binary, Name};
+use crate::shared::problem::{Notes, Problem, Query};
+use crate::shared::spool::Spooled;
+use crate::shared::way::{Sending, Way, check_from};
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(send_several))
+}
+
+#[derive(Deserialize)]
+struct Source {
+    from: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Item {
+    query: String,
+    bytes: u64,
+    checksum: String,
+    key: String,
+    after: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Target {
+    to: String,
+    name: Option<String>,
+}
+
+/// An image on its way to the cluster.
+struct Started {
+    pending: PendingImage,
+    name: String,
+    notes: Notes,
+    until: Instant,
+}
+
+/// Send several small images, in order
+///
+/// The body is a JSON list on one line, and then the bytes of its items: up to 128 of up to 1 MiB, and 16 MiB in all. An item has
+/// `bytes`, `checksum`, an idempotency `key` of its own, perhaps the image that it comes `after` under that key, and the `query` of
+/// POST /v1/images without `from`. Each answer is final. Repeat the items that have none, unchanged.
+#[utoipa::path(
+    post, path = "/v1/batch/images", tag = "images",
+    params(("from" = Name, Query, description = "Who sends.")),
+    request_body(description = "The list, and the images.", content((Binary = "application/octet-stream"))),
+    responses((status = 200, description = "What became of them.", body = Answers)),
+)]
+async fn send_several(
+    State(door): Shared,
+    Query(Source { from }): Query<Source>,
+    notes: Notes,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<Answers>, Problem> {
+    let caller = door.callers.of(callers::token(&headers)?)?;
+    check_from(&from)?;
+    caller.image_bytes_max().await?;
+    let (items, mut bundle) = Bundle::open(&door, (&headers, body), &notes, |item: &Item| item.bytes).await?;
+    let keys = BTreeSet::from_iter(items.iter().map(|item| &item.key));
+    if keys.len() < items.len() || keys.iter().any(|key| !key.is_ascii() || key.contains(char::is_control)) {
+        return Err(Problem::bad("each item needs a key of its own, in printable ASCII"));
+    }
+    let known = caller.lend(&from).await?;
+    let (starts, started) = mpsc::channel(items.len());
+    let mut unread = None;
+    let mut is_sealed = false;
+    let feed = async {
+        for item in &items {
+            // An earlier attempt may have brought the bytes whole, so this is no final answer.
+            let read = bundle.next(item.bytes, &item.checksum).await;
+            let Ok(image) = read.map_err(|problem| unread = Some(problem)) else { break };
+            is_sealed |= image.begins_with(seal::MAGIC).await.unwrap_or(true);
+            let start = start(&caller, (&known.sender, &from), item, image).await;
+            if start.as_ref().is_err_and(|problem| !is_final(problem)) || starts.send(start).await.is_err() {
+                break;
+            }
+        }
+        drop(starts);
+        pending().await
+    };
+    let answers = or(collect(started), feed).await;
+    // Dropping the sender stops the images that have no answer. It also remembers public keys, which may change.
+    if answers.len() == items.len() && !is_sealed {
+        caller.give_back(known);
+    }
+    unread.filter(|_| answers.is_empty()).map_or(Ok(Json(Answers { answers })), Err)
+}
+
+async fn start(
+    caller: &Arc<Caller>,
+    (sender, from): (&AsyncSender, &str),
+    item: &Item,
+    image: Spooled,
+) -> Result<Started, Problem> {
+    let notes = Notes::default();
+    let uri = uri_of(&item.query, &["to", "name", "path", "modified", "content_type", "label"])?;
+    let Target { to, name } = axum::extract::Query::try_from_uri(&uri)?.0;
+    let offered = name.filter(|name| !name.is_empty()).map(|name| Offered::named(&name, &notes));
+    let described = Asked::of(&uri, &notes)?.describe(&offered.unwrap_or_default(), &notes)?;
+    let name = described.description.name().to_owned();
+    let after = item.after.as_deref().map(str::parse).transpose();
+    let after = after.map_err(|_| Problem::bad("`after` is the `image` of the key's last receipt"))?;
+    let sending = Sending { from: from.to_owned(), to, described };
+    let mut way = Way::open(caller.clone(), sending, Some(item.key.clone())).await?.after(after);
+    way.hide_details(&image, &notes).await?;
+    let pending = way.start_on(sender, image, &notes).await?;
+    Ok(Started { pending, name, notes, until: Instant::now() + BUNDLE_PATIENCE })
+}
+
+/// Up to the first image whose outcome is open.
+async fn collect(mut started: mpsc::Receiver<Result<Started, Problem>>) -> Vec<Answer> {
+    let mut answers = Vec::new();
+    while let Some(start) = started.recv().await {
+        let outcome = match start {
+            Ok(Started { pending, name, notes, until }) => match timeout_at(until, pending).await {
+                Ok(Ok(receipt)) => Ok(Receipt::of(&receipt, name, &notes)),
+                Ok(Err(SendError::Refused { refusal: Refusal::AlreadyFinished, .. })) => Err(Problem::new(
+                    StatusCode::UNPROCESSABLE_ENTITY,
+                    "a later image was sent under this key, so the outcome of this one is forgotten",
+                )),
+                Ok(Err(error @ SendError::Refused { .. })) => Err(error.into()),
+                _ => break,
+            },
+            Err(problem) => Err(problem),
+        };
+        if outcome.as_ref().is_err_and(|problem| !problem.status.is_client_error() && !is_final(problem)) {
+            break;
+        }
+        answers.push(outcome.into());
+    }
+    answers
+}
+
+/// Whether it is about the image, and not about the cluster or the caller's key.
+fn is_final(problem: &Problem) -> bool {
+    matches!(problem.status.as_u16(), 400 | 404 | 409 | 413 | 422 | 507)
+}
